@@ -1,16 +1,19 @@
-//! Port mapping: requests external ports of the default gateway, whose packets it forwards to this node.
+//! Port mapping: asks the default gateway to forward external ports to this node. [`PortMapping`] is the
+//! node's interface, and [`PortMapper`] the handle of the task that talks to the gateway.
 //!
 //! - The protocols are tried in this order: PCP (RFC 6887), NAT-PMP (RFC 6886), UPnP IGD 1 and 2.
-//! - Leases are finite, renewed at half of their lifetime and released at the end. The epoch of PCP and NAT-PMP
-//!   reveals a restart of the gateway, which these also announce by multicast; UPnP mappings are renewed every ten
-//!   minutes.
-//! - PCP lets only the nonce of a mapping change it. Nonces derive from the node's key, so they outlast a crash.
-//! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is kept,
-//!   since it helps with that one NAT, and [`RouterReport::double_nat`] is set; but there is no [`Event::Mapped`].
-//!   miniupnpd maps nothing there, and reports a connection without an address.
+//! - Leases are finite, renewed halfway through, and released at shutdown. With PCP and NAT-PMP, the epoch in
+//!   responses and multicast announcements reveals a restart of the gateway. UPnP mappings are renewed every
+//!   ten minutes.
+//! - PCP requires a mapping's nonce to change it. Nonces derive from the node's key, so they survive a crash.
+//! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is
+//!   kept, since it helps with that one NAT, and [`RouterReport::double_nat`] is set, but there is no
+//!   [`Event::Mapped`]. miniupnpd maps nothing in that case, and reports a connection without an address.
 //! - A machine with a public address of its own, or without a gateway, needs no mapping.
-//! - IPv6 has no mappings, but PCP or IGD 2 opens a pinhole in the firewall for the address that this node uses.
-//! - A grant is not believed: UPnP mappings are read back, and a `Suspicion` causes an early renewal.
+//! - IPv6 has no mappings, but PCP or IGD 2 opens a pinhole in the firewall for the address that this node
+//!   uses.
+//! - Grants are not trusted: UPnP mappings are read back, and any sign of a lost mapping causes an early
+//!   renewal.
 //! - Packets go only to the default gateway and to the SSDP group on its interface. No response can redirect
 //!   requests to another host.
 //! - While nothing happens, the next renewal is the only timer.
@@ -44,6 +47,7 @@ use super::{
     report::{RouterReport, Support},
 };
 
+/// The transport protocol of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     Udp,
@@ -59,7 +63,7 @@ pub struct RequestedMapping {
     pub external: u16,
 }
 
-/// The protocols, in the order in which they are tried.
+/// The port mapping protocols, in the order in which they are tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
     Pcp,
@@ -71,6 +75,7 @@ impl Method {
     pub const ALL: [Method; 3] = [Method::Pcp, Method::NatPmp, Method::Upnp];
 }
 
+/// An event of a [`PortMapper`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The gateway forwards packets from `external` to the local port `internal`, until this is [lost](Event::Lost).
@@ -80,35 +85,38 @@ pub enum Event {
         internal: u16,
         external: SocketAddr,
         method: Method,
-        /// The end of the lease, which is renewed before.
+        /// When the lease expires. It is renewed before then.
         until: Instant,
     },
     /// The mapping no longer exists.
     Lost { protocol: Protocol, internal: u16, external: SocketAddr },
-    /// The report has changed, or is the first one.
+    /// The first report on a router, or a changed one.
     Report(RouterReport),
 }
 
 /// A sign that the gateway may have lost mappings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Suspicion {
-    /// A peer came through a relay.
+    /// A peer connected through a relay.
     Relayed,
     /// A peer could not dial a port at this address, which peers have reached before.
     Unreached(IpAddr),
-    /// The UPnP device announces itself differently than before.
+    /// The UPnP device's announcements have changed, which suggests a restart.
     Restarted,
 }
 
 /// A request to the driver.
 enum Command {
+    /// Look up the gateway and request all mappings again.
     Restart,
+    /// Renew the mappings early.
     Check(Suspicion),
 }
 
-/// The configuration.
+/// Configuration of a [`PortMapper`].
 #[derive(Clone, Debug)]
 pub struct Config {
+    /// The protocols to try, in order.
     pub methods: Vec<Method>,
     /// The requested lifetime of a mapping, in whole seconds.
     pub lease: Duration,
@@ -122,22 +130,25 @@ impl Default for Config {
     }
 }
 
-/// Maps the requested ports and renews their mappings. See the module.
+/// The handle of a task that maps the requested ports and renews their mappings.
 pub struct PortMapper {
     wanted: Sender<Vec<RequestedMapping>>,
-    /// Channels of boxes share their code.
+    /// The messages are boxed so that these channels share their machine code with other channels of boxes.
     commands: Sender<Box<Command>>,
     events: Receiver<Box<Event>>,
 }
 
 impl PortMapper {
-    /// Also returns a future to spawn. It ends after [`PortMapper::stop`], or when the mapper is dropped, after it has
-    /// released the mappings as far as the gateway responds within [`limits::PORTMAP_RELEASE`].
+    /// Creates a mapper, and the future that the caller must spawn.
+    ///
+    /// After [`PortMapper::stop`], or when the mapper is dropped, the future releases the mappings and
+    /// completes. It waits at most [`limits::PORTMAP_RELEASE`] for the gateway.
     pub fn new(config: Config) -> (Self, impl Future<Output = ()> + Send + 'static) {
         Self::with_secret(config, None)
     }
 
-    /// A mapper with the `secret` of an earlier one can change the mappings that it has left. `None`: a random one.
+    /// Like [`Self::new`], with the secret from which PCP nonces derive, or `None` for a random one. A mapper
+    /// with the same secret as an earlier one can take over its mappings.
     fn with_secret(
         config: Config,
         secret: Option<pcp::Secret>,
@@ -148,8 +159,8 @@ impl PortMapper {
         (Self { wanted, commands, events }, Driver::new(config, secret, receiver, commanded, sender).run())
     }
 
-    /// Sets the ports to map, in place of the earlier ones. Ignores those beyond [`limits::PORTMAP_MAPPINGS`]. Without
-    /// this call, no request is sent.
+    /// Replaces the list of ports to map. Ignores entries beyond [`limits::PORTMAP_MAPPINGS`]. No request is
+    /// sent before the first call.
     pub fn want(&self, mut wanted: Vec<RequestedMapping>) {
         if wanted.len() > limits::PORTMAP_MAPPINGS {
             logs::warn!("the router is asked for the first {} ports only", limits::PORTMAP_MAPPINGS);
@@ -161,22 +172,23 @@ impl PortMapper {
 
     /// Requests all mappings again, as after a change of the gateway.
     pub fn restart(&self) {
-        // In a full queue, this replaces a command that it makes needless.
+        // If the queue is full, this replaces another command, which the restart makes unnecessary.
         let _ = self.commands.force_send(Box::new(Command::Restart));
     }
 
+    /// Reports a sign that mappings may be lost, which causes an early renewal.
     fn check(&self, doubt: Suspicion) {
         // A full queue causes a renewal anyway.
         let _ = self.commands.try_send(Box::new(Command::Check(doubt)));
     }
 
-    /// The next event; `None` if the future has ended.
+    /// Waits for the next event. Returns `None` once the future has completed.
     pub async fn next(&self) -> Option<Event> {
         self.events.recv().await.ok().map(|event| *event)
     }
 
-    /// Releases the mappings. Takes at most [`limits::PORTMAP_RELEASE`] if the future runs. A mapping that is not
-    /// released by then ends with its lease.
+    /// Releases the mappings. Takes at most [`limits::PORTMAP_RELEASE`] if the future is running. Mappings
+    /// that are not released by then expire with their lease.
     pub async fn stop(self) {
         self.wanted.close();
         let drained = async { while self.events.recv().await.is_ok() {} };

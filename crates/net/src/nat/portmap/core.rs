@@ -1,11 +1,11 @@
-//! The requests to one gateway. No I/O: datagrams and results are the input, [`GatewayAction`]s the output, `now` is an
-//! argument.
+//! The state machine that requests and renews mappings at one gateway. It does no I/O: the driver passes in
+//! datagrams, results of UPnP jobs and the time, and executes the resulting [`GatewayAction`]s.
 //!
-//! One protocol is in use at a time. A protocol without any response is given up after a few quick requests, and the
-//! next one is tried. With a protocol that has worked, requests are repeated at growing intervals until a lease ends;
-//! then all protocols are tried again.
+//! One *method* (PCP, NAT-PMP or UPnP) is in use at a time. If a method gets no response to a few quick
+//! requests, the next one is tried. With a method that has worked, requests are retransmitted at growing
+//! intervals until a lease expires; then all methods are tried again.
 //!
-//! Whatever the gateway sends, the number of requests is limited: see [`REQUESTS`] and [`Spacing`].
+//! The number of requests is limited, whatever the gateway sends: see [`REQUESTS`] and [`Spacing`].
 
 mod epoch;
 mod replies;
@@ -35,13 +35,13 @@ use super::{
 };
 use crate::{nat::limits, scope, unspecified};
 
-/// Between the requests that follow the quick ones.
+/// Backoff between the retransmissions that follow the quick ones.
 const RETRY: Backoff = Backoff { first: limits::PORTMAP_RETRY[0], most: limits::PORTMAP_RETRY[1] };
 
-/// Between rounds in which no method works.
+/// Backoff between rounds in which no method works.
 const PAUSE: Backoff = Backoff { first: limits::PORTMAP_PAUSE, most: limits::PORTMAP_RETRY[1] };
 
-/// The datagrams to one gateway.
+/// Rate limit for datagrams to one gateway.
 const REQUESTS: Rate =
     Rate { burst: limits::PORTMAP_REQUEST_BURST, interval: limits::PORTMAP_REQUEST_INTERVAL };
 
@@ -50,42 +50,45 @@ const REQUESTS: Rate =
 pub(super) enum GatewayAction {
     /// Send this datagram to the gateway.
     Send(Vec<u8>),
-    /// Run this job and return its result. There is one job at a time.
+    /// Run this UPnP job, and pass its result to [`GatewayCore::handle_job`]. Only one job runs at a time.
     Job(upnp::Job),
     Event(Event),
 }
 
+/// The mappings at one gateway, and the progress of their requests.
 pub(super) struct GatewayCore {
     methods: Vec<Method>,
-    /// The index of the method in use. Beyond the end: all methods have failed.
+    /// The index of the method in use. Out of range once all methods have failed.
     at: usize,
-    /// The gateway supports this method.
+    /// Whether the method in use has granted a mapping.
     is_supported: bool,
-    /// A response came after its method was given up. From then on, methods have more time.
+    /// Whether a response has arrived after its method was abandoned. If so, methods get more time.
     is_slow: bool,
-    /// The requested lifetime. Unit: seconds.
+    /// The requested lifetime in seconds.
     lease: u32,
     gateway: IpAddr,
+    /// The local address from which the gateway is reached.
     own: IpAddr,
     secret: Secret,
     rng: Rng,
-    /// The requested mappings, and as many that are to be deleted.
+    /// The requested mappings, with room for as many that await deletion.
     mappings: heapless::Vec<Mapping, { 2 * limits::PORTMAP_MAPPINGS }>,
-    /// The external address of NAT-PMP.
+    /// The gateway's external address, which NAT-PMP requests separately.
     address: Address,
     epoch: Epoch,
-    /// Renewals after restarts that the epoch reveals.
+    /// Spaces out the renewals that apparent restarts and failed reachability tests cause.
     restarts: Spacing,
-    /// Renewals after peers came through a relay.
+    /// Spaces out the renewals that relayed connections cause.
     relayed: Spacing,
+    /// The token bucket for [`REQUESTS`].
     requests: Option<Bucket>,
-    /// The mapping of the job under way.
+    /// The protocol and internal port of the mapping whose UPnP job is running.
     job_for: Option<(Protocol, u16)>,
-    /// How often all methods have failed.
+    /// Number of consecutive rounds in which all methods failed.
     failures: u32,
     /// When to try all methods again.
     resume: Option<Instant>,
-    /// Until when a gateway that has granted nothing refuses to.
+    /// When the refusal expires, if the gateway has refused a request before granting anything.
     refused_until: Option<Instant>,
     /// When the latest restart was announced.
     announced: Option<Instant>,
@@ -100,23 +103,26 @@ struct Mapping {
     requested: RequestedMapping,
     nonce: Nonce,
     grant: Option<Grant>,
-    /// To be deleted at the gateway, and then removed.
+    /// Whether the mapping is to be deleted at the gateway, and then removed from the list.
     is_unwanted: bool,
     /// When to send the next request. `None` while a job is under way.
     due: Option<Instant>,
-    /// Requests since the last response.
+    /// Number of requests since the last response.
     tries: u32,
-    /// How long the gateway is trusted to keep the mapping, whatever it grants.
+    /// Maximum time until the next renewal, whatever lifetime the gateway grants. It is short after the
+    /// gateway has dropped a mapping early.
     trust: Duration,
 }
 
+/// A mapping that the gateway has granted.
 struct Grant {
     external: SocketAddr,
     until: Instant,
-    /// It was published as [`Event::Mapped`].
+    /// Whether the grant was published as [`Event::Mapped`].
     is_published: bool,
 }
 
+/// The external address according to NAT-PMP, and the state of the request for it.
 #[derive(Default)]
 struct Address {
     known: Option<IpAddr>,
@@ -126,7 +132,7 @@ struct Address {
 }
 
 impl GatewayCore {
-    /// Requests leases of so many seconds from `gateway`, which is reached from the local address `own`.
+    /// Creates the state for `gateway`, which is reached from the local address `own`. `lease` is in seconds.
     pub(super) fn new(
         methods: Vec<Method>,
         lease: u32,
@@ -166,12 +172,12 @@ impl GatewayCore {
         core
     }
 
-    /// The next action, if any.
+    /// Returns the next action for the driver.
     pub(super) fn poll(&mut self) -> Option<GatewayAction> {
         self.actions.pop_front()
     }
 
-    /// When to call [`GatewayCore::handle_timeout`].
+    /// Returns when to call [`GatewayCore::handle_timeout`] next.
     pub(super) fn timeout(&self) -> Option<Instant> {
         if self.resume.is_some() {
             return self.resume;
@@ -186,7 +192,8 @@ impl GatewayCore {
         ends.chain(requests).chain(self.address.due).min()
     }
 
-    /// Sets the requested mappings, in place of the earlier ones.
+    /// Replaces the list of requested mappings. Mappings that are no longer listed will be deleted at the
+    /// gateway.
     pub(super) fn set_wanted(&mut self, wanted: &[RequestedMapping], now: Instant) {
         for mapping in &mut self.mappings {
             let stays = wanted.iter().any(|other| is_same(other, &mapping.requested));
@@ -210,12 +217,13 @@ impl GatewayCore {
         self.handle_timeout(now);
     }
 
-    /// Whether all mappings are released, as far as the gateway responds.
+    /// Whether all mappings have been released, or given up because the gateway does not respond.
     pub(super) fn is_released(&self) -> bool {
         self.mappings.is_empty()
     }
 
-    /// The gateway is no longer used: all its mappings are lost.
+    /// Stops using the gateway. Returns the remaining events, with an [`Event::Lost`] for each published
+    /// mapping.
     pub(super) fn abandon(mut self) -> impl Iterator<Item = Event> {
         self.lose_all();
         self.actions.into_iter().filter_map(|action| match action {
@@ -224,6 +232,8 @@ impl GatewayCore {
         })
     }
 
+    /// Expires leases, sends the requests that are due, and falls back to the next method if the current one
+    /// is silent.
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         if self.resume.is_some_and(|resume| resume <= now) {
             self.restart(now);
@@ -233,7 +243,8 @@ impl GatewayCore {
             // The gateway did not renew the mapping within half of the lease.
             self.restart(now);
         }
-        // Remove mappings that were never granted, and those whose deletion the gateway does not acknowledge.
+        // Remove unwanted mappings that were never granted, or whose deletion the gateway does not
+        // acknowledge.
         let patience = limits::PORTMAP_QUICK.len() as u32;
         let is_active = self.resume.is_none();
         let job_for = self.job_for;
@@ -252,7 +263,7 @@ impl GatewayCore {
         self.publish_report();
     }
 
-    /// A datagram from the gateway's port.
+    /// Handles a datagram from the gateway's PCP and NAT-PMP port.
     pub(super) fn handle_datagram(&mut self, bytes: &[u8], now: Instant) {
         self.return_to_method_of(bytes, now);
         match self.method() {
@@ -273,17 +284,18 @@ impl GatewayCore {
         self.handle_timeout(now);
     }
 
-    /// The gateway's port is closed.
+    /// Handles an ICMP error that reports the gateway's port as closed.
     pub(super) fn handle_unreachable(&mut self, now: Instant) {
         let closed = || Support::Refused("the port is closed".into());
-        // PCP and NAT-PMP have the same port. A gateway that has responded before is being restarted.
+        // PCP and NAT-PMP share the port, so both fail. But a gateway that has granted a mapping before is
+        // only restarting.
         while !self.is_supported && matches!(self.method(), Some(Method::Pcp | Method::NatPmp)) {
             self.next_method(closed(), now);
         }
         self.handle_timeout(now);
     }
 
-    /// A job has ended. With UPnP, this is the only input from the gateway.
+    /// Handles the result of a UPnP job. With UPnP, this is the only input from the gateway.
     pub(super) fn handle_job(&mut self, result: Result<upnp::Done, upnp::Failure>, now: Instant) {
         let Some((protocol, internal)) = self.job_for.take() else { return };
         let index = self.find(protocol, internal).filter(|_| self.method() == Some(Method::Upnp));
@@ -298,7 +310,7 @@ impl GatewayCore {
                 self.grant(index, external, lease, renewal, now);
             }
             Ok(upnp::Done::Unmapped) => self.remove(index),
-            // The mapping ends with its lease.
+            // The deletion failed, so the mapping will expire with its lease.
             Err(_) if self.mappings[index].is_unwanted => self.remove(index),
             Err(upnp::Failure::NoResponse) if !self.is_supported => self.next_method(Support::Silent, now),
             Err(upnp::Failure::Refused(why)) if !self.is_supported => {
@@ -330,7 +342,7 @@ impl GatewayCore {
         }
     }
 
-    /// Sends the requests that are due. `false`: the method has failed.
+    /// Sends the requests that are due. Returns `false` if the method has timed out.
     fn send_requests(&mut self, method: Method, now: Instant) -> bool {
         // The external address is requested first, and again with each renewal, since it may have changed.
         let needs_address = self.mappings.iter().any(|mapping| {
@@ -370,7 +382,7 @@ impl GatewayCore {
         true
     }
 
-    /// `false`: the rate limit does not allow this request now.
+    /// Queues a request. Returns `false`, and drops the request, if the rate limit does not allow it now.
     fn send(&mut self, request: Vec<u8>, now: Instant) -> bool {
         let is_allowed = REQUESTS.admit(&mut self.requests, now);
         if is_allowed {
@@ -379,7 +391,8 @@ impl GatewayCore {
         is_allowed
     }
 
-    /// How long to wait for a response after this number of requests, or for the rate limit if the last was not sent.
+    /// Returns how long to wait for a response after `tries` requests, or for the rate limit if the last one
+    /// was not sent.
     fn retry_delay(&mut self, is_sent: bool, tries: u32) -> Duration {
         match limits::PORTMAP_QUICK.get(tries.saturating_sub(1) as usize) {
             _ if !is_sent => limits::PORTMAP_REQUEST_INTERVAL,
@@ -388,11 +401,13 @@ impl GatewayCore {
         }
     }
 
+    /// Whether a method that has never worked should be abandoned after `tries` unanswered requests.
     fn has_timed_out(&self, tries: u32) -> bool {
         let more = if self.is_slow { limits::PORTMAP_SLOW_TRIES } else { 0 };
         !self.is_supported && tries >= limits::PORTMAP_QUICK.len() as u32 + more
     }
 
+    /// Encodes the PCP or NAT-PMP request that creates, renews or deletes a mapping.
     fn request(&self, method: Method, index: usize) -> Vec<u8> {
         let Mapping { requested, nonce, grant, is_unwanted, .. } = &self.mappings[index];
         let RequestedMapping { protocol, internal, external } = *requested;
@@ -409,6 +424,7 @@ impl GatewayCore {
         pcp::Map { nonce: *nonce, protocol, internal, external, lifetime, client: self.own }.encode()
     }
 
+    /// Starts the UPnP job for a mapping, unless another job is running.
     fn begin_job(&mut self, index: usize) {
         let mapping = &mut self.mappings[index];
         if self.job_for.is_some() {
@@ -425,7 +441,8 @@ impl GatewayCore {
         self.actions.push_back(GatewayAction::Job(job));
     }
 
-    /// Checks the gateway's epoch. After a restart, all mappings are lost except the one that was just granted.
+    /// Checks the epoch of a response. If it shows a restart, renews all mappings except `fresh`, which was
+    /// just granted.
     fn on_epoch(&mut self, epoch: u32, fresh: Option<usize>, now: Instant) {
         if !self.epoch.update(epoch, now) {
             logs::debug!("the gateway was restarted, or its clock is wrong");
@@ -434,6 +451,7 @@ impl GatewayCore {
         }
     }
 
+    /// Moves the renewal of each granted mapping forward to `at`, except for the one at index `but`.
     fn renew_all(&mut self, at: Instant, but: Option<usize>) {
         for (index, mapping) in self.mappings.iter_mut().enumerate() {
             if mapping.grant.is_some() && Some(index) != but && mapping.due.is_some_and(|due| at < due) {
@@ -443,10 +461,11 @@ impl GatewayCore {
         }
     }
 
-    /// The gateway granted a mapping for so many seconds. The renewal is due at half of that, or after `most`.
+    /// Records that the gateway granted a mapping for `seconds`. The renewal is due after half of that time,
+    /// but after `most` at the latest.
     ///
-    /// Some gateways grant 0 seconds where they mean no end. The mapping counts for as long as was requested, and is
-    /// renewed as often as one of UPnP, in case that it did end.
+    /// Some gateways grant 0 seconds to mean "unlimited". Such a mapping is assumed to last as long as
+    /// requested, and is renewed as often as a UPnP mapping, in case it did expire.
     fn grant(
         &mut self,
         index: usize,
@@ -480,6 +499,7 @@ impl GatewayCore {
         self.set_grant(index, external, lease.max(renewal + limits::PORTMAP_RETRY[0]), now);
     }
 
+    /// Stores a grant, and publishes it if its address is public and the mapping is still wanted.
     fn set_grant(&mut self, index: usize, external: SocketAddr, lease: Duration, now: Instant) {
         let before = self.mappings[index].grant.as_ref().map(|grant| grant.external);
         if before.is_some_and(|before| before != external) {
@@ -501,8 +521,8 @@ impl GatewayCore {
         self.report.double_nat = scope::is_local(ip);
     }
 
-    /// The gateway supports the protocol, but refuses this request for so many seconds. If it has granted nothing yet,
-    /// another protocol may do better.
+    /// Handles a refusal of a mapping that is valid for `seconds`. If this method has granted nothing yet,
+    /// tries the next one.
     fn refuse(&mut self, index: usize, why: &str, seconds: u32, now: Instant) {
         let [least, most] = limits::PORTMAP_ERROR;
         let until = now + Duration::from_secs(seconds.into()).clamp(least, most);
@@ -518,7 +538,8 @@ impl GatewayCore {
         mapping.due = Some(until);
     }
 
-    /// The method in use does not work, for the reason `why`. Tries the next one.
+    /// Records why the current method failed, and tries the next one. After the last one, schedules a new
+    /// round.
     fn next_method(&mut self, why: Support, now: Instant) {
         if let Some(method) = self.method() {
             *self.report.support(method) = why;
@@ -537,6 +558,7 @@ impl GatewayCore {
         self.begin(0, now);
     }
 
+    /// Switches to the method with this index, and makes all requests due.
     fn begin(&mut self, at: usize, now: Instant) {
         self.at = at;
         self.is_supported = false;
@@ -565,6 +587,7 @@ impl GatewayCore {
         self.report.double_nat &= self.report.external.take().is_none();
     }
 
+    /// Drops the grant of a mapping, and emits [`Event::Lost`] if it was published.
     fn lose(&mut self, index: usize) {
         let mapping = &mut self.mappings[index];
         let Some(Grant { external, is_published: true, .. }) = mapping.grant.take() else { return };
@@ -585,7 +608,7 @@ fn is_same(a: &RequestedMapping, b: &RequestedMapping) -> bool {
     a.protocol == b.protocol && a.internal == b.internal
 }
 
-/// How long to wait for a response after this number of requests, counted from the first of the long delays.
+/// Returns the timeout after `tries` requests, not counting the quick ones.
 fn long_delay(tries: u32, rng: &mut Rng) -> Duration {
     jitter(RETRY.nth(tries.saturating_sub(1)), rng)
 }

@@ -1,5 +1,5 @@
-//! The sockets, jobs and timers of the [`GatewayCore`]s: there is one core for each IP family with a gateway that may
-//! map ports.
+//! The task behind a [`PortMapper`](super::PortMapper). It looks up the default gateways, watches for route
+//! changes, and runs a [`GatewayCore`] for each IP family whose gateway may map ports.
 
 mod link;
 
@@ -31,27 +31,28 @@ use crate::{nat::limits, transport::netlink::routes::Changes};
 pub(super) struct Driver {
     config: Config,
     secret: Secret,
-    /// The lists of ports to map. Its end means that all mappings are to be released.
+    /// The lists of ports to map. When this stream ends, all mappings are released.
     receiver: BoxStream<'static, Vec<RequestedMapping>>,
     commands: BoxStream<'static, Box<Command>>,
     events: Sender<Box<Event>>,
     wanted: Vec<RequestedMapping>,
-    /// The next change of routes. `None` while a lookup is due: however many changes there are until then, they cost
-    /// nothing.
+    /// The subscription to route changes. `None` while a lookup is scheduled, so that further changes cost
+    /// nothing until then.
     changes: Option<Changes>,
     /// When to look up the gateway.
     lookup_due: Option<Instant>,
-    /// The earliest time for the lookup after that.
+    /// The earliest time for the next lookup.
     lookup_after: Instant,
-    /// Lookups while the gateway changes.
+    /// Spaces out lookups while the gateway keeps changing.
     moves: Spacing,
     /// The latest routes of IPv4 and IPv6.
     routes: [Option<Route>; 2],
+    /// The state machine and sockets for the gateways of IPv4 and IPv6.
     links: [Option<GatewayLink>; 2],
     timer: Delay,
 }
 
-/// An input of the driver.
+/// An event that wakes the driver.
 enum Input {
     SetWanted(Vec<RequestedMapping>),
     Stop,
@@ -118,7 +119,7 @@ impl Driver {
                 }
                 Input::RoutesChanged => {
                     self.changes = None;
-                    // Not delayed by later changes, which may never end.
+                    // Later changes do not postpone the lookup, since they may never stop.
                     self.lookup_due = Some(self.lookup_after.max(Instant::now() + limits::PORTMAP_SETTLE));
                 }
                 Input::LinkReady => {}
@@ -136,7 +137,8 @@ impl Driver {
         }
     }
 
-    /// Carries out the actions of the cores. `false`: the receiver of events was dropped.
+    /// Executes the cores' actions, and forwards their events. Returns `false` if the event receiver was
+    /// dropped.
     async fn flush(&mut self) -> bool {
         for link in self.links.iter_mut().flatten() {
             for event in link.run_actions() {
@@ -189,10 +191,10 @@ impl Driver {
         }
     }
 
-    /// Looks up the gateway, and waits for the next change.
+    /// Looks up the gateways, and subscribes to route changes.
     async fn look_up(&mut self, now: Instant) {
         let begun = processor_time();
-        // First, so that no change after the lookup is missed.
+        // Subscribe first, so that no change after the lookup is missed.
         let changes = Changes::new().inspect_err(|error| logs::debug!("changes of routes: {error}"));
         let routes = routes().inspect_err(|error| logs::warn!("cannot look up the gateway: {error}"));
         let took = processor_time().saturating_sub(begun);
@@ -205,7 +207,7 @@ impl Driver {
         }
     }
 
-    /// Starts again for each route that has changed.
+    /// Replaces the link of each IP family whose route has changed.
     async fn on_routes(&mut self, routes: [Route; 2]) {
         for (index, route) in routes.into_iter().enumerate() {
             if self.routes[index] == Some(route) {
@@ -233,6 +235,7 @@ impl Driver {
         }
     }
 
+    /// Creates the link to a route's gateway. Returns `None` if no mapping is needed or allowed there.
     fn connect(&self, route: &Route) -> io::Result<Option<GatewayLink>> {
         let Some((gateway, own)) = route.needed() else { return Ok(None) };
         // IPv6 has no NAT-PMP.
@@ -247,6 +250,7 @@ impl Driver {
         GatewayLink::new(core, gateway, own, route.interface).map(Some)
     }
 
+    /// Deletes all mappings, and waits until the gateways have confirmed that or timed out.
     async fn release(&mut self) {
         self.lookup_due = None;
         self.links.iter_mut().flatten().for_each(|link| link.core.set_wanted(&[], Instant::now()));
@@ -269,8 +273,9 @@ impl Driver {
     }
 }
 
-/// Other hosts in the local network must not be able to guess nonces. fastrand's own seed consists of the time and a
-/// thread number; that of a [`RandomState`](std::hash::RandomState) comes from the kernel.
+/// Returns a generator with a seed from the kernel, by way of [`RandomState`](std::hash::RandomState). Other
+/// hosts in the local network must not be able to guess nonces, and fastrand's own seed is only the time and
+/// a thread number.
 fn rng() -> fastrand::Rng {
     use std::hash::{BuildHasher, Hasher, RandomState};
     fastrand::Rng::with_seed(RandomState::new().build_hasher().finish())

@@ -1,4 +1,5 @@
-//! NAT Port Mapping Protocol (RFC 6886). No I/O.
+//! Encodes requests and decodes responses of the NAT Port Mapping Protocol (RFC 6886). Section numbers refer
+//! to that RFC.
 
 use std::net::Ipv4Addr;
 
@@ -11,7 +12,7 @@ pub(super) const ADDRESS: [u8; 2] = [0, 0];
 pub(super) enum Reply {
     /// The response to [`ADDRESS`]; also the announcement of a restart (section 3.2.1).
     Address { epoch: u32, ip: Ipv4Addr },
-    /// The response to [`map`]: the external port, and its lifetime. Unit: seconds.
+    /// The response to [`map`], with the external port and its lifetime in seconds.
     Mapped { epoch: u32, protocol: Protocol, internal: u16, external: u16, lifetime: u32 },
     /// The error response to a request with this opcode, with a result code of section 3.5.
     Failed { opcode: u8, code: u16 },
@@ -29,7 +30,7 @@ pub(super) fn opcode(protocol: Protocol) -> u8 {
     }
 }
 
-/// A request for a mapping (section 3.3). To delete it, lifetime and external port are 0 (section 3.4).
+/// Encodes a request for a mapping (section 3.3). A lifetime and external port of 0 delete it (section 3.4).
 pub(super) fn map(protocol: Protocol, internal: u16, external: u16, lifetime: u32) -> Vec<u8> {
     let mut bytes = vec![0, opcode(protocol), 0, 0];
     bytes.extend(internal.to_be_bytes());
@@ -50,7 +51,7 @@ pub(super) fn name(code: u16) -> &'static str {
     }
 }
 
-/// `None` if it is not a response.
+/// Decodes a response. Returns `None` for anything else.
 pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
     let (&[version, opcode, c0, c1], rest) = bytes.split_first_chunk()?;
     if version != 0 || opcode & RESPONSE == 0 {

@@ -1,4 +1,5 @@
-//! Port Control Protocol, version 2 (RFC 6887): the MAP opcode, and the announcement of a restart. No I/O.
+//! Encodes requests and decodes responses of the Port Control Protocol, version 2 (RFC 6887). Only the MAP
+//! opcode and restart announcements are supported. Section numbers refer to that RFC.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -15,10 +16,11 @@ pub(super) const ANNOUNCEMENTS: u16 = 5350;
 /// Proves that a request to change a mapping comes from the host that created it.
 pub(super) type Nonce = [u8; 12];
 
-/// What nonces derive from.
+/// The secret from which nonces are derived.
 pub(super) type Secret = [u8; 32];
 
-/// The nonce of a mapping, which other hosts cannot guess, and which differs for each gateway (section 11.1).
+/// Derives the nonce of a mapping. Other hosts cannot guess it, and it differs for each gateway (section
+/// 11.1).
 pub(super) fn nonce(secret: &Secret, gateway: IpAddr, protocol: Protocol, internal: u16) -> Nonce {
     let [high, low] = internal.to_be_bytes();
     let hash = sha256([&secret[..], &octets(gateway), &[protocol.number(), high, low]].concat());
@@ -32,7 +34,7 @@ pub(super) struct Map {
     pub(super) internal: u16,
     /// The preferred external address; unspecified and 0 for any.
     pub(super) external: SocketAddr,
-    /// Unit: seconds.
+    /// The requested lifetime in seconds.
     pub(super) lifetime: u32,
     /// The local address, which the gateway compares with the source of the request.
     pub(super) client: IpAddr,
@@ -43,7 +45,7 @@ pub(super) struct Map {
 pub(super) struct Mapped {
     /// The result code (section 7.4). 0: success.
     pub(super) code: u8,
-    /// How long the mapping or the error lasts. Unit: seconds.
+    /// How long the mapping or the error lasts, in seconds.
     pub(super) lifetime: u32,
     pub(super) epoch: u32,
     pub(super) nonce: Nonce,
@@ -55,7 +57,7 @@ pub(super) struct Mapped {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     Mapped(Mapped),
-    /// The gateway was restarted so many seconds ago (section 14.1).
+    /// The gateway restarted `epoch` seconds ago (section 14.1).
     Announced {
         epoch: u32,
     },
@@ -67,7 +69,7 @@ const VERSION: u8 = 2;
 const RESPONSE: u8 = 0x80;
 const ANNOUNCE: u8 = 0;
 const MAP: u8 = 1;
-/// The longest message (section 7). Unit: bytes.
+/// Maximum size of a message in bytes (section 7).
 const LONGEST: usize = 1100;
 
 const UNSUPP_VERSION: u8 = 1;
@@ -95,7 +97,7 @@ pub(super) fn name(code: u8) -> &'static str {
 }
 
 impl Map {
-    /// Sections 7.1 and 11.1.
+    /// Encodes the request (sections 7.1 and 11.1).
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![VERSION, MAP, 0, 0];
         bytes.extend(self.lifetime.to_be_bytes());
@@ -109,7 +111,7 @@ impl Map {
     }
 }
 
-/// Sections 7.2 and 11.1. `None` if it is not a response.
+/// Decodes a response (sections 7.2 and 11.1). Returns `None` for anything else.
 pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
     let (&[version, opcode, ..], _) = bytes.split_first_chunk::<2>()?;
     if opcode & RESPONSE == 0 || bytes.len() > LONGEST {

@@ -1,4 +1,4 @@
-//! One port mapping as a test, for `warren nat`.
+//! Tests the router for the `warren nat` command, by requesting one port mapping and releasing it again.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::nat::{
     report::{RouterReport, Support},
 };
 
-/// Requests a mapping of a UDP port, to learn which protocols the routers of IPv4 and IPv6 support. Takes about `time`.
+/// Requests a mapping of a UDP port, to learn which protocols the routers of IPv4 and IPv6 support. Waits for
+/// about `time` at most.
 pub async fn probe(port: u16, executor: &Executor<'static>, time: Duration) -> Vec<RouterReport> {
     let (mapper, future) = PortMapper::new(Config::default());
     let task = task::spawn(executor, future);

@@ -1,4 +1,5 @@
-//! The route to the Internet: the gateway of each family, and the local address of the route.
+//! Looks up the default gateway and the local source address of each IP family, so that the port mapping
+//! driver knows where to send its requests, and whether a mapping is needed at all.
 
 use std::{
     io,
@@ -11,22 +12,22 @@ use crate::{
     transport::netlink::{Gateway, routes::gateways, without::source},
 };
 
-/// The route of one family.
+/// The default route of one IP family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Route {
     pub(super) is_ipv6: bool,
     /// The PCP port of the gateway, with the scope ID if the address needs one.
     pub(super) gateway: Option<SocketAddr>,
-    /// The local address for the Internet.
+    /// The source address of packets to the Internet.
     pub(super) own: Option<IpAddr>,
     /// The index of the interface to the gateway, or 0.
     pub(super) interface: u32,
 }
 
-/// The current routes of IPv4 and IPv6.
+/// Returns the current routes of IPv4 and IPv6.
 ///
 /// # Errors
-/// Those of the kernel, see [`gateways`].
+/// If the kernel's routes cannot be read; see [`gateways`].
 pub(super) fn routes() -> io::Result<[Route; 2]> {
     let [v4, v6] = gateways()?;
     Ok([Route::new(false, v4), Route::new(true, v6)])
@@ -42,7 +43,9 @@ impl Route {
             }
             IpAddr::V6(ip) => (ip, pcp::PORT).into(),
         });
-        // An IPv6 gateway has a link-local address, for which the kernel selects another source address.
+        // An IPv6 gateway has a link-local address, for which the kernel would select a different source
+        // address. So ask for the source towards a documentation address, as without a gateway. No packet is
+        // sent.
         let destination = gateway.filter(|_| !is_ipv6).unwrap_or(match is_ipv6 {
             false => (Ipv4Addr::new(192, 0, 2, 1), pcp::PORT).into(),
             true => (Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), pcp::PORT).into(),
@@ -50,13 +53,14 @@ impl Route {
         Self { is_ipv6, gateway, own: source(destination).ok(), interface }
     }
 
-    /// The gateway and the local address, if a mapping is needed.
+    /// Returns the gateway and the local address if a mapping is needed: for a private IPv4 address, or for a
+    /// public IPv6 address, which needs a pinhole.
     pub(super) fn needed(&self) -> Option<(SocketAddr, IpAddr)> {
         let own = self.own.filter(|own| scope::is_public(*own) == self.is_ipv6)?;
         Some((self.gateway?, own))
     }
 
-    /// The report for a family without mappings.
+    /// Returns the report for a family in which no mappings are requested.
     pub(super) fn report(&self) -> RouterReport {
         let is_public = self.own.is_some_and(scope::is_public);
         RouterReport {

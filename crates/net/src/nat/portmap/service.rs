@@ -1,4 +1,5 @@
-//! Port mapping for a node: from its listen addresses to external addresses.
+//! Connects a [`PortMapper`] to the node: requests a mapping for each listen port, and turns granted mappings
+//! into external addresses.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -12,7 +13,7 @@ use crate::{
     scope,
 };
 
-/// The mappings at the router.
+/// The node's interface to port mapping.
 pub struct PortMapping {
     /// `None` if no peers from the Internet are expected, or the operator disabled it.
     mapper: Option<PortMapper>,
@@ -60,19 +61,19 @@ impl PortMapping {
         }
     }
 
-    /// This machine has slept: leases may have ended in the meantime.
+    /// Requests all mappings again after the machine has slept, since their leases may have expired.
     pub fn on_wake(&self) {
         if let Some(mapper) = &self.mapper {
             mapper.restart();
         }
     }
 
-    /// A peer came through a relay, perhaps because a mapping is gone.
+    /// Renews the mappings early, because a peer connected through a relay. A mapping may have been lost.
     pub fn on_relayed(&self) {
         self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Relayed));
     }
 
-    /// A mapped port at this address was reachable, and has now failed a test.
+    /// Renews the mappings early, because a mapped port at `ip` that used to be reachable has failed a test.
     pub fn on_unreached(&self, ip: IpAddr) {
         self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Unreached(ip)));
     }
@@ -91,7 +92,7 @@ impl PortMapping {
         }
     }
 
-    /// Returns what the event means for the node.
+    /// Handles an event from [`Self::next`], and returns the resulting action for the node.
     pub fn on_event(&mut self, event: Event) -> Option<Action> {
         match event {
             Event::Mapped { protocol, external, method, .. } => {
@@ -115,6 +116,7 @@ impl PortMapping {
     }
 }
 
+/// Returns the mapping that a listen address needs, if any.
 fn mapping_for(addr: &Multiaddr) -> Option<RequestedMapping> {
     scope::ip_of(addr).filter(|ip| !ip.is_loopback())?;
     let (protocol, internal) = addr.iter().find_map(|part| match part {

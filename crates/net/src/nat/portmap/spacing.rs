@@ -1,10 +1,12 @@
-//! Spaces out reactions that may trigger themselves. Pure.
+//! Backoff for reactions that may trigger themselves, such as a renewal whose response looks like another
+//! restart of the gateway.
 
 use std::time::{Duration, Instant};
 
 use warren_base::backoff::Backoff;
 
-/// Spaces out reactions: the first one comes at once, and those that follow each other are further and further apart.
+/// Spaces out reactions: the first is immediate, and those that follow in quick succession are delayed more
+/// and more.
 ///
 /// Some gateways have a clock that is random, counts milliseconds or runs backwards. Each of their responses looks like a
 /// restart, whose renewals cause more responses.
@@ -15,15 +17,15 @@ pub(super) struct Spacing {
 }
 
 impl Spacing {
-    /// With the shortest and the longest pause.
+    /// Creates a spacing from the shortest and the longest pause.
     pub(super) fn new([first, most]: [Duration; 2]) -> Self {
         Self { pauses: Backoff { first, most }, last: None }
     }
 
-    /// When to react to an event that is noticed now.
+    /// Records an event that is noticed now, and returns when to react to it.
     pub(super) fn reaction_to(&mut self, now: Instant) -> Instant {
         let (at, pause) = match self.last {
-            // That reaction is still to come.
+            // The previous reaction is still pending, and covers this event too.
             Some((at, pause)) if now < at => (at, pause),
             Some((at, pause)) if now < at + 2 * pause => (now.max(at + pause), self.pauses.after(pause)),
             _ => (now, self.pauses.first),

@@ -1,10 +1,11 @@
-//! UPnP Internet Gateway Devices, versions 1 and 2: finds the gateway's service by SSDP and calls its actions by SOAP.
+//! The client for UPnP Internet Gateway Devices (IGD), versions 1 and 2. It finds the gateway's service by
+//! SSDP, and calls its actions by SOAP. The port mapping driver runs one `Job` at a time.
 //!
-//! Gateways respond in many ways that the standards do not know. Whatever can be understood is accepted, and a request
-//! that is refused is varied.
+//! Gateways deviate from the standards in many ways. So the client accepts whatever it can understand, and
+//! retries a rejected request with other parameters.
 //!
-//! No response is trusted. No other host than the gateway is contacted, whatever addresses the
-//! responses have; redirects are not followed; sizes, counts and times are limited.
+//! No response is trusted. Only the gateway is contacted, whatever addresses the responses contain. Redirects
+//! are not followed, and sizes, counts and times are limited.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -29,9 +30,10 @@ use self::{http::Url, ssdp::Search};
 use super::Protocol;
 use crate::{nat::limits, scope};
 
+/// An operation at the gateway, which may take several HTTP requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
-    /// `lease`: the lifetime. Unit: seconds.
+    /// Add or renew a mapping for `lease` seconds.
     Map {
         protocol: Protocol,
         internal: u16,
@@ -44,9 +46,11 @@ pub(super) enum Job {
     },
 }
 
+/// The result of a successful [`Job`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Done {
-    /// `permanent`: the gateway does not support leases. `was_swept`: it had lost the mapping since the last job.
+    /// The mapping exists. `permanent` is true if the gateway does not support leases, and `was_swept` if it
+    /// had lost the mapping since the last job.
     Mapped {
         external: SocketAddr,
         lease: u32,
@@ -56,6 +60,7 @@ pub(super) enum Done {
     Unmapped,
 }
 
+/// Why a [`Job`] failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     /// There was no response.
@@ -63,18 +68,18 @@ pub(super) enum Failure {
     Refused(String),
 }
 
-/// The refusal of a gateway behind another NAT that does not report its address.
+/// The reason in [`Failure::Refused`] if the gateway is behind another NAT and does not report its address.
 pub(super) const NO_PUBLIC_ADDRESS: &str = "the gateway is connected, but has no public address";
 
-/// The network in which to search.
+/// The addresses with which to search for the gateway's service.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Network {
     pub(super) own: IpAddr,
     /// The gateway's SSDP port, with the scope ID if the address needs one.
     pub(super) gateway: SocketAddr,
-    /// The destinations of searches.
+    /// The destinations of searches: the multicast group and the gateway.
     search: [SocketAddr; 2],
-    /// An earlier search had no response, so the next ones wait longer.
+    /// Whether an earlier search had no response. If so, later ones wait longer.
     pub(super) is_slow: bool,
 }
 
@@ -97,17 +102,19 @@ impl Network {
 /// A service of the gateway that maps ports or opens pinholes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Service {
+    /// The URL for SOAP requests.
     control: Url,
-    /// As the description has it.
+    /// The service type, spelled as in the device description.
     kind: String,
-    /// The mappings that the service has listed, or the pinholes that it has opened: protocol, external port, pinhole ID.
+    /// The mappings that the service has listed, or the pinholes that it has opened, as (protocol, external
+    /// port, pinhole ID).
     entries: Vec<(Protocol, u16, u16)>,
 }
 
 impl Service {
     fn remember(&mut self, protocol: Protocol, port: u16, id: u16) {
         if self.entries.len() == 2 * limits::PORTMAP_MAPPINGS {
-            // Each renewal moves its entry to the end, so this one is not in use.
+            // Each renewal moves its entry to the end, so the first one is no longer in use.
             self.entries.remove(0);
         }
         self.entries.push((protocol, port, id));
@@ -120,7 +127,8 @@ impl Service {
     }
 }
 
-/// Runs a job with the service `known`, or searches for one. Also returns the service if it works.
+/// Runs a job with the service `known`, or searches for one first. Also returns the service to reuse for the
+/// next job, if it works.
 pub(super) async fn run(
     network: Network,
     mut known: Option<Service>,
@@ -153,10 +161,11 @@ pub(super) async fn run(
     }
 }
 
+/// Why a SOAP call failed.
 #[derive(Debug)]
 enum CallError {
     Http(http::Error),
-    /// A UPnP error.
+    /// A UPnP error code.
     Code(u16),
     Unexpected(&'static str),
 }
@@ -167,7 +176,8 @@ impl From<http::Error> for CallError {
     }
 }
 
-/// How good a kind of service is for mapping ports, if it does: the last one is the best.
+/// Ranks a service type for port mapping, as (is an IP connection, version); greater is better. Returns
+/// `None` if the service does not map ports.
 fn rank(kind: &str) -> Option<(bool, u8)> {
     let kind = kind.to_ascii_lowercase();
     let (name, version) = kind.strip_prefix("urn:schemas-upnp-org:service:")?.split_once(':')?;
@@ -218,13 +228,13 @@ async fn find(network: Network) -> Result<(Service, IpAddr), Failure> {
     fallback.ok_or(if is_connected { Failure::Refused(NO_PUBLIC_ADDRESS.into()) } else { failure })
 }
 
-/// The services of a description that map ports, the best first.
+/// Returns the services of a description that map ports or open pinholes, best first.
 fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service> {
     let mut found = xml::services(description, |kind| {
         if is_ipv6 { kind.eq_ignore_ascii_case(pinhole::SERVICE) } else { rank(kind).is_some() }
     });
     found.services.sort_by_key(|(kind, _)| Reverse(rank(kind)));
-    // Where there is a base, it may be wrong, and some gateways expect every address to be relative to the root.
+    // Try several bases for relative URLs: the stated one may be wrong, and some gateways mean the root.
     let base = found.base.and_then(|base| location.join(&base));
     let bases = [base, Some(location.clone()), Some(location.root())];
     let mut services = Vec::new();
@@ -239,7 +249,7 @@ fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service>
     services
 }
 
-/// `ip`: the external address, if it is known already.
+/// Executes a job at a service. `ip` is the external address, if a search has just returned it.
 async fn execute(
     service: &mut Service,
     network: Network,
@@ -272,8 +282,8 @@ async fn execute(
     let mut is_replaced = false;
     loop {
         mapping = map(service, mapping).await?;
-        // The response does not include the lifetime. Some gateways shorten it, and some confirm a renewal but keep the
-        // old end: only a new mapping lasts longer there.
+        // Read the mapping back, since the response does not include the lifetime. Some gateways shorten it.
+        // Others confirm a renewal but keep the old expiry, so the mapping must be deleted and added again.
         let is_late = !is_replaced && first_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
         let listed = if is_late { None } else { time_left(service, &mapping).await.left() };
         let short = listed.filter(|left| (1..lease / 2).contains(left));
@@ -313,6 +323,7 @@ async fn external_ip(service: &Service) -> Result<IpAddr, CallError> {
     }
 }
 
+/// The parameters of a request to add a mapping.
 #[derive(Clone, Copy)]
 struct UpnpMapping {
     protocol: Protocol,
@@ -322,10 +333,11 @@ struct UpnpMapping {
     own: IpAddr,
 }
 
-/// Adds a mapping, if necessary with another external port or without a lease. Returns what the gateway accepted.
+/// Adds a mapping, if necessary with another external port or without a lease. Returns the parameters that
+/// the gateway accepted.
 async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, CallError> {
-    // IGD 2 selects a free port itself. Not every gateway that reports version 2 can do that, and they refuse it in many
-    // ways.
+    // With IGD 2, the gateway selects a free port itself. Not every gateway that reports version 2 can do
+    // that, and they fail in many ways, so any error leads to the fallback below.
     if rank(&service.kind) >= Some((true, 2))
         && let Ok(response) = call(service, "AddAnyPortMapping", &arguments(&wanted)).await
     {
@@ -343,7 +355,7 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
             return Ok(attempt.mapping);
         };
         tries += 1;
-        // Some gateways do not even let a host renew its own mapping.
+        // 718 is a conflict. Some gateways do not even let a host renew its own mapping, so delete it first.
         if matches!(error, CallError::Code(718))
             && !is_own_removed
             && time_left(service, &attempt.mapping).await.left().is_some()
@@ -358,12 +370,14 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
     }
 }
 
-/// What the gateway says about a mapping to this port of this host.
+/// The state of a mapping according to the gateway.
 #[derive(Clone, Copy)]
 enum Listed {
-    /// The rest of its lease in seconds; 0 if it has no known end.
+    /// The mapping exists, with this many seconds left; 0 if it has no known expiry.
     Left(u32),
+    /// There is no such mapping, or it leads to another host or port.
     Absent,
+    /// The query failed.
     Unknown,
 }
 
@@ -373,6 +387,7 @@ impl Listed {
     }
 }
 
+/// Asks the gateway whether a mapping exists, and for how long.
 async fn time_left(service: &Service, mapping: &UpnpMapping) -> Listed {
     let key = key(mapping.protocol, mapping.external);
     let entry = match call(service, "GetSpecificPortMappingEntry", &key).await {
@@ -387,23 +402,24 @@ async fn time_left(service: &Service, mapping: &UpnpMapping) -> Listed {
     if is_own { Listed::Left(left.unwrap_or(0)) } else { Listed::Absent }
 }
 
-/// The variations of a mapping, until the gateway accepts one.
+/// The parameters to try next for a mapping that the gateway has rejected.
 struct Attempt {
     mapping: UpnpMapping,
-    /// The lease to request with another port. 0: the gateway has only permanent ones.
+    /// The lease to request with another port; 0 if the gateway supports only permanent mappings.
     lease: u32,
-    /// Another external port was tried.
+    /// Whether another external port has been tried.
     has_moved: bool,
-    /// The other ports. They are the same at each start, so that a node finds the mapping that it left in a crash.
+    /// Generates the other ports. The sequence is the same at each start, so that a node finds the mapping
+    /// that it left behind in a crash.
     ports: fastrand::Rng,
 }
 
 impl Attempt {
-    /// Changes the mapping so that the reason of this error may no longer apply. `false`: there is nothing left to try.
+    /// Changes the parameters to avoid `error`. Returns `false` if there is nothing left to try.
     fn adapt(&mut self, error: &CallError) -> bool {
         let Self { mapping, lease, has_moved, ports } = self;
         match error {
-            // Permanent leases only: see `Done::Mapped`.
+            // The gateway supports only permanent leases.
             CallError::Code(725) if mapping.lease != 0 => (mapping.lease, *lease) = (0, 0),
             // External and internal port must be the same.
             CallError::Code(724) if mapping.external != mapping.internal => {
@@ -416,7 +432,8 @@ impl Attempt {
                 *has_moved = true;
             }
             CallError::Http(http::Error::Timeout) => return false,
-            // Any other error may mean any of these.
+            // Any other error may have one of the causes above, so try without a lease, and then another
+            // port.
             _ if mapping.lease != 0 => mapping.lease = 0,
             _ if !*has_moved => {
                 mapping.external = ports.u16(1024..);
@@ -474,7 +491,8 @@ async fn call(service: &Service, action: &str, arguments: &[(&str, String)]) -> 
     }
 }
 
-/// WANIPConnection:1, section 2.4.16.4, and WANIPConnection:2, section 2.5.16.4; 701 to 703 are about pinholes.
+/// Describes a UPnP error code. See WANIPConnection:1, section 2.4.16.4, and WANIPConnection:2, section
+/// 2.5.16.4. The codes 701 to 703 are about pinholes.
 fn describe(code: u16) -> String {
     let why = match code {
         501 => "the action failed",

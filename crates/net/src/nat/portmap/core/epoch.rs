@@ -1,4 +1,5 @@
-//! The epoch of a gateway: a clock that starts again when the gateway loses its mappings.
+//! Detects gateway restarts from the *epoch* in PCP and NAT-PMP responses. The epoch counts seconds, and
+//! starts again when the gateway loses its mappings.
 
 use std::time::Instant;
 
@@ -9,8 +10,8 @@ pub(super) struct Epoch {
 }
 
 impl Epoch {
-    /// Whether `epoch` continues the latest one (RFC 6887, section 8.5; RFC 6886, section 3.6, has a rule with more
-    /// tolerance).
+    /// Whether `epoch` is consistent with the latest one and the time since (RFC 6887, section 8.5; RFC 6886,
+    /// section 3.6, has a more tolerant rule).
     pub(super) fn fits(&self, epoch: u32, now: Instant) -> bool {
         let Some((then, at)) = self.last else { return true };
         // Packets may arrive out of order, by up to a second.
@@ -22,7 +23,7 @@ impl Epoch {
         local + 2 >= remote - remote / 16 && remote + 2 >= local - local / 16
     }
 
-    /// The same, and stores `epoch`.
+    /// Stores `epoch`, and returns whether it was consistent with the previous one.
     pub(super) fn update(&mut self, epoch: u32, now: Instant) -> bool {
         let fits = self.fits(epoch, now);
         self.last = Some((epoch, now));

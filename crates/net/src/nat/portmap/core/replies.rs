@@ -1,4 +1,5 @@
-//! Handles the responses of PCP and NAT-PMP.
+//! The part of [`GatewayCore`] that handles PCP and NAT-PMP responses: it matches them to mappings, and
+//! records grants, refusals and deletions.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -12,6 +13,7 @@ use crate::nat::{
 };
 
 impl GatewayCore {
+    /// Handles a PCP response to a MAP request.
     pub(super) fn on_pcp(&mut self, response: &Mapped, now: Instant) {
         let is_it = |mapping: &Mapping| {
             mapping.nonce == response.nonce
@@ -31,7 +33,7 @@ impl GatewayCore {
                     now,
                 );
             }
-            // Otherwise this is the response to an earlier request.
+            // A success with a nonzero lifetime answers an earlier request, not the deletion.
             return if response.lifetime == 0 || response.code != 0 {
                 self.remove(index)
             };
@@ -46,6 +48,7 @@ impl GatewayCore {
         }
     }
 
+    /// Handles a NAT-PMP response.
     pub(super) fn on_natpmp(&mut self, response: &natpmp::Reply, now: Instant) {
         match *response {
             natpmp::Reply::Address { epoch, ip } => {
@@ -62,7 +65,7 @@ impl GatewayCore {
                     return;
                 };
                 if self.mappings[index].is_unwanted {
-                    // Otherwise this is the response to an earlier request.
+                    // A nonzero lifetime answers an earlier request, not the deletion.
                     return if lifetime == 0 {
                         self.remove(index)
                     };
@@ -78,10 +81,11 @@ impl GatewayCore {
         }
     }
 
-    /// Only an error that belongs to a request counts.
+    /// Handles a NAT-PMP error. It is ignored unless it matches an outstanding request.
     fn on_natpmp_error(&mut self, opcode: u8, code: u16, now: Instant) {
-        // This is how a gateway refuses PCP (RFC 6886, section 3.5), once for each request. Some of these responses
-        // arrive after NAT-PMP was begun, whose only version is this one.
+        // A NAT-PMP gateway rejects each PCP request with this code (RFC 6886, section 3.5), and some of
+        // those responses arrive after the switch to NAT-PMP. NAT-PMP itself has only one version, so the
+        // error is not about it.
         if code == natpmp::UNSUPPORTED_VERSION {
             return;
         }
@@ -102,7 +106,7 @@ impl GatewayCore {
         }
     }
 
-    /// Returns to a method that was given up as silent, if this is a response of it after all.
+    /// Switches back to a method that was abandoned as silent, if `bytes` is a late response of that method.
     pub(super) fn return_to_method_of(&mut self, bytes: &[u8], now: Instant) {
         let method = match (pcp::decode(bytes), natpmp::decode(bytes)) {
             (Some(pcp::Reply::Mapped(Mapped { code: 0, nonce, .. })), _)
@@ -117,7 +121,7 @@ impl GatewayCore {
         else {
             return;
         };
-        // Only once: from then on, methods have more time.
+        // This happens only once, since methods get more time afterwards.
         if !self.is_supported && !self.is_slow && *self.report.support(method) == Support::Silent {
             self.is_slow = true;
             self.begin(at, now);
@@ -125,7 +129,7 @@ impl GatewayCore {
         }
     }
 
-    /// NAT-PMP's external address is known, and may have changed.
+    /// Stores the external address from NAT-PMP. If it has changed, moves the granted mappings to it.
     fn set_address(&mut self, ip: IpAddr, now: Instant) {
         if self.address.known.replace(ip).is_some_and(|previous| previous != ip) {
             for index in 0..self.mappings.len() {

@@ -1,4 +1,5 @@
-//! Handles signs that the gateway has lost mappings before their time. A sign only causes a renewal.
+//! The part of [`GatewayCore`] that handles signs that the gateway has lost mappings early. The signs are
+//! unreliable, so they only cause a renewal.
 
 use std::time::{Duration, Instant};
 
@@ -9,8 +10,8 @@ use crate::nat::{
 };
 
 impl GatewayCore {
-    /// A multicast packet from the gateway, which may announce a restart. Any host can forge it, so it only causes a
-    /// renewal, and not too often.
+    /// Handles a multicast packet from the gateway, which may announce a restart. Any host can forge such a
+    /// packet, so it only causes a rate-limited renewal.
     pub(in super::super) fn handle_announcement(&mut self, bytes: &[u8], now: Instant) {
         let epoch = match (pcp::decode(bytes), natpmp::decode(bytes)) {
             (Some(pcp::Reply::Announced { epoch }), _) | (_, Some(natpmp::Reply::Address { epoch, .. })) => {
@@ -31,7 +32,7 @@ impl GatewayCore {
         self.renew_all(now + wait, None);
     }
 
-    /// Renews all mappings. Other hosts can cause doubts, so these renewals are further and further apart.
+    /// Schedules a renewal of all mappings. Other hosts can cause suspicions, so these renewals back off.
     pub(in super::super) fn handle_doubt(&mut self, doubt: Suspicion, now: Instant) {
         match doubt {
             Suspicion::Unreached(ip) if Some(ip) != self.report.external => return,
@@ -44,7 +45,8 @@ impl GatewayCore {
         self.renew_all(at, None);
     }
 
-    /// A mapping has ended before its time, and may do so again.
+    /// Shortens the renewal interval of all mappings, because the gateway has dropped one early and may do so
+    /// again.
     pub(super) fn on_swept(&mut self) {
         self.report.ends_early = true;
         for mapping in &mut self.mappings {
@@ -52,7 +54,8 @@ impl GatewayCore {
         }
     }
 
-    /// The longest time until the next renewal of a mapping. It grows by an eighth with each one.
+    /// Returns the maximum time until a mapping's next renewal, and lengthens it by an eighth for the one
+    /// after.
     pub(super) fn extend_trust(&mut self, index: usize) -> Duration {
         let trust = self.mappings[index].trust;
         self.mappings[index].trust = (trust + trust / 8).min(limits::PORTMAP_LEASE_MAX);

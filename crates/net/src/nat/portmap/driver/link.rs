@@ -1,4 +1,5 @@
-//! The sockets for one gateway.
+//! The I/O for one gateway: executes the actions of a [`GatewayCore`], and feeds it the gateway's responses,
+//! its multicast announcements and the results of UPnP jobs.
 
 use std::{
     io,
@@ -18,11 +19,13 @@ use super::super::{
 };
 use crate::{nat::limits, transport::readiness::Polled};
 
+/// A [`GatewayCore`] with its sockets and its running UPnP job.
 pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,
-    /// Connected to the gateway.
+    /// The socket for PCP and NAT-PMP, connected to the gateway.
     socket: Receiver,
-    /// The socket for announcements of a restart. `None`: another program uses the port exclusively.
+    /// The socket for announcements of a restart. `None` if it failed, for example because another program
+    /// uses the port exclusively.
     announcements: Option<Receiver>,
     gateway: IpAddr,
     /// The socket for the gateway's SSDP notifications, once UPnP has worked.
@@ -30,10 +33,12 @@ pub(super) struct GatewayLink {
     presence: upnp::Presence,
     /// The network in which to search for UPnP.
     network: upnp::Network,
+    /// The UPnP service that was found, while no job is using it.
     service: Option<upnp::Service>,
     job: Option<BoxFuture<'static, JobResult>>,
 }
 
+/// The UPnP service to use for the next job, and the outcome of this one.
 type JobResult = (Option<upnp::Service>, Result<upnp::Done, upnp::Failure>);
 
 impl GatewayLink {
@@ -91,7 +96,7 @@ impl GatewayLink {
         events
     }
 
-    /// Ready when the core has handled an input.
+    /// Passes one input to the core. Ready if there was one.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut buffer = [0; limits::PORTMAP_DATAGRAM_BYTES];
         if let Some(job) = &mut self.job
@@ -131,8 +136,8 @@ impl GatewayLink {
     }
 }
 
-/// A socket for what the gateway sends to a multicast group. Several programs on this machine may have one (RFC 6886,
-/// section 3.2.1).
+/// Opens a socket that receives what the gateway sends to a multicast group. Several programs on this machine
+/// may have one (RFC 6886, section 3.2.1).
 fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
     let open = || {
         let socket = Socket::new(Domain::for_address(group), Type::DGRAM, None)?;
@@ -152,7 +157,7 @@ fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
     open().inspect_err(log_failure).ok()
 }
 
-/// The next datagram of a subscription, which ends with its first error.
+/// Returns the next datagram of a subscription, if one is ready. An error closes the subscription.
 fn receive<'a>(from: &mut Option<Receiver>, cx: &mut Context<'_>, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
     let Poll::Ready(result) = from.as_mut()?.poll(cx, buffer) else { return None };
     let (len, _) = result
@@ -168,6 +173,7 @@ fn log_failure(error: &io::Error) {
     logs::debug!("cannot receive the gateway's announcements: {error}");
 }
 
+/// A UDP socket that can be polled for datagrams.
 struct Receiver(Polled<UdpSocket>);
 
 impl Receiver {

@@ -1,6 +1,7 @@
-//! The head of an HTTP response, as home routers send it: lines may end without a carriage return, and contain any bytes.
+//! A lenient parser for the head of HTTP and SSDP messages from home routers. Lines may end without a
+//! carriage return, and may contain any bytes.
 
-/// Where the body begins. `None`: the head is incomplete.
+/// Returns the length of the head including the blank line, or `None` if the head is incomplete.
 pub(super) fn length(bytes: &[u8]) -> Option<usize> {
     let ends = bytes.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at + 1);
     ends.filter_map(|end| {
@@ -11,7 +12,7 @@ pub(super) fn length(bytes: &[u8]) -> Option<usize> {
     .next()
 }
 
-/// The status code. `None`: this is not the head of a response.
+/// Returns the status code, or `None` if this is not the head of a response.
 pub(super) fn status(head: &[u8]) -> Option<u16> {
     let mut words = lines(head).next()?.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
     let is_http = words.next()?.get(..5).is_some_and(|begin| begin.eq_ignore_ascii_case(b"HTTP/"));
@@ -19,7 +20,7 @@ pub(super) fn status(head: &[u8]) -> Option<u16> {
     std::str::from_utf8(code).ok().filter(|_| is_http)?.parse().ok()
 }
 
-/// The value of the first field with this name.
+/// Returns the value of the first header field with this name.
 pub(super) fn field(head: &[u8], name: &str) -> Option<String> {
     lines(head).skip(1).find_map(|line| {
         let colon = line.iter().position(|byte| *byte == b':')?;

@@ -1,7 +1,7 @@
-//! The part of HTTP/1.1 that a gateway needs: one request per connection (RFC 9112). Redirects are errors.
+//! A minimal HTTP/1.1 client for UPnP gateways: one request per connection (RFC 9112). Redirects are errors.
 //!
-//! Lengths are often wrong, and connections often stay open. So a response is complete when its document is, or when
-//! nothing more comes; what has come until then counts.
+//! Gateways often announce a wrong length, and leave the connection open. So a response counts as complete
+//! when its XML document is, or when no more data arrives.
 
 use std::{
     io,
@@ -15,21 +15,21 @@ use warren_base::{logs, timeout::timeout};
 use super::{head, xml};
 use crate::{nat::limits, transport::tcp};
 
-/// An `http` address at the gateway.
+/// An `http` URL at the gateway.
 ///
-/// The host that the gateway names is ignored: it may be a name, the address of another interface, or wrong. So no other
-/// host is contacted.
+/// The host in the gateway's URLs is ignored, since it may be a name, the address of another interface, or
+/// wrong. This also ensures that no other host is contacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Url {
     /// The source of requests: a gateway opens pinholes only for the address that asks.
     own: IpAddr,
     host: SocketAddr,
-    /// Begins with a slash. Printable ASCII, so that it cannot end its line.
+    /// Starts with a slash. Only printable ASCII, so that it cannot break out of the request line.
     path: String,
 }
 
 impl Url {
-    /// Parses an absolute address, as one of the gateway `host`.
+    /// Parses an absolute URL, and replaces its host by the IP address of the gateway `host`.
     pub(super) fn on(own: IpAddr, mut host: SocketAddr, text: &str) -> Option<Self> {
         let (scheme, rest) = text.trim().split_at_checked(7)?;
         if !scheme.eq_ignore_ascii_case("http://") {
@@ -44,7 +44,7 @@ impl Url {
         Self::new(own, host, path)
     }
 
-    /// Parses another address at the gateway: absolute, or relative to this one.
+    /// Parses another URL at the gateway, either absolute or relative to this one.
     pub(super) fn join(&self, text: &str) -> Option<Self> {
         let text = text.trim();
         if text.contains("://") {
@@ -56,7 +56,7 @@ impl Url {
         let before = self.path.split('?').next().unwrap_or_default();
         let mut dir = before.rsplit_once('/').map_or("", |(dir, _)| dir);
         let mut rest = text;
-        // RFC 3986, section 5.2.4, as far as it is ever needed.
+        // Remove leading dot segments, which is all of RFC 3986, section 5.2.4, that gateways need.
         loop {
             if let Some(after) = rest.strip_prefix("./") {
                 rest = after;
@@ -69,7 +69,7 @@ impl Url {
         }
     }
 
-    /// The address `/` of the same server.
+    /// Returns the URL `/` of the same server.
     pub(super) fn root(&self) -> Self {
         Self { own: self.own, host: self.host, path: "/".into() }
     }
@@ -132,6 +132,7 @@ pub(super) async fn post(url: &Url, action: &str, body: &str) -> Result<Response
     exchange(url, &request).await
 }
 
+/// Returns the header fields that all requests have.
 fn fields(url: &Url) -> String {
     // Without the scope ID, which only this machine understands.
     let host = SocketAddr::new(url.host.ip(), url.host.port());
@@ -166,15 +167,16 @@ async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
     parse(&bytes).map(|(response, _)| response).ok_or(Error::Malformed)
 }
 
+/// How much of a response has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Incomplete,
-    /// As long as announced, but the document has no end.
+    /// The body has its announced length, but the XML document is incomplete.
     Long,
     Complete,
 }
 
-/// Parses what has come of a response. `None`: not even a head. Pure.
+/// Parses a possibly partial response. Returns `None` if it has no complete, valid head.
 pub(super) fn parse(mut bytes: &[u8]) -> Option<(Response, Progress)> {
     loop {
         let (head, rest) = bytes.split_at(head::length(bytes)?);
@@ -200,10 +202,11 @@ pub(super) fn parse(mut bytes: &[u8]) -> Option<(Response, Progress)> {
     }
 }
 
-/// The contents of the chunks so far (RFC 9112, section 7.1), and whether there was the last one.
+/// Decodes the chunks received so far (RFC 9112, section 7.1). Also returns whether the last chunk was among
+/// them.
 fn read_chunks(mut rest: &[u8]) -> (Vec<u8>, bool) {
     if !rest.first().is_none_or(u8::is_ascii_hexdigit) {
-        // There are no chunks, whatever the head says.
+        // The body is not chunked, despite the header.
         return (rest.to_vec(), false);
     }
     let mut content = Vec::new();

@@ -1,4 +1,5 @@
-//! Pinholes in the gateway's firewall for IPv6 (WANIPv6FirewallControl:1 of IGD 2).
+//! Executes UPnP jobs for IPv6, which needs a *pinhole* in the gateway's firewall instead of a mapping
+//! (WANIPv6FirewallControl:1 of IGD 2).
 
 use std::net::IpAddr;
 
@@ -25,7 +26,8 @@ pub(super) async fn execute(service: &mut Service, own: IpAddr, job: Job) -> Res
         ("Protocol", u16::from(protocol.number()).to_string()),
         ("LeaseTime", lease.to_string()),
     ];
-    // Adding renews, too. An update is the second choice: after a restart, the ID may be that of another pinhole.
+    // AddPinhole also renews. UpdatePinhole is only the fallback: after a restart of the gateway, the ID may
+    // belong to another pinhole.
     match (call(service, "AddPinhole", &arguments).await, service.forget(protocol, port)) {
         (Ok(response), known) => {
             let id = xml::value(&response, "UniqueID").and_then(|id| id.trim().parse().ok());

@@ -1,4 +1,5 @@
-//! The search for the gateway's descriptions (UPnP Device Architecture 1.1, section 1.3).
+//! SSDP, the discovery protocol of UPnP: searches for the URLs of the gateway's device descriptions (UPnP
+//! Device Architecture 1.1, section 1.3), and detects restarts from its notifications.
 
 use std::{
     collections::VecDeque,
@@ -29,21 +30,24 @@ const TARGETS: [&str; 7] = [
     "ssdp:all",
 ];
 
-/// The number of types in the first search. All devices respond to the others, so these are left to the second one.
+/// Number of leading [`TARGETS`] that only gateways have. The first search uses just these, since all devices
+/// respond to the others.
 const SPECIFIC: usize = 5;
 
-/// A search under way. Its results are the addresses of the gateway's descriptions, of which most have no service that
-/// maps ports: the gateway may be a printer server, too.
+/// A search in progress. It yields the URLs of the gateway's descriptions. Most of them have no service that
+/// maps ports: the gateway may be a print server, too.
 pub(super) struct Search {
     network: Network,
     socket: Async<UdpSocket>,
-    /// Searches sent.
+    /// Number of search rounds so far.
     sent: usize,
-    /// When to send the next one, or to end.
+    /// When to start the next round, or to finish.
     due: Instant,
+    /// Number of datagrams read.
     received: usize,
-    /// Descriptions that were found, and those of them that were not returned yet.
+    /// All descriptions that were found.
     found: Vec<Url>,
+    /// The descriptions that have not been returned yet.
     queue: VecDeque<Url>,
 }
 
@@ -62,7 +66,7 @@ impl Search {
         Ok(Self { network, socket, sent: 0, due: Instant::now(), received: 0, found, queue })
     }
 
-    /// The next description; `None` at the end of the search.
+    /// Waits for the URL of the next description. Returns `None` at the end of the search.
     pub(super) async fn next(&mut self) -> io::Result<Option<Url>> {
         loop {
             self.receive()?;
@@ -127,8 +131,11 @@ impl Search {
         Ok(())
     }
 
-    /// A gateway with two addresses may respond from the other one. Such a response only names a port and a path to try at
-    /// the gateway, without a query, and cannot crowd out those from the gateway's known address.
+    /// Queues the description that a response points to.
+    ///
+    /// A gateway with two addresses may respond from the other one. Such a response only provides a port and
+    /// a path to try at the gateway, must have no query, and cannot crowd out responses from the gateway's
+    /// known address.
     fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
         let Some(location) = location(datagram) else { return };
         let most = match from == self.network.gateway.ip() {
@@ -148,13 +155,13 @@ impl Search {
     }
 }
 
-/// The location and the boot ID in the gateway's latest notification of each type (section 1.2). Pure.
+/// The location and the boot ID from the gateway's latest notification of each type (section 1.2).
 #[derive(Default)]
 pub(in super::super) struct Presence([[Option<String>; 2]; SPECIFIC]);
 
 impl Presence {
-    /// Whether a notification suggests a restart: it is the first one, follows a goodbye, or differs from the known ones.
-    /// A gateway may have a description for each version.
+    /// Records a notification, and returns whether it suggests a restart: it is the first one, follows a
+    /// goodbye, or differs from all known ones. A gateway may have a description for each version.
     pub(in super::super) fn is_news(&mut self, datagram: &[u8]) -> bool {
         let Some(kind) = gateway_type(datagram, "NT") else { return false };
         let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
@@ -169,13 +176,13 @@ impl Presence {
     }
 }
 
-/// The place in [`TARGETS`] of a field's type, if only gateways have it.
+/// Returns the index in [`TARGETS`] of the type in a header field, if it is a type that only gateways have.
 fn gateway_type(datagram: &[u8], field: &str) -> Option<usize> {
     let kind = head::field(datagram, field)?;
     TARGETS[..SPECIFIC].iter().position(|target| *target == kind)
 }
 
-/// The `LOCATION` in a response to a search.
+/// Returns the `LOCATION` of a successful response to a search.
 fn location(datagram: &[u8]) -> Option<String> {
     (head::status(datagram)? == 200).then(|| head::field(datagram, "Location"))?
 }

@@ -1,5 +1,5 @@
-//! What warren needs of the descriptions and responses of gateways. quick-xml reads them without recursion, and expands
-//! no entities.
+//! Extracts values from the XML of UPnP device descriptions and SOAP responses, tolerating malformed
+//! documents. quick-xml reads them without recursion, and expands no custom entities.
 
 use quick_xml::{Reader, escape::unescape, events::Event};
 
@@ -14,7 +14,8 @@ struct Tag {
     text: String,
 }
 
-/// The tags up to the end, or up to where it is no XML. Elements without content are skipped.
+/// Returns the tags up to the end of the document or the first syntax error. Self-closing elements are
+/// skipped.
 fn tags(document: &str) -> impl Iterator<Item = Tag> {
     let mut reader = Reader::from_str(document);
     let config = reader.config_mut();
@@ -28,7 +29,7 @@ fn tags(document: &str) -> impl Iterator<Item = Tag> {
             let next = match reader.read_event().unwrap_or(Event::Eof) {
                 Event::Start(tag) => (tag.local_name().into_inner().to_ascii_lowercase(), true),
                 Event::End(tag) => (tag.local_name().into_inner().to_ascii_lowercase(), false),
-                // A text that no tag follows may be cut.
+                // Text that no tag follows may be truncated, so it is dropped.
                 Event::Eof => {
                     return last.take().map(|(name, is_start)| Tag { name, is_start, text: String::new() });
                 }
@@ -45,7 +46,8 @@ fn tags(document: &str) -> impl Iterator<Item = Tag> {
     })
 }
 
-/// What an event adds to a text. A reference to an entity stays as it is written.
+/// Returns the text that an event contributes. Predefined entities are unescaped, and unknown ones are kept
+/// as written.
 fn text_of(event: &Event<'_>) -> String {
     match event {
         Event::Text(_) | Event::CData(_) => event.to_string(),
@@ -57,7 +59,7 @@ fn text_of(event: &Event<'_>) -> String {
     }
 }
 
-/// Whether the text ends with the end of its first element.
+/// Whether the text ends with the end tag of its first element.
 pub(super) fn is_complete(text: &str) -> bool {
     let end =
         text.rfind('<').filter(|_| text.trim_end().ends_with('>')).and_then(|at| tags(&text[at..]).next());
@@ -67,7 +69,7 @@ pub(super) fn is_complete(text: &str) -> bool {
         .is_some_and(|(first, end)| first.is_start && !end.is_start && first.name == end.name)
 }
 
-/// The text at the begin of the first element with this name that begins with text.
+/// Returns the leading text of the first element with this name that has any.
 pub(super) fn value(text: &str, name: &str) -> Option<String> {
     let named = tags(text).filter(|tag| tag.is_start && tag.name.eq_ignore_ascii_case(name));
     named.map(|tag| tag.text).find(|text| !text.is_empty())
@@ -82,7 +84,7 @@ pub(super) struct Services {
     pub(super) services: Vec<(String, String)>,
 }
 
-/// The services of a description whose type is `wanted`.
+/// Returns the services of a description whose type is `wanted`.
 pub(super) fn services(description: &str, wanted: impl Fn(&str) -> bool) -> Services {
     let mut found = Services::default();
     let mut service = (String::new(), String::new());
