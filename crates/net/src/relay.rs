@@ -1,4 +1,8 @@
-//! Circuit relay v2: peers that cannot be dialled reserve a slot at a relay, and others reach them through circuits.
+//! Circuit relay v2. A peer that cannot be dialled makes a *reservation* at a relay. Other peers then reach
+//! it through a *circuit*: a stream that the relay forwards.
+//!
+//! [`client`] and [`reservations`] use relays, and [`server`] makes this node one. A relay also offers
+//! [`attestation`] of its peers' addresses, and a [`rendezvous`] point.
 //!
 //! Source: libp2p/specs, relay/circuit-v2.md.
 

@@ -1,16 +1,16 @@
 //! `/warren/witness/1.0.0`: a relay attests that it sees a peer at an IP address.
 //!
-//! A UDP punch sends up to a thousand packets to the address that the peer sent, and a hostile peer could send the
-//! address of a victim. The relay between the two peers knows the peer's real address. So this node requests an
-//! attestation first, but only if the operator named the relay: any other one may belong to the peer. The relay
-//! responds only to the two ends of a circuit, and only with yes or no.
+//! A UDP hole punch sends up to a thousand packets to the address that the peer stated, and a hostile peer
+//! could state the address of a victim. The relay between the two peers knows the peer's real address, so
+//! this node asks it first. It trusts only relays that the operator configured, since any other may belong to
+//! the peer. The relay responds only to the two ends of a circuit, and only with yes or no.
 //!
 //! ```text
 //!   client                                    relay
 //!     1: the peer's ID, 2: an IP address ──▶
 //!     ◀──────────────────────────── 1: seen
 //! ```
-//! Each message is a protobuf behind its length as a varint.
+//! Each message is a protobuf, prefixed with its length as a varint.
 
 use std::{io, net::IpAddr};
 
@@ -41,10 +41,10 @@ struct AttestationResponse {
     seen: bool,
 }
 
-/// Requests an attestation: whether the relay at the other end sees `peer` at `ip`.
+/// Asks the relay at the other end of `stream` whether it sees `peer` at `ip`.
 ///
 /// # Errors
-/// Those of the stream; [`io::ErrorKind::TimedOut`] after [`limits::ATTESTATION_TIMEOUT`].
+/// If the stream fails, or with [`io::ErrorKind::TimedOut`] after [`limits::ATTESTATION_TIMEOUT`].
 pub async fn request(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     peer: PeerId,
@@ -66,7 +66,7 @@ pub async fn request(
 /// `Ok(false)`.
 ///
 /// # Errors
-/// The same as those of [`request`].
+/// As for [`request`].
 pub async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     sees: impl FnOnce(PeerId, IpAddr) -> bool,
@@ -85,7 +85,7 @@ pub async fn respond(
 pub struct Attestor(Protocol<()>);
 
 impl Attestor {
-    /// Only a relay offers the protocol.
+    /// Creates the server. It offers the protocol only if `is_relay`.
     pub fn new(streams: &Streams, is_relay: bool) -> Self {
         Attestor(Protocol::new(streams, PROTOCOL, limits::ATTESTATIONS_AT_ONCE, is_relay))
     }
@@ -99,7 +99,8 @@ impl Attestor {
         }
     }
 
-    /// Responds to a peer. `seen`: the other ends of its circuits, each with the IP address of its connection.
+    /// Responds to a request. `seen` lists the other ends of the caller's circuits, each with the IP address
+    /// of its connection.
     pub fn answer(&mut self, caller: Caller, stream: Stream, seen: Vec<(PeerId, IpAddr)>) {
         let answer = async move {
             let sees = |peer, ip: IpAddr| seen.contains(&(peer, ip.to_canonical()));

@@ -7,10 +7,10 @@
 //!       │  listen: a reservation          │  keeps reservations      │  STOP: CONNECT (from the relay)
 //!       └───────── ListenerEvent ─────────┴────── HandlerEvent ──────┘
 //! ```
-//! A reservation belongs to a listener of the swarm at `<relay>/p2p-circuit`. The relay sends its expiry by *its* wall
-//! clock. Nothing here depends on that clock: it may be wrong by years, as may this node's own one on a router without
-//! a battery. It is a hint for when to renew, if it is plausible. [`reservations`](super::reservations) decides how
-//! many there are and when they are renewed.
+//! A reservation belongs to a swarm listener at `<relay>/p2p-circuit`. The relay states the expiry by *its*
+//! wall clock, which may be wrong by years, as may this node's on a router without a battery. So the expiry
+//! is only a hint for when to renew, and is used only if it is plausible.
+//! [`reservations`](super::reservations) decides how many reservations to keep, and when to renew them.
 //!
 //! Source: libp2p/specs, relay/circuit-v2.md.
 
@@ -30,13 +30,14 @@ pub use self::{
 };
 use super::{limits, proto};
 
-/// The two parts, for the node `local`. The transport's streams are raw: the caller secures and multiplexes them.
+/// Creates the transport and the behaviour for the node `local`. The transport's streams are raw: the caller
+/// secures and multiplexes them.
 pub fn new(local: PeerId) -> (Transport, Behaviour) {
     let (requests, receiver) = mpsc::channel(limits::CIRCUIT_REQUESTS);
     (Transport::new(requests), Behaviour::new(local, receiver))
 }
 
-/// Why there is no circuit or no reservation.
+/// Why a circuit or a reservation failed.
 #[derive(thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -61,33 +62,30 @@ pub enum Error {
 
 crate::debug_as_display!(Error);
 
-/// What the transport requests of the behaviour. Dropping a sender refuses the request.
+/// A request from the transport to the behaviour. The behaviour rejects it by dropping its sender.
 enum TransportRequest {
     Listen { listener: ListenerId, relay: Relay, to: mpsc::Sender<ListenerEvent> },
     Dial { relay: Relay, peer: PeerId, reply: DialReply },
 }
 
-/// Where the result of a dial goes.
+/// The channel for the result of a dial.
 type DialReply = oneshot::Sender<Result<Stream, Error>>;
 
-/// What the behaviour reports to a listener.
+/// An event from the behaviour to a listener of the transport.
 enum ListenerEvent {
     /// The relay made a reservation. Peers reach this node at these addresses.
     Reserved(Vec<Multiaddr>),
-    /// There is no reservation.
+    /// The reservation failed.
     Refused(Error),
-    Circuit {
-        local_addr: Multiaddr,
-        peer: PeerId,
-        stream: Stream,
-    },
+    /// A peer has opened a circuit to this node.
+    Circuit { local_addr: Multiaddr, peer: PeerId, stream: Stream },
 }
 
 /// A relay and its address.
 #[derive(Clone, Debug, PartialEq)]
 struct Relay {
     peer: PeerId,
-    /// With the peer ID at the end.
+    /// The relay's address, which ends with its peer ID.
     addr: Multiaddr,
 }
 
@@ -98,10 +96,11 @@ impl Relay {
     }
 }
 
-/// Parses `<relay>/p2p-circuit` and the peer ID after it, if any. `None`: it is another kind of address.
+/// Parses `<relay>/p2p-circuit`, and the target's peer ID after it, if any. Returns `None` if `addr` is not a
+/// circuit address.
 ///
 /// # Errors
-/// [`Error::Address`] if it is incomplete.
+/// [`Error::Address`] if the circuit address is incomplete or malformed.
 fn parse(addr: &Multiaddr) -> Option<Result<(Relay, Option<PeerId>), Error>> {
     let is_circuit = |part: &Protocol| *part == Protocol::P2pCircuit;
     let mut parts = addr.iter();

@@ -1,4 +1,5 @@
-//! The messages of circuit relay v2, for both ends. Source: libp2p/specs, relay/circuit-v2.md.
+//! The protobuf messages of circuit relay v2, shared by client and server. Source: libp2p/specs,
+//! relay/circuit-v2.md.
 
 use std::fmt;
 
@@ -47,24 +48,25 @@ pub(in crate::relay) struct Peer {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::relay) struct Reservation {
-    /// Unit: seconds since 1970, by the relay's clock.
+    /// The expiry in seconds since 1970, by the relay's clock.
     #[prost(uint64, required, tag = "1")]
     pub(in crate::relay) expire: u64,
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(in crate::relay) addrs: Vec<Vec<u8>>,
 }
 
+/// The relay's limits for one circuit.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(in crate::relay) struct Limit {
-    /// Unit: seconds. 0: no limit.
+    /// Maximum duration in seconds; 0 means no limit.
     #[prost(uint32, optional, tag = "1")]
     pub(in crate::relay) duration: Option<u32>,
-    /// Unit: bytes. 0: no limit.
+    /// Maximum bytes in each direction; 0 means no limit.
     #[prost(uint64, optional, tag = "2")]
     pub(in crate::relay) data: Option<u64>,
 }
 
-/// What a message says about the limit of circuits.
+/// Converts the optional limit of a message. A missing value means no limit.
 pub(in crate::relay) fn announced(limit: Option<Limit>) -> CircuitLimit {
     let Limit { duration, data } = limit.unwrap_or_default();
     CircuitLimit::new(data.unwrap_or(0), duration.unwrap_or(0))

@@ -1,4 +1,6 @@
-//! A rendezvous point: peers register their signed addresses in a namespace, and others discover them there. Pure.
+//! The server of libp2p's rendezvous protocol, which a relay offers: peers register their signed addresses in
+//! a namespace, and others discover them there. It does no I/O: the caller passes in requests and sends the
+//! responses.
 //!
 //! ```proto
 //! message Message {
@@ -33,21 +35,24 @@ use crate::{protocols::Caller, scope::Prefix, shares::has_slot};
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/rendezvous/1.0.0");
 
-/// The types of requests. That of a response is one more.
+/// The message types of requests. The type of a response is that of its request plus one.
 pub(super) const REGISTER: u64 = 0;
 pub(super) const UNREGISTER: u64 = 2;
 pub(super) const DISCOVER: u64 = 3;
 
+/// The registrations and rate limits of a rendezvous point.
 #[derive(Default)]
 pub struct RendezvousPoint {
-    /// In the order of their numbers.
+    /// The registrations, in the order of their numbers.
     registrations: Vec<Registration>,
-    /// The numbers of the first registration and of the next. They begin at random, so that a cookie from before a restart hides nothing.
+    /// The number of the first registration. It is random, so that a cookie from before a restart hides no
+    /// registration.
     first: u64,
+    /// The number of the next registration.
     next: u64,
     peers: FlatMap<PeerId, Bucket>,
     owners: FlatMap<Prefix, Bucket>,
-    /// The registrations and the discoveries that were past a limit. They wrap around.
+    /// Numbers of registrations and of discoveries that were rejected by a limit. They wrap around.
     refused: [u32; 2],
 }
 
@@ -56,7 +61,7 @@ struct Registration {
     caller: Caller,
     namespace: Box<[u8]>,
     record: Box<[u8]>,
-    /// The record is signed in rust-libp2p's own domain, and not in that of go-libp2p and js-libp2p.
+    /// Whether the record is signed in rust-libp2p's own domain, instead of that of go-libp2p and js-libp2p.
     is_legacy: bool,
     until: Instant,
 }
@@ -78,15 +83,18 @@ impl RendezvousPoint {
         RendezvousPoint { first, next: first, ..Self::default() }
     }
 
+    /// Returns the number of unexpired registrations.
     pub fn registrations(&self, now: Instant) -> usize {
         self.registrations.iter().filter(|one| now < one.until).count()
     }
 
+    /// Returns how many registrations and how many discoveries were rejected by a limit.
     pub fn refused(&self) -> [u32; 2] {
         self.refused
     }
 
-    /// Returns the response, which is empty if the request has none. `most`: the limit of all registrations.
+    /// Handles a request, and returns the encoded response, which is empty if none is to be sent. `most` is
+    /// the maximum total number of registrations.
     pub fn on_request(&mut self, caller: Caller, bytes: &[u8], most: usize, now: Instant) -> Vec<u8> {
         self.registrations.retain(|one| now < one.until);
         let kind = Fields(bytes).number(1).unwrap_or(REGISTER);
@@ -129,7 +137,8 @@ impl RendezvousPoint {
         }
         let others = || self.registrations.iter().filter(|one| !one.is_of(&caller.peer, namespace));
         let own = others().filter(|one| one.caller.peer == caller.peer).count();
-        // A renewal from another address needs a place in that network's share.
+        // A renewal from the same address always fits. One from another address needs a slot in that
+        // network's share.
         let has_place = self
             .registrations
             .iter()
@@ -152,7 +161,8 @@ impl RendezvousPoint {
         Ok(())
     }
 
-    /// An empty namespace stands for all.
+    /// Writes the registrations of a namespace, starting at the request's cookie. An empty namespace matches
+    /// all.
     fn discover(
         &mut self,
         caller: Caller,
@@ -193,7 +203,7 @@ impl RendezvousPoint {
         Ok(())
     }
 
-    /// Counts a request against the rates of its peer and of its network.
+    /// Counts a request against the rate limits of its peer and of its network.
     fn admit(&mut self, Caller { peer, origin }: Caller, now: Instant) -> Result<(), Rejection> {
         let is_admitted = limits::RENDEZVOUS_PEER.admit_key(&mut self.peers, limits::RELAY_OWNERS, peer, now)
             && origin.is_none_or(|ip| {
@@ -218,6 +228,7 @@ impl Registration {
     }
 }
 
+/// Encodes the outer `Message` around a request or response.
 pub(super) fn message(kind: u64, inner: &[u8]) -> Vec<u8> {
     let mut message = Vec::new();
     write_number(&mut message, 1, kind);
@@ -225,6 +236,7 @@ pub(super) fn message(kind: u64, inner: &[u8]) -> Vec<u8> {
     message
 }
 
+/// Encodes a `Register` message.
 pub(super) fn register(namespace: &[u8], record: &[u8], ttl: u64) -> Vec<u8> {
     let mut register = Vec::new();
     write_bytes(&mut register, 1, namespace);
@@ -233,6 +245,7 @@ pub(super) fn register(namespace: &[u8], record: &[u8], ttl: u64) -> Vec<u8> {
     register
 }
 
+/// Returns the validated namespace of a request.
 fn namespace(request: Fields<'_>) -> Result<&[u8], Rejection> {
     let name = request.bytes(1);
     if name.len() <= limits::NAMESPACE_BYTES && str::from_utf8(name).is_ok() {
@@ -242,7 +255,7 @@ fn namespace(request: Fields<'_>) -> Result<&[u8], Rejection> {
     }
 }
 
-/// The peer whose valid record this is, and whether it is a legacy record.
+/// Verifies a signed peer record. Returns the signer, and whether the record uses the legacy domain.
 fn verify(record: &[u8]) -> Option<(PeerId, bool)> {
     if record.len() > limits::PEER_RECORD_BYTES {
         return None;

@@ -1,11 +1,12 @@
-//! The relays at which this node has a reservation, and those at which it needs one. Pure.
+//! Decides at which relays this node keeps a reservation, and when to renew it. It does no I/O: the relay
+//! client's behaviour executes the [`ReservationAction`]s.
 //!
-//! A node that peers cannot dial is reached through a relay, where it makes a reservation. It keeps reservations at two
-//! relays: when one relay fails, the other one still works. Relays that the operator named come first. Only one of the
-//! two is a member that relays for its private rooms, since other peers cannot use that.
+//! A node that peers cannot dial keeps reservations at two relays, so that one still works if the other
+//! fails. Relays that the operator configured ("named" relays) are preferred to discovered ones. At most one
+//! discovered relay in use is a relay for members, since other peers cannot use such a relay.
 //!
-//! Reservations are renewed by a monotonic clock: after their lifetime if that is known, and otherwise after the usual
-//! one of relays.
+//! Renewals are timed by a monotonic clock, from the reservation's lifetime if that is known, and otherwise
+//! from the usual lifetime.
 
 use std::time::{Duration, Instant};
 
@@ -19,10 +20,10 @@ use crate::{
     named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
 };
 
-/// Between requests that fail.
+/// Backoff between failed requests.
 const RETRY: Backoff = Backoff { first: limits::RELAY_RETRY_FIRST, most: limits::RELAY_RETRY_MOST };
 
-/// The known relays.
+/// The known relays, and the state of the reservation at each.
 #[derive(Debug, Default)]
 pub struct Reservations {
     /// Boxed, since a full table has 10 kB.
@@ -35,9 +36,9 @@ pub struct Reservations {
 struct KnownRelay {
     /// The relay's address, with its peer ID at the end.
     addr: Multiaddr,
-    /// The address that the operator named.
+    /// The address that the operator configured. `None` for a discovered relay.
     named: Option<Multiaddr>,
-    /// It serves only the members of its private rooms.
+    /// Whether the relay serves only its members.
     is_for_members: bool,
     state: ReservationState,
     /// The delay before the next request, if this one fails.
@@ -55,6 +56,7 @@ enum ReservationState {
     Held { listener: ListenerId, renew: Renew, expires: Instant },
 }
 
+/// When a reservation is renewed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Renew {
     At(Instant),
@@ -68,7 +70,7 @@ impl Renew {
     }
 }
 
-/// What the behaviour is to do.
+/// An action for the relay client's behaviour.
 #[derive(Debug, PartialEq)]
 pub enum ReservationAction {
     /// Listen at this relay's address, which requests a reservation; then call [`Reservations::on_requested`].
@@ -81,15 +83,15 @@ pub enum ReservationAction {
 }
 
 impl Reservations {
-    /// Begins with the relays that the operator named. Each address ends with the peer ID.
+    /// Creates the table with the relays that the operator configured. Each address ends with the peer ID.
     pub fn new(named: impl IntoIterator<Item = (PeerId, Multiaddr)>, now: Instant) -> Self {
         let mut relays = Reservations::default();
         named.into_iter().for_each(|(peer, addr)| relays.add_named(peer, addr, now));
         relays
     }
 
-    /// The operator names other relays. Reservations at relays that are not named any more, or at another address, are
-    /// released: returns their listeners, which are to be closed.
+    /// Replaces the configured relays. Releases the reservations at relays that were removed or have another
+    /// address, and returns their listeners for the caller to close.
     pub fn set_named(
         &mut self,
         named: impl IntoIterator<Item = (PeerId, Multiaddr)>,
@@ -113,7 +115,8 @@ impl Reservations {
         closed
     }
 
-    /// A connected peer is a relay. If its address has changed, the next request goes to the new one.
+    /// Adds a connected peer that is a relay. If it is known and idle, and its address has changed, the next
+    /// request goes to the new address at once.
     pub fn on_relay_found(&mut self, peer: PeerId, addr: Multiaddr, now: Instant) {
         if let Some(relay) = self.known.get_mut(&peer) {
             if let ReservationState::Idle(at) = &mut relay.state
@@ -127,14 +130,14 @@ impl Reservations {
         self.insert(peer, KnownRelay::new(addr, None, now));
     }
 
-    /// A relay is connected again, so a request need not wait for the pause that failed dials have left.
+    /// Cancels the backoff of a relay that is connected again.
     pub(crate) fn on_reached(&mut self, peer: &PeerId, now: Instant) {
         if let Some(KnownRelay { state: ReservationState::Idle(at), .. }) = self.known.get_mut(peer) {
             *at = now;
         }
     }
 
-    /// A relay that was found serves only the members of its private rooms, or everybody.
+    /// Records whether a relay serves only its members, or all peers.
     pub(crate) fn set_for_members(&mut self, peer: &PeerId, is_for_members: bool) {
         if let Some(relay) = self.known.get_mut(peer) {
             relay.is_for_members = is_for_members;
@@ -145,7 +148,7 @@ impl Reservations {
         features::MEMBER_RELAYS && self.known.get(peer).is_some_and(|relay| relay.is_for_members)
     }
 
-    /// Whether an idle relay is of no further use, since another member relays already.
+    /// Whether `relay` is a discovered relay for members while another such relay is already in use.
     fn is_spare(&self, relay: &KnownRelay) -> bool {
         let is_member = |relay: &KnownRelay| relay.is_for_members && relay.named.is_none();
         features::MEMBER_RELAYS
@@ -165,7 +168,7 @@ impl Reservations {
         self.known.get(peer).is_some_and(|relay| relay.named.is_some())
     }
 
-    /// The relays that the operator named.
+    /// Returns the relays that the operator configured.
     pub fn named_peers(&self) -> impl Iterator<Item = PeerId> {
         self.known.iter().filter(|(_, relay)| relay.named.is_some()).map(|(peer, _)| *peer)
     }
@@ -180,14 +183,14 @@ impl Reservations {
         self.wanted > 0 && !self.known.is_empty() && self.held().next().is_none()
     }
 
-    /// The relays at which this node has a reservation.
+    /// Returns the relays at which this node has a reservation.
     pub fn held(&self) -> impl Iterator<Item = PeerId> {
         let held =
             self.known.iter().filter(|(_, relay)| matches!(relay.state, ReservationState::Held { .. }));
         held.map(|(peer, _)| *peer)
     }
 
-    /// What to do now, if anything. Call it until it returns `None`.
+    /// Returns the next action that is due. Call it until it returns `None`.
     pub fn poll(&mut self, now: Instant) -> Option<ReservationAction> {
         let used =
             self.known.values().filter(|relay| !matches!(relay.state, ReservationState::Idle(_))).count();
@@ -227,7 +230,7 @@ impl Reservations {
         })
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let used =
             self.known.values().filter(|relay| !matches!(relay.state, ReservationState::Idle(_))).count();
@@ -240,14 +243,14 @@ impl Reservations {
         self.known.values().filter_map(due).min()
     }
 
-    /// The swarm listens at a relay now, which begins with a request for a reservation.
+    /// Records that the swarm has started a listener at a relay, which requests a reservation.
     pub fn on_requested(&mut self, peer: &PeerId, listener: ListenerId) {
         if let Some(relay) = self.known.get_mut(peer) {
             relay.state = ReservationState::Requested(listener);
         }
     }
 
-    /// The relay made or renewed the reservation: for this lifetime, if that is known.
+    /// Records that the relay granted or renewed the reservation, for `lifetime` if that is known.
     pub fn on_accepted(&mut self, peer: &PeerId, lifetime: Option<Duration>, now: Instant) {
         let Some(relay) = self.known.get_mut(peer) else { return };
         let (ReservationState::Requested(listener) | ReservationState::Held { listener, .. }) = relay.state
@@ -261,7 +264,7 @@ impl Reservations {
         relay.delay = RETRY.first;
     }
 
-    /// A dial of the relay or a request to it has failed for this reason.
+    /// Records why a dial of the relay or a request to it failed.
     pub fn on_error(&mut self, peer: &PeerId, cause: &dyn Fn() -> HostError, now: Instant) {
         if let Some(relay) = self.known.get_mut(peer)
             && !matches!(relay.state, ReservationState::Held { .. })
@@ -270,7 +273,7 @@ impl Reservations {
         }
     }
 
-    /// The relay did not renew the reservation. Requests go on until it expires.
+    /// Schedules another attempt after a failed renewal. Attempts continue until the reservation expires.
     pub fn on_renewal_failed(&mut self, listener: ListenerId, now: Instant) {
         for relay in self.known.values_mut() {
             if let ReservationState::Held { listener: held, renew, expires } = &mut relay.state
@@ -283,8 +286,8 @@ impl Reservations {
         }
     }
 
-    /// A listener is closed: the relay has disconnected or refused. Returns the relay and the delay before the next
-    /// request, unless the listener belongs to no relay or this node closed it itself.
+    /// Handles a listener that closed because the relay disconnected or refused. Returns the relay and the
+    /// delay before the next request, or `None` if the listener is unknown or this node closed it itself.
     pub fn on_listener_closed(
         &mut self,
         closed: ListenerId,
@@ -300,7 +303,7 @@ impl Reservations {
         Some((*peer, relay.back_off(now, jitter)))
     }
 
-    /// The relays that the operator named, and how they do.
+    /// Returns the status of the relays that the operator configured.
     pub fn named(&self, now: Instant) -> impl Iterator<Item = NamedHost> {
         let idle = |relay: &&KnownRelay| matches!(relay.state, ReservationState::Idle(_));
         let is_needed = self.known.len() - self.known.values().filter(idle).count() < self.wanted;
@@ -321,15 +324,16 @@ impl Reservations {
         })
     }
 
-    /// The operator names a relay. Of several addresses for one relay, the first counts.
+    /// Adds a configured relay. Of several addresses for one relay, the first is used.
     fn add_named(&mut self, peer: PeerId, addr: Multiaddr, now: Instant) {
         if !self.known.contains_key(&peer) {
             self.insert(peer, KnownRelay::new(addr.clone(), Some(addr), now));
         }
     }
 
-    /// Adds a relay that is not known. A full table forgets a relay that is neither named nor in use. If there is none,
-    /// the new relay is left out, which [`limits::RELAYS`] rules out for named ones.
+    /// Adds an unknown relay. If the table is full, evicts a relay that is neither configured nor in use. If
+    /// there is none, the new relay is dropped; [`limits::RELAYS`] is large enough that this never affects a
+    /// configured one.
     fn insert(&mut self, peer: PeerId, relay: KnownRelay) {
         let Err((peer, relay)) = self.known.insert(peer, relay) else { return };
         let idle =
@@ -350,13 +354,13 @@ impl KnownRelay {
         KnownRelay { addr, named, is_for_members: false, state, delay, health: Health::new(now) }
     }
 
-    /// Backs off for the current delay, less up to a half of it, and doubles the next one. The next request goes to the
-    /// address that the operator named, if any.
+    /// Goes idle for the current delay, shortened at random by up to half, and doubles the next delay. The
+    /// next request goes to the configured address, if any.
     fn back_off(&mut self, now: Instant, jitter: f64) -> Duration {
         if let Some(named) = &self.named {
             self.addr = named.clone();
         }
-        // Otherwise the reason is known already.
+        // If the relay is already marked as down, keep the recorded cause.
         if !self.health.is_down() {
             self.health.on_loss(now);
         }

@@ -5,12 +5,14 @@
 //!   source ──HOP: CONNECT target──▶ relay ──STOP: CONNECT source──▶ target, which has a reservation
 //!   source ◀────────────── the two streams, joined ───────────────▶ target
 //! ```
-//! libp2p's own server refuses to renew reservations while it is full, leaves circuits open that nothing can close,
-//! lets one peer be the end of any number of circuits, has no limits per network, and can be made to panic. So this is
-//! another one. Source: libp2p/specs, relay/circuit-v2.md. Vouchers, which no client checks, are left out.
+//! libp2p's own server refuses to renew reservations while it is full, leaves circuits open that nothing can
+//! close, lets one peer be the end of any number of circuits, has no limits per network, and can be made to
+//! panic. That is why warren has its own. Source: libp2p/specs, relay/circuit-v2.md. Vouchers, which no
+//! client checks, are omitted.
 //!
-//! A node that is no `warren relay` serves the members of its private rooms, and only while it has an external address.
-//! Other peers do not even see the protocol; identify tells a member when it appears.
+//! An ordinary node can be a *relay for members*. It serves only the peers that the caller marks as members,
+//! and only while it has an external address. Other peers do not see the protocol; a member learns through
+//! identify when it appears.
 
 mod budget;
 mod circuit;
@@ -52,14 +54,14 @@ use crate::{
     unread::Budget,
 };
 
-/// The relay.
+/// The relay server's `NetworkBehaviour`. It decides on requests; each connection's handler does the I/O.
 pub struct Behaviour {
     local: PeerId,
     limits: Limits,
-    /// It serves only the peers that [`Self::set_member`] names.
+    /// Whether the relay serves only the peers marked by [`Self::set_member`].
     is_for_members: bool,
     quota: Quota,
-    /// The reservations and the circuits that were past a limit. They wrap around.
+    /// Numbers of reservations and of circuits that were rejected by a limit. They wrap around.
     refused: [u32; 2],
     budgets: SharedBudgets,
     /// Connected peers.
@@ -68,12 +70,13 @@ pub struct Behaviour {
     pending: HashMap<CircuitId, Stream>,
     /// Peers with a reservation or a circuit, as last reported to the node.
     active: HashSet<PeerId>,
-    /// The networks of this machine: peers in them do not count.
+    /// The networks of this machine. Peers in them are exempt from the per-network limits.
     networks: Networks,
+    /// The relay's external addresses, which it lists in reservations.
     own: OwnAddresses,
-    /// The unread bytes of a circuit wait here.
+    /// The node's memory budget for unread stream data, which grows with the number of circuits.
     unread: Option<Arc<Budget>>,
-    /// For the swarm. Each one follows from an event of a handler.
+    /// Actions for the swarm.
     queue: VecDeque<ToSwarm<Event, HandlerCommand>>,
     /// Fires when the next reservation expires.
     timer: Delay,
@@ -83,21 +86,22 @@ pub struct Behaviour {
 /// A connected peer.
 #[derive(Default)]
 struct PeerState {
+    /// The direct connections, each with its remote IP address.
     connections: HashMap<ConnectionId, Option<IpAddr>>,
     buckets: PeerBuckets,
     standing: Standing,
-    /// A private room of this node lists it.
+    /// Whether the caller has marked the peer as a member.
     is_member: bool,
-    /// Its connections offer the protocol of a relay for members.
+    /// Whether a relay for members currently offers the protocol on this peer's connections.
     is_offered: bool,
 }
 
-/// What the node needs to know.
+/// An event for the node: a peer has started or stopped using the relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A peer has a reservation or is an end of a circuit, and was not before.
+    /// A peer has got its first reservation or circuit.
     Holds(PeerId),
-    /// A peer has neither any more.
+    /// A peer no longer has a reservation or a circuit.
     Lost(PeerId),
 }
 
@@ -122,7 +126,7 @@ impl Behaviour {
         }
     }
 
-    /// A relay for the members of private rooms.
+    /// Creates a relay that serves only the peers marked by [`Self::set_member`].
     pub fn for_members(local: PeerId) -> Self {
         Self { is_for_members: true, ..Self::new(local, Limits::FOR_MEMBERS) }
     }
@@ -131,8 +135,8 @@ impl Behaviour {
         self.is_for_members
     }
 
-    /// Whether a private room of this node lists a connected peer. One that is no longer listed loses its reservation
-    /// and its circuits with its connections.
+    /// Marks a connected peer as a member or not. A former member that has a reservation or a circuit is
+    /// disconnected. Has no effect on a public relay.
     pub fn set_member(&mut self, peer: PeerId, is_member: bool) {
         let Some(known) = self.peers.get_mut(&peer).filter(|_| self.is_for_members) else { return };
         known.standing = known.standing.max(Standing::Member);
@@ -143,7 +147,7 @@ impl Behaviour {
         self.update_offers();
     }
 
-    /// Tells the handlers whose peers are served from now on, or no longer.
+    /// Notifies the handlers of each peer that has started or stopped being served.
     fn update_offers(&mut self) {
         let is_dialable = self.own.iter().next().is_some();
         for (peer, known) in &mut self.peers {
@@ -159,7 +163,8 @@ impl Behaviour {
         wake(&mut self.waker);
     }
 
-    /// The handler of a new connection. There are no circuits over circuits.
+    /// Creates the handler of a new connection. Relayed connections are not served, since circuits cannot be
+    /// nested.
     fn handler(&self, is_relayed: bool) -> Handler {
         Handler::new(self.limits, !is_relayed && !self.is_for_members)
     }
@@ -172,7 +177,7 @@ impl Behaviour {
         self.budgets.set_limits(&limits);
     }
 
-    /// Each circuit adds to this budget.
+    /// Sets the node's budget for unread stream data, which the relay enlarges for each circuit.
     pub fn set_unread(&mut self, budget: Arc<Budget>) {
         self.unread = Some(budget);
     }
@@ -181,14 +186,14 @@ impl Behaviour {
         self.unread.iter().for_each(|budget| budget.set_circuits(self.quota.circuits()));
     }
 
-    /// A connected peer has this standing from now on, or a better one already.
+    /// Raises the standing of a connected peer. A standing is never lowered.
     pub fn set_standing(&mut self, peer: &PeerId, standing: Standing) {
         if let Some(known) = self.peers.get_mut(peer) {
             known.standing = known.standing.max(standing);
         }
     }
 
-    /// The networks of this machine: peers in them do not count.
+    /// Sets the networks of this machine. Peers in them are exempt from the per-network limits.
     pub fn set_networks(&mut self, networks: Networks) {
         self.networks = networks;
     }
@@ -208,11 +213,12 @@ impl Behaviour {
         !self.quota.circuits_over((peer, connection)).is_empty()
     }
 
-    /// The numbers of reservations and circuits.
+    /// Returns the current numbers of reservations and of circuits.
     pub fn given(&self) -> [u32; 2] {
         [self.quota.reservations() as u32, self.quota.circuits() as u32]
     }
 
+    /// Returns how many reservations and how many circuits were rejected by a limit.
     pub fn refused(&self) -> [u32; 2] {
         self.refused
     }
@@ -222,6 +228,7 @@ impl Behaviour {
         self.active.len()
     }
 
+    /// Handles a request: responds to it, or offers the requested circuit to its target.
     fn on_request(&mut self, peer: PeerId, connection: ConnectionId, stream: Stream, request: HopRequest) {
         let now = Instant::now();
         self.expire(now);
@@ -240,6 +247,7 @@ impl Behaviour {
                 })
             }
             HopRequest::Connect(target) => {
+                // Use the connection of the target's reservation if it is still open, or else any other.
                 let own = self.quota.connection_of(&target);
                 let open = self.peers.get(&target).map(|peer| &peer.connections);
                 let to = open.and_then(|open| {
@@ -274,6 +282,7 @@ impl Behaviour {
         self.report([source, target]);
     }
 
+    /// Starts forwarding if the target accepted the circuit, and closes the circuit otherwise.
     fn on_offer_answered(&mut self, circuit: CircuitId, target: Option<Stream>) {
         let Some(target) = target else { return self.close(circuit) };
         let Some([(peer, connection), _]) = self.quota.ends(circuit) else { return };
@@ -284,7 +293,8 @@ impl Behaviour {
         }
     }
 
-    /// A circuit has ended, or its target did not accept it.
+    /// Removes a circuit that has ended or that its target rejected. A source that is still waiting gets an
+    /// error.
     fn close(&mut self, circuit: CircuitId) {
         let Some([source, target]) = self.quota.close(circuit) else { return };
         self.on_circuits();
@@ -314,7 +324,7 @@ impl Behaviour {
         self.report([peer]);
     }
 
-    /// Reports to the node which of these peers have a reservation or a circuit now, and which have neither any more.
+    /// Emits an [`Event`] for each of these peers that has started or stopped using the relay.
     fn report(&mut self, peers: impl IntoIterator<Item = PeerId>) {
         for peer in peers {
             let event = match self.quota.has(&peer) {
@@ -369,7 +379,7 @@ impl NetworkBehaviour for Behaviour {
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
-            // A reservation of this node is no address at which it relays.
+            // This node cannot relay at an address that is itself relayed.
             FromSwarm::ExternalAddrConfirmed(confirmed) if scope::is_circuit(confirmed.addr) => {}
             FromSwarm::ExternalAddrConfirmed(_) | FromSwarm::ExternalAddrExpired(_) => {
                 self.own.on_swarm_event(event, |_| ());
@@ -377,7 +387,7 @@ impl NetworkBehaviour for Behaviour {
             }
             FromSwarm::ConnectionEstablished(made) => {
                 let peer = self.peers.entry(made.peer_id).or_default();
-                // There are no circuits over another relay, in either direction.
+                // Circuits cannot be nested, in either direction.
                 if !made.endpoint.is_relayed() {
                     let ip = scope::ip_of(made.endpoint.get_remote_address());
                     peer.connections.insert(made.connection_id, ip);

@@ -1,23 +1,27 @@
-//! What the operator of a relay sets.
+//! The configurable limits of the relay server, and their defaults.
+//!
+//! A *relay for members* is an ordinary node that relays for a few trusted peers. It has smaller, fixed
+//! limits.
 
 use std::time::Duration;
 
 use super::limits;
 
-/// Limits on what a relay gives to its peers.
+/// Limits on the reservations and circuits that a relay grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayLimits {
-    /// Reservations at once, one per peer.
+    /// Maximum number of reservations. Each peer has at most one.
     pub reservations: usize,
-    /// Circuits at once.
+    /// Maximum number of circuits.
     pub circuits: usize,
-    /// Circuits from one peer, and the same number to one peer.
+    /// Maximum number of circuits from one peer, and also to one peer.
     pub circuits_per_peer: usize,
-    /// Longest duration of a circuit. [`limits::RELAY_CIRCUIT_MINUTES_MOST`] means no limit.
+    /// Maximum duration of a circuit. [`limits::RELAY_CIRCUIT_MINUTES_MOST`] means no limit.
     pub circuit_time: Duration,
-    /// Bytes through one circuit in each direction. [`limits::RELAY_CIRCUIT_MIB_MOST`] means no limit.
+    /// Maximum bytes through one circuit in each direction. [`limits::RELAY_CIRCUIT_MIB_MOST`] means no
+    /// limit.
     pub circuit_bytes: u64,
-    /// Bytes through the circuits of one network in an hour, after which they are slow.
+    /// Hourly budget in bytes for the circuits of one network. Beyond it, they are throttled.
     pub network_bytes: u64,
 }
 
@@ -35,18 +39,19 @@ impl Default for RelayLimits {
 }
 
 impl RelayLimits {
-    /// Those of a node that relays for the members of its private rooms.
+    /// The limits of a relay for members.
     pub(crate) const FOR_MEMBERS: Self = Self {
         reservations: limits::MEMBER_RESERVATIONS,
         circuits: limits::MEMBER_CIRCUITS,
         circuits_per_peer: limits::MEMBER_CIRCUITS_PER_PEER,
         circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES * 60),
         circuit_bytes: limits::RELAY_CIRCUIT_MIB << 20,
-        // Each peer with a circuit has the standing of a member.
+        // All peers of such a relay are members, whose budget is multiplied by this factor.
         network_bytes: (limits::MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
     };
 
-    /// The defaults for a memory budget in bytes, and for the number of peers for which the process has descriptors.
+    /// Returns the default limits, scaled to a memory `budget` in bytes. `most_peers` is the number of peers
+    /// for which the process has file descriptors.
     pub fn within(budget: usize, most_peers: usize) -> Self {
         let least = Self::default();
         let times = (budget / limits::RELAY_BUDGET_BYTES)
@@ -61,17 +66,17 @@ impl RelayLimits {
         }
     }
 
-    /// The duration after which a circuit is cut, if any.
+    /// Returns the duration after which a circuit is closed, if any.
     pub(crate) fn time_limit(&self) -> Option<Duration> {
         Some(self.circuit_time).filter(|time| time.as_secs() < limits::RELAY_CIRCUIT_MINUTES_MOST * 60)
     }
 
-    /// The bytes in one direction after which a circuit is cut, if any.
+    /// Returns the number of bytes in one direction after which a circuit is closed, if any.
     pub(crate) fn byte_limit(&self) -> Option<u64> {
         Some(self.circuit_bytes).filter(|bytes| *bytes < limits::RELAY_CIRCUIT_MIB_MOST << 20)
     }
 
-    /// Connections that a relay may have at once: those of any node, one per reservation, and one per circuit.
+    /// Returns the relay's connection limit: that of any node, plus one per reservation and one per circuit.
     pub fn connections(&self) -> u32 {
         limits::CONNECTIONS.saturating_add((self.reservations + self.circuits) as u32)
     }

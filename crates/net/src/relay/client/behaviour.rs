@@ -1,4 +1,7 @@
-//! The part in the swarm's behaviour: connections to relays, and reservations there.
+//! The relay client's `NetworkBehaviour`. It dials relays, passes requests for reservations and circuits to
+//! the connections' handlers, and publishes the resulting addresses.
+//!
+//! Requests come from the client's transport. [`Reservations`] decides at which relays to listen.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -48,8 +51,9 @@ use crate::{
 pub struct Behaviour {
     local: PeerId,
     requests: mpsc::Receiver<TransportRequest>,
-    /// Direct connections by peer. Requests use the first one: that over which the peer last identified itself as a relay, or the
-    /// oldest. Some later ones serve a single purpose.
+    /// The direct connections of each peer. Requests use the first: the one over which the peer last
+    /// identified itself as a relay, or else the oldest. Later connections may be short-lived and serve a
+    /// single purpose.
     pub(super) connections: HashMap<PeerId, Vec<ConnectionId>>,
     /// The direct connections that this node has dialled, each with the IP address that answered.
     reached: Vec<(ConnectionId, Multiaddr)>,
@@ -58,9 +62,9 @@ pub struct Behaviour {
     listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
     reservations: Reservations,
     resolved: ResolvedNames,
-    /// What each connected relay has last announced.
+    /// The circuit limits that each connected relay last announced.
     pub announced: Vec<(PeerId, CircuitLimit)>,
-    /// Dials of relays that the node has not taken note of yet.
+    /// Dials of relays that this behaviour has started. The node drains this list to track them.
     pub begun: Vec<(ConnectionId, Multiaddr)>,
     actions: VecDeque<Action>,
     /// Fires when a reservation is to be made or renewed.
@@ -73,10 +77,13 @@ type Action = ToSwarm<Event, HandlerCommand>;
 /// The dials of one relay, and the requests that wait for any of them.
 #[derive(Default)]
 struct Dialing {
+    /// The dial to a public IP address.
     by_ip: Option<ConnectionId>,
-    /// A relay at home also announces its address in its LAN, which must not keep other networks from its public one.
+    /// The dial to a private IP address. A relay at home also announces its LAN address, which must not block
+    /// the dial to its public address from other networks.
     by_private_ip: Option<ConnectionId>,
-    /// An invitation has both kinds of address. If the relay has moved since, only the name leads to it.
+    /// The dial to a DNS name. An invitation has both a name and an IP address. If the relay has moved since,
+    /// only the name works.
     by_name: Option<ConnectionId>,
     requests: Vec<HopRequest>,
 }
@@ -86,12 +93,13 @@ struct RelayListener {
     relay: Relay,
     /// The connection of the reservation, or of the request for it.
     connection: Option<ConnectionId>,
-    /// Where that connection leads, if the relay's address has a name.
+    /// The resolved address of that connection, if the relay's address has a DNS name.
     resolved: Option<Multiaddr>,
-    /// The relay made the reservation, over this connection.
+    /// Whether the relay has granted the reservation over this connection.
     is_reserved: bool,
     /// The node's addresses at the relay, once they are published.
     published: Vec<Multiaddr>,
+    /// The channel to the transport's listener.
     to: mpsc::Sender<ListenerEvent>,
 }
 
@@ -120,7 +128,7 @@ impl Behaviour {
         }
     }
 
-    /// For the transport that resolves the names of relays.
+    /// Returns the shared table in which the DNS transport records the addresses that names resolved to.
     pub fn resolved_names(&self) -> ResolvedNames {
         self.resolved.clone()
     }
@@ -130,14 +138,14 @@ impl Behaviour {
         &self.reservations
     }
 
-    /// The operator names these relays, in place of the earlier ones.
+    /// Replaces the relays that the operator configured.
     pub fn set_named(&mut self, relays: impl IntoIterator<Item = (PeerId, Multiaddr)>) {
         let closed = self.reservations.set_named(relays, Instant::now());
         self.actions.extend(closed.into_iter().map(|id| ToSwarm::RemoveListener { id }));
         wake(&mut self.waker);
     }
 
-    /// A peer identified itself as a relay over this connection, and can be dialled at `addr`.
+    /// Records that a peer identified itself as a relay over `connection`, and can be dialled at `addr`.
     pub fn on_relay(&mut self, peer: PeerId, connection: ConnectionId, addr: Multiaddr) {
         if let Some(ids) = self.connections.get_mut(&peer)
             && let Some(at) = ids.iter().position(|id| *id == connection)
@@ -151,8 +159,10 @@ impl Behaviour {
         wake(&mut self.waker);
     }
 
-    /// After a restart, a saved IP address of a relay may connect before its name is resolved. The reservation is then
-    /// published again with the name, so that invitations have it.
+    /// Switches a listener from the relay's IP address to its DNS name.
+    ///
+    /// After a restart, a saved IP address may connect before the name is resolved. The reservation is then
+    /// published again with the name, so that invitations contain it.
     fn adopt_name(&mut self, relay: PeerId, named: &Multiaddr) {
         let lacks_name =
             |entry: &RelayListener| entry.relay.peer == relay && !scope::has_name(&entry.relay.addr);
@@ -170,12 +180,12 @@ impl Behaviour {
         self.reservations.set_for_members(relay, is_for_members);
     }
 
-    /// A dial of this peer has failed, for whatever it was.
+    /// Records why a dial of this peer failed, whatever the dial's purpose was.
     pub fn on_dial_error(&mut self, peer: &PeerId, cause: &dyn Fn() -> HostError, now: Instant) {
         self.reservations.on_error(peer, cause, now);
     }
 
-    /// How many reservations to keep.
+    /// Sets how many reservations to keep.
     pub fn want(&mut self, count: usize) {
         if self.reservations.set_wanted(count) {
             wake(&mut self.waker);
@@ -205,13 +215,13 @@ impl Behaviour {
         }
     }
 
-    /// A listener could not start, or has closed.
+    /// Handles a listener that could not start, or has closed.
     fn listener_closed(&mut self, listener: ListenerId) {
         self.remove_listener(listener);
         if let Some((relay, delay)) =
             self.reservations.on_listener_closed(listener, Instant::now(), fastrand::f64())
         {
-            // The operator wants to know of a relay that is not there.
+            // The operator should know if a configured relay is unavailable.
             let is_named = self.reservations.is_named(&relay);
             let level = if is_named { log::Level::Warn } else { log::Level::Info };
             let delay = delay.as_secs_f64();
@@ -219,6 +229,7 @@ impl Behaviour {
         }
     }
 
+    /// Sends a request to a relay, and dials the relay first if it is not connected.
     fn request(&mut self, relay: &Relay, request: HopRequest) {
         let first = self.connections.get(&relay.peer).and_then(|ids| ids.first().copied());
         let connection = match request {
@@ -243,7 +254,7 @@ impl Behaviour {
             let _ = self.dialing.insert(relay.peer, Dialing::default());
         }
         let Some(dialing) = self.dialing.get_mut(&relay.peer) else {
-            // The swarm would refuse one more.
+            // The swarm would reject another pending dial anyway.
             return self.fail_requests(vec![request], "too many dials are under way");
         };
         dialing.requests.push(request);
@@ -255,8 +266,8 @@ impl Behaviour {
         if dial.is_some() {
             return;
         }
-        // Dial even if another dial of this peer is under way, which may take long to fail, or if the peer is
-        // connected through a circuit, over which there are no circuits.
+        // Dial even if another dial of this peer is in progress, which may take long to fail. Also dial if
+        // the peer is connected through a circuit, since circuits cannot be nested.
         let opts = DialOpts::peer_id(relay.peer).addresses(vec![relay.addr.clone()]);
         let opts = opts.condition(PeerCondition::Always).build();
         *dial = Some(opts.connection_id());
@@ -315,7 +326,8 @@ impl Behaviour {
             HandlerEvent::Circuit { peer, stream, .. } => {
                 let at = |entry: &&mut RelayListener| entry.relay.peer == relay && entry.is_reserved;
                 if let Some(entry) = self.listeners.values_mut().find(at) {
-                    // The limits for each network need the relay's IP address.
+                    // Use the resolved address, because the per-network connection limits need the relay's IP
+                    // address.
                     let relay_addr = entry.resolved.as_ref().unwrap_or(&entry.relay.addr);
                     let local_addr = relay_addr.clone().with(Protocol::P2pCircuit);
                     // A full queue drops the stream, which the peer notices.
@@ -343,6 +355,8 @@ impl Behaviour {
         }
     }
 
+    /// Handles a granted or renewed reservation: accepts circuits from the relay, and publishes the
+    /// addresses.
     fn on_reserved(
         &mut self,
         peer: PeerId,
@@ -397,7 +411,7 @@ impl Behaviour {
         self.notify_handlers(entry.relay.peer, || HandlerCommand::Release);
     }
 
-    /// Notes the IP address at which a dial has connected.
+    /// Records the IP address at which a dial has connected.
     fn on_dialled(&mut self, peer: PeerId, connection: ConnectionId, addr: &Multiaddr) {
         let reached = self.resolved.get(addr, peer).or_else(|| addr.clone().with_p2p(peer).ok());
         if let Some(reached) = reached.filter(scope::is_transport_address) {
@@ -405,6 +419,7 @@ impl Behaviour {
         }
     }
 
+    /// Records a direct connection, and sends the requests that were waiting for it.
     fn on_connected(&mut self, peer: PeerId, connection: ConnectionId) {
         if features::QUIC && !self.connections.contains_key(&peer) {
             self.reservations.on_reached(&peer, Instant::now());
@@ -423,7 +438,8 @@ impl Behaviour {
         }
     }
 
-    /// A reservation is lost with its connection. If there is another connection to the relay, request a new one there.
+    /// Handles a closed connection, whose reservations are lost with it. They are requested again if there is
+    /// another connection to the relay.
     fn on_connection_closed(&mut self, peer: PeerId, connection: ConnectionId) {
         self.reached.retain(|(id, _)| *id != connection);
         let Some(ids) = self.connections.get_mut(&peer) else { return };
@@ -447,6 +463,7 @@ impl Behaviour {
         }
     }
 
+    /// Handles a failed dial. If it was the last dial of a relay, the waiting requests fail.
     fn on_dial_failure(&mut self, connection: ConnectionId, why: &DialError) {
         let mut unreachable = None;
         for (peer, dialing) in self.dialing.iter_mut() {
@@ -464,7 +481,7 @@ impl Behaviour {
         }
     }
 
-    /// The relay cannot be reached: its requests fail.
+    /// Fails the requests to a relay that cannot be reached.
     fn fail_requests(&mut self, requests: Vec<HopRequest>, why: &str) {
         for request in requests {
             let error = Error::Unreachable(why.into());
@@ -482,8 +499,10 @@ impl Behaviour {
     }
 }
 
-/// The addresses at which peers reach `local` through a relay. Peers dial no name that others report, and a relay behind a NAT
-/// reports no public address, so `resolved` counts, too: unless it is private and would displace a public one.
+/// Returns the addresses at which peers reach `local` through a relay.
+///
+/// Peers do not dial DNS names that others report, and a relay behind a NAT reports no public address. So
+/// `resolved` is included, unless it is private and the relay has reported a public address.
 fn external(
     relay: &Relay,
     resolved: Option<Multiaddr>,
@@ -496,7 +515,8 @@ fn external(
     relays.map(|addr| addr.with(Protocol::P2pCircuit).with(Protocol::P2p(local))).collect()
 }
 
-/// The addresses that a relay reports, each as one to listen at; the known address if it reports none.
+/// Converts the addresses that a relay reports to listen addresses. Falls back to the known address if none
+/// is usable.
 pub(super) fn addresses(relay: &Relay, reported: Vec<Multiaddr>) -> Vec<Multiaddr> {
     let mut addrs: Vec<Multiaddr> = Vec::new();
     for addr in reported {

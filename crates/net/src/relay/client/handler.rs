@@ -1,4 +1,5 @@
-//! The handler of a direct connection to a peer that may be a relay.
+//! The relay client's `ConnectionHandler`. It sends the behaviour's requests for reservations and circuits
+//! (HOP), and accepts the circuits that the relay offers (STOP).
 
 use std::{
     collections::VecDeque,
@@ -27,16 +28,16 @@ use crate::{
     relay::{HOP, STOP, limits},
 };
 
-/// Exchanges messages with a peer as with a relay.
+/// The handler of one connection to a peer that may be a relay.
 pub struct Handler {
     /// Requests to send, each on a new stream.
     requests: VecDeque<HopRequest>,
     tasks: FuturesUnordered<BoxFuture<'static, Option<HandlerEvent>>>,
-    /// Circuits that the relay is offering now.
+    /// Number of inbound circuits that are being negotiated.
     offered: usize,
-    /// The relay made a reservation over this connection, which keeps it alive.
+    /// Whether the relay granted a reservation over this connection. That keeps the connection alive.
     is_reserved: bool,
-    /// There is a reservation at the relay, over any connection: circuits are accepted.
+    /// Whether there is a reservation at the relay over any connection, so that circuits are accepted.
     accepts_circuits: bool,
     waker: Option<Waker>,
 }
@@ -48,33 +49,31 @@ pub enum HopRequest {
     Connect(PeerId, DialReply),
 }
 
-/// What the behaviour requests of the handler.
+/// A command from the behaviour to the handler.
 #[derive(Debug)]
 pub enum HandlerCommand {
     Request(HopRequest),
-    /// There is a reservation at the relay, over any connection.
+    /// Accept inbound circuits, because there is a reservation at the relay over some connection.
     AcceptCircuits,
     /// The reservation is not needed any more.
     Release,
 }
 
-/// What the handler reports to the behaviour.
+/// An event from the handler to the behaviour.
 #[derive(Debug)]
 pub enum HandlerEvent {
+    /// A request for a reservation has finished.
     Reservation(ListenerId, Result<ReservationInfo, Error>),
-    Circuit {
-        peer: PeerId,
-        stream: Stream,
-        limit: CircuitLimit,
-    },
+    /// An inbound circuit from `peer` was accepted.
+    Circuit { peer: PeerId, stream: Stream, limit: CircuitLimit },
     /// The relay made a circuit that this node asked for.
     Connected(CircuitLimit),
-    /// A circuit that the relay offered was not made.
+    /// An inbound circuit was rejected, or failed during negotiation.
     CircuitFailed,
 }
 
 impl HopRequest {
-    /// Reports that there is no stream for this request.
+    /// Fails a request for which no stream could be opened. Returns the event for the behaviour, if any.
     fn fail(self, error: Error) -> Option<HandlerEvent> {
         match self {
             HopRequest::Reserve(listener) => Some(HandlerEvent::Reservation(listener, Err(error))),
@@ -95,7 +94,7 @@ impl HopRequest {
             HopRequest::Connect(peer, reply) => {
                 let result = with_timeout(wire::connect(&mut stream, peer)).await;
                 let event = result.as_ref().ok().copied().map(HandlerEvent::Connected);
-                // As above.
+                // The dial may have been cancelled.
                 let _ = reply.send(result.map(|_| stream));
                 event
             }
@@ -189,7 +188,7 @@ impl ConnectionHandler for Handler {
                 }
             }
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound { protocol, .. }) => {
-                // More circuits at once are an attack. Dropping the stream refuses the circuit.
+                // More simultaneous offers indicate an attack. Dropping the stream rejects the circuit.
                 if self.offered >= limits::CIRCUITS_OFFERED {
                     return;
                 }

@@ -1,4 +1,5 @@
-//! The part in the swarm's transport: addresses with `/p2p-circuit` in them.
+//! The relay client's `Transport`, which handles addresses that contain `/p2p-circuit`. It does no networking
+//! itself: it sends each dial and listen request over a channel to the behaviour, which talks to the relay.
 
 use std::{
     collections::VecDeque,
@@ -26,7 +27,7 @@ pub struct Transport {
     requests: mpsc::Sender<TransportRequest>,
     /// Requests that are not sent to the behaviour yet.
     unsent: VecDeque<TransportRequest>,
-    /// One for each relay.
+    /// One listener for each relay.
     listeners: Vec<Listener>,
     waker: Option<Waker>,
 }
@@ -35,7 +36,7 @@ type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;
 
 struct Listener {
     id: ListenerId,
-    /// `None` when it is closed.
+    /// Events from the behaviour. `None` once the listener is closed.
     receiver: Option<mpsc::Receiver<ListenerEvent>>,
     events: VecDeque<Event>,
 }
@@ -49,7 +50,7 @@ impl Transport {
         while !self.unsent.is_empty() {
             let Poll::Ready(ready) = self.requests.poll_ready(cx) else { return };
             let Some(request) = self.unsent.pop_front() else { return };
-            // Without a behaviour there is also no listener for the response.
+            // If the behaviour is gone, the request is dropped, which closes its listener.
             if ready.is_ok() {
                 let _ = self.requests.start_send(request);
             }
@@ -89,7 +90,7 @@ impl libp2p::Transport for Transport {
     }
 
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Error>> {
-        // A dial with the listener's role is for a direct connection, which a circuit helps to make.
+        // A dial in the listener's role is part of a hole punch, which needs a direct connection.
         if opts.role.is_listener() {
             return Err(TransportError::MultiaddrNotSupported(addr));
         }
@@ -117,7 +118,7 @@ impl libp2p::Transport for Transport {
             if let Poll::Ready(event) = self.listeners[n].poll(cx) {
                 match event {
                     TransportEvent::ListenerClosed { .. } => drop(self.listeners.swap_remove(n)),
-                    // So that the first listener is not always polled first.
+                    // Rotate, so that no listener is always polled first.
                     _ => self.listeners.rotate_left(1),
                 }
                 return Poll::Ready(event);

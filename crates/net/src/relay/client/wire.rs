@@ -1,4 +1,5 @@
-//! The exchanges of messages. Each function runs the client's part of one stream.
+//! The client's side of the circuit relay v2 exchanges. Each function runs one exchange on one stream; the
+//! connection handler calls them and applies the timeout.
 
 use std::time::{Duration, SystemTime};
 
@@ -25,13 +26,14 @@ pub struct ReservationInfo {
     pub(super) addrs: Vec<Multiaddr>,
     /// How long the reservation lasts, if both clocks agree well enough for a plausible value.
     pub(super) lifetime: Option<Duration>,
+    /// The relay's limits for each circuit.
     pub(super) limit: CircuitLimit,
 }
 
 /// Requests a reservation.
 ///
 /// # Errors
-/// See [`Error`]. The stream is used up in any case.
+/// See [`Error`].
 pub(super) async fn reserve(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     clock: impl Fn() -> SystemTime,
@@ -65,6 +67,7 @@ pub(super) async fn connect(
     Ok(announced(answer(stream).await?.limit))
 }
 
+/// Reads the relay's response. Any status other than OK is an error.
 async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hop, Error> {
     let answer: Hop = frame::read(stream, limits::CIRCUIT_MESSAGE_BYTES).await?;
     match (answer.kind, answer.status.map(Status)) {
@@ -79,7 +82,7 @@ async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hop, Error> {
 /// stream is the circuit.
 ///
 /// # Errors
-/// See [`Error`]. The relay has received the status.
+/// See [`Error`]. Unless the stream failed, the relay has been sent an error status.
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     has_reservation: bool,

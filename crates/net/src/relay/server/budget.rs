@@ -1,5 +1,8 @@
-//! What the circuits of one network may carry in an hour. After that they are slow: enough for chat, and too little for
-//! unknown peers that use the relay as a tunnel.
+//! The relay server's hourly data budget for each network (an IPv4 /24 or IPv6 /48).
+//!
+//! Each circuit has a [`Meter`], which charges its data to the network of its source. Once the budget is
+//! spent, the circuits are throttled to a rate that is enough for chat, but too low for strangers to use the
+//! relay as a tunnel.
 
 use std::{
     pin::Pin,
@@ -24,35 +27,37 @@ use crate::{
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-/// Unit of the rates.
+/// The token buckets count in KiB.
 const KIB: usize = 1024;
 
+/// The rate of a throttled circuit.
 const SLOW: Rate = Rate { burst: limits::RELAY_SLOW_BURST, interval: limits::RELAY_SLOW_INTERVAL };
 
 /// How a relay treats the circuits of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
+    /// Any other peer.
     #[default]
     Stranger,
-    /// It is in a room of this relay. Members of a network have a budget of their own, which is larger: strangers cannot use
-    /// it up, and anybody can become a member.
+    /// The caller has marked the peer as a member. The members in a network have a separate, larger budget,
+    /// which strangers cannot use up. It is still limited, since anybody can become a member.
     Member,
-    /// The operator named the peer: it has no limit.
+    /// The operator configured the peer, so no budget applies.
     Named,
 }
 
-/// The budgets of all networks. Pure.
+/// The budgets of all networks.
 #[derive(Debug)]
 struct Budgets {
-    /// KiB in an hour.
+    /// The hourly budget, as a rate of KiB.
     rate: Rate,
     used: FlatMap<Account, Bucket>,
 }
 
-/// The strangers of a network, or its members.
+/// The key of a budget: a network, and whether the budget is for its strangers or its members.
 type Account = (Prefix, Standing);
 
-/// How many KiB of a peer count as one.
+/// Returns how many KiB of a peer are charged as one.
 fn part(standing: Standing) -> u32 {
     if standing == Standing::Member { limits::RELAY_MEMBER_PART } else { 1 }
 }
@@ -62,7 +67,7 @@ impl Budgets {
         Budgets { rate: rate(limits), used: FlatMap::default() }
     }
 
-    /// Takes `kib` from the budget of an account if it has as much.
+    /// Takes `kib` from an account's budget. Returns `false`, and takes nothing, if too little is left.
     fn take(&mut self, account: Account, kib: u32, now: Instant) -> bool {
         let kib = kib.div_ceil(part(account.1));
         let used = self.rate.take_many(self.used.get(&account).copied(), kib, now);
@@ -78,7 +83,7 @@ fn rate(limits: &Limits) -> Rate {
     Rate { burst, interval: HOUR / burst }
 }
 
-/// The budgets, for the relay and its circuits.
+/// The budgets, shared between the relay and the meters of its circuits.
 #[derive(Clone, Debug)]
 pub(super) struct SharedBudgets(Arc<Mutex<Budgets>>);
 
@@ -87,12 +92,12 @@ impl SharedBudgets {
         SharedBudgets(Arc::new(Mutex::new(Budgets::new(limits))))
     }
 
-    /// Takes effect at once. What was used counts as the same part of the new budget.
+    /// Changes the hourly budget at once. The fraction that each account has used stays the same.
     pub(super) fn set_limits(&self, limits: &Limits) {
         self.0.lock().rate = rate(limits);
     }
 
-    /// The meter of a circuit that a peer at `origin` requested.
+    /// Creates the meter for a circuit that a peer at `origin` requested.
     pub(super) fn meter(&self, origin: Origin, standing: Standing) -> Meter {
         let account = origin.filter(|_| standing != Standing::Named);
         Meter {
@@ -105,15 +110,15 @@ impl SharedBudgets {
     }
 }
 
-/// Counts what a circuit carries, and slows it down.
+/// Charges a circuit's data to its budget, and throttles the circuit once the budget is spent.
 #[derive(Debug)]
 pub struct Meter {
     budgets: SharedBudgets,
-    /// `None`: the circuit has no limit but its own.
+    /// The budget to charge. `None` if the circuit is exempt.
     account: Option<Account>,
-    /// What the circuit carried since the budget is used up.
+    /// The token bucket that throttles the circuit while the budget is spent.
     slow: Option<Bucket>,
-    /// Bytes that are not counted yet: less than a KiB.
+    /// Bytes that are not charged yet, because they make less than one unit of the account.
     rest: usize,
     pause: Delay,
 }
@@ -134,7 +139,7 @@ impl Meter {
         }
     }
 
-    /// The bytes that the circuit may carry now, or when it may carry some.
+    /// Returns how many bytes the circuit may carry now, or else when it may carry some.
     fn room(&self, most: usize, now: Instant) -> Result<usize, Instant> {
         let Some(account) = self.account else { return Ok(most) };
         let budgets = self.budgets.0.lock();
@@ -149,7 +154,7 @@ impl Meter {
         }
     }
 
-    /// The circuit has carried as many bytes, no more than [`Self::poll`] returned.
+    /// Charges `bytes` that the circuit has carried, which must be no more than [`Self::poll`] returned.
     pub(super) fn count(&mut self, bytes: usize) {
         if self.account.is_some() {
             self.count_at(bytes, Instant::now());
@@ -158,7 +163,7 @@ impl Meter {
 
     fn count_at(&mut self, bytes: usize, now: Instant) {
         let Some(account) = self.account else { return };
-        // Whole units of the account, so that small messages are not rounded up.
+        // Charge only whole units, and carry over the rest, so that small messages are not rounded up.
         let unit = part(account.1) as usize * KIB;
         let all = self.rest + bytes;
         self.rest = all % unit;

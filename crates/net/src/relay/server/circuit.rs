@@ -1,4 +1,5 @@
-//! A circuit: two streams, each of which receives the bytes of the other one.
+//! Forwards the data of one circuit: copies bytes between the source's stream and the target's, within the
+//! circuit's limits. The handler of the source's connection runs this.
 
 use std::{
     cell::RefCell,
@@ -15,8 +16,8 @@ use super::budget::Meter;
 use crate::relay::{RelayLimits as Limits, limits};
 
 thread_local! {
-    /// The read buffer of all circuits; bytes that cannot be written at once are copied. Nothing that is polled with it
-    /// polls another circuit.
+    /// The read buffer that all circuits share. Bytes that cannot be written at once are copied out of it. It
+    /// is never borrowed twice, since polling a circuit's streams does not poll another circuit.
     static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; limits::RELAY_BUFFER]);
 }
 
@@ -35,7 +36,8 @@ pub(super) enum CloseReason {
     Io(#[from] io::Error),
 }
 
-/// Forwards bytes in both directions, up to the limits of a circuit, and returns how many, and why the circuit ended.
+/// Forwards bytes in both directions until the circuit ends. Returns the total number of bytes, and why it
+/// ended.
 ///
 /// Bytes on their way are in the streams' own windows, and up to [`limits::RELAY_BUFFER`] are held here in each
 /// direction while one end reads less than the other one writes. An idle circuit has no buffer.
@@ -78,24 +80,25 @@ pub(super) async fn forward(
     (to_b.forwarded + to_a.forwarded, reason)
 }
 
-/// One direction.
+/// The state of forwarding in one direction.
 #[derive(Default)]
 struct Direction {
     /// Bytes that were read and could not be written yet, from `offset` on.
     buffered: Vec<u8>,
     offset: usize,
-    /// Bytes were written since the last flush.
+    /// Whether bytes were written since the last flush.
     needs_flush: bool,
-    /// The source has no more bytes.
+    /// Whether the source has reached its end.
     is_eof: bool,
-    /// The destination was closed after that.
+    /// Whether the destination has been closed after the source's end.
     is_closed: bool,
-    /// Runs while the destination accepts no bytes.
+    /// The timer that runs while the destination accepts no bytes.
     stall: Option<Delay>,
     forwarded: u64,
 }
 
 impl Direction {
+    /// Copies bytes from `from` to `to`. Ready once `from` has ended and `to` is closed, or on an error.
     fn poll(
         &mut self,
         from: &mut (impl AsyncRead + Unpin),
@@ -151,7 +154,7 @@ impl Direction {
         Poll::Pending
     }
 
-    /// Writes the bytes that are held, and frees their memory.
+    /// Writes the buffered bytes, and frees their memory.
     fn poll_write(
         &mut self,
         to: &mut (impl AsyncWrite + Unpin),
@@ -174,7 +177,7 @@ impl Direction {
         Poll::Ready(Ok(()))
     }
 
-    /// Waits until the destination accepts bytes, at most [`limits::RELAY_STALL`].
+    /// Fails once the destination has accepted no bytes for [`limits::RELAY_STALL`].
     fn poll_stall(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
         let stall = self.stall.get_or_insert_with(|| Delay::new(limits::RELAY_STALL));
         Pin::new(stall).poll(cx).map(|()| Err(CloseReason::Stalled))

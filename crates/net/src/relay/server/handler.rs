@@ -1,5 +1,5 @@
-//! The relay's handler of one connection: it reads requests, offers circuits to the peer, and forwards the circuits
-//! whose source is this peer. The behaviour decides what the peer gets.
+//! The relay server's `ConnectionHandler`. It reads the peer's requests, offers inbound circuits to the peer,
+//! and forwards the circuits whose source is this peer. The behaviour decides which requests are granted.
 
 use std::{
     collections::VecDeque,
@@ -31,18 +31,18 @@ use super::{
 };
 use crate::relay::{HOP, RelayLimits as Limits, STOP, limits};
 
-/// A connection of a relay.
+/// The relay server's handler of one connection.
 pub struct Handler {
     limits: Limits,
-    /// The peer may send requests on this connection.
+    /// Whether the peer may send requests on this connection.
     is_serving: bool,
-    /// Exchanges of messages, and circuits.
+    /// Running message exchanges and circuits.
     tasks: FuturesUnordered<BoxFuture<'static, TaskResult>>,
-    /// Requests that are being read or answered, up to [`limits::RELAY_REQUESTS`].
+    /// Number of requests that are being read or answered, up to [`limits::RELAY_REQUESTS`].
     requests: usize,
     /// Circuits to offer, each on a new stream.
     offers: VecDeque<CircuitOffer>,
-    /// For the behaviour.
+    /// Events that wait to be passed to the behaviour.
     events: VecDeque<HandlerEvent>,
 }
 
@@ -53,10 +53,10 @@ pub struct CircuitOffer {
     pub(super) source: PeerId,
 }
 
-/// What the behaviour requests of the handler.
+/// A command from the behaviour to the handler.
 #[derive(Debug)]
 pub enum HandlerCommand {
-    /// Accept requests from now on, or no longer.
+    /// Start or stop accepting requests.
     Serve(bool),
     /// Write this response, and close the stream.
     Respond(Stream, Vec<u8>),
@@ -66,12 +66,12 @@ pub enum HandlerCommand {
     Forward { circuit: CircuitId, source: Stream, target: Stream, meter: Box<Meter> },
 }
 
-/// What the handler reports to the behaviour.
+/// An event from the handler to the behaviour.
 #[derive(Debug)]
 pub enum HandlerEvent {
     /// The peer sent a request.
     Request(Stream, HopRequest),
-    /// The peer accepted a circuit on this stream, or refused it: `None`.
+    /// The peer accepted a circuit on this stream. `None` if it refused, or the offer failed.
     OfferAnswered(CircuitId, Option<Stream>),
     /// A circuit has ended.
     Ended(CircuitId),
@@ -99,6 +99,7 @@ impl Handler {
         }
     }
 
+    /// Starts reading a request from a new HOP stream.
     fn on_inbound(&mut self, mut stream: Stream) {
         if self.requests >= limits::RELAY_REQUESTS {
             logs::debug!("refused a request: more than {} at once on one connection", limits::RELAY_REQUESTS);
@@ -117,6 +118,7 @@ impl Handler {
         self.tasks.push(with_timeout(task, TaskResult::Responded).boxed());
     }
 
+    /// Offers a circuit to the peer on a new STOP stream.
     fn on_outbound(&mut self, mut stream: Stream, CircuitOffer { circuit, source }: CircuitOffer) {
         let stop_connect = message::stop_connect(source, &self.limits);
         let task = async move {
@@ -130,6 +132,7 @@ impl Handler {
         self.tasks.push(with_timeout(task, TaskResult::OfferAnswered(circuit, None)).boxed());
     }
 
+    /// Confirms a circuit to its source, and forwards its data until it ends.
     fn forward(&mut self, circuit: CircuitId, mut source: Stream, mut target: Stream, meter: Meter) {
         if !meter.is_of_stranger() {
             crate::unread::bulk::mark_bulk(&mut source);

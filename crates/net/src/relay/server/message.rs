@@ -6,7 +6,7 @@
 //!   STOP, relay ──▶ target:  CONNECT with the source's peer ID
 //!   STOP, target ──▶ relay:  STATUS
 //! ```
-//! Each is a protobuf behind its length as a varint. Source: libp2p/specs, relay/circuit-v2.md.
+//! Each is a protobuf, prefixed with its length as a varint. Source: libp2p/specs, relay/circuit-v2.md.
 
 use std::{
     io,
@@ -60,7 +60,8 @@ pub(super) async fn read_accepted(stream: &mut (impl AsyncRead + Unpin)) -> bool
     message.is_ok_and(|message| message.kind == STOP_STATUS && message.status == Some(Status::OK.0))
 }
 
-/// The response to [`HopRequest::Reserve`]. `addrs`: the addresses of the relay, each with its peer ID.
+/// Encodes the response to a granted [`HopRequest::Reserve`]. `addrs` are the relay's addresses, each with
+/// its peer ID.
 pub(super) fn reserved(
     addrs: impl Iterator<Item = Multiaddr>,
     lifetime: Duration,
@@ -72,16 +73,17 @@ pub(super) fn reserved(
     status_message(Status::OK, Some(reservation), limit(limits))
 }
 
-/// The response to [`HopRequest::Connect`] when the circuit is there.
+/// Encodes the response to a [`HopRequest::Connect`] whose target has accepted.
 pub(super) fn connected(limits: &Limits) -> Vec<u8> {
     status_message(Status::OK, None, limit(limits))
 }
 
+/// Encodes an error response.
 pub(super) fn refused(status: Status) -> Vec<u8> {
     status_message(status, None, None)
 }
 
-/// The request that offers a target a circuit from `source`.
+/// Encodes the request that offers a target a circuit from `source`.
 pub(super) fn stop_connect(source: PeerId, limits: &Limits) -> Vec<u8> {
     let peer = Some(Peer { id: source.to_bytes() });
     let message = Stop { kind: STOP_CONNECT, peer, limit: limit(limits), status: None };
@@ -93,7 +95,8 @@ fn status_message(status: Status, reservation: Option<Reservation>, limit: Optio
     message.encode_length_delimited_to_vec()
 }
 
-/// Other implementations keep most protocols off a circuit that has any `Limit`, even an empty one.
+/// Returns the `Limit` to announce, or `None` for unlimited circuits. Other implementations keep most
+/// protocols off a circuit that has any `Limit`, even an empty one.
 fn limit(limits: &Limits) -> Option<Limit> {
     let duration = limits.time_limit().map(|time| time.as_secs() as u32);
     let data = limits.byte_limit();

@@ -1,8 +1,9 @@
-//! The quota of a relay: its reservations and circuits, and whether a peer gets one more. Pure.
+//! Tracks the relay server's reservations and circuits, and decides whether a peer gets another. It does no
+//! I/O and takes the time as an argument.
 //!
-//! Networks share the slots ([`crate::shares`]): a network gets one more only while more are free than it has. So a peer from
-//! another network finds a free slot: of 256 slots one hostile network leaves half, and five of them, one after the
-//! other, leave 8. A reservation is never taken away for a later peer.
+//! Networks share the slots ([`crate::shares`]): a network gets another slot only while more are free than it
+//! holds. So a peer from another network still finds one. Of 256 slots, one hostile network leaves half, and
+//! five in succession leave 8. A reservation is never evicted for a later peer.
 
 use std::{collections::HashMap, time::Instant};
 
@@ -22,7 +23,7 @@ use crate::{
 const PEER: Rate = Rate { burst: limits::RELAY_BURST_PER_PEER, interval: limits::RELAY_INTERVAL_PER_PEER };
 const OWNER: Rate = Rate { burst: limits::RELAY_BURST_PER_OWNER, interval: limits::RELAY_INTERVAL_PER_OWNER };
 
-/// The number of a circuit.
+/// Identifies a circuit at this relay.
 pub(super) type CircuitId = u32;
 
 /// One end of a circuit: a peer, and the connection that the circuit uses.
@@ -39,17 +40,19 @@ pub(super) enum QuotaRefusal {
     Itself,
     /// The peer or its network sent too many requests lately.
     RateLimited,
-    /// The relay is for members, and the peer has just ceased to be one, or the relay to be dialable.
+    /// The relay is for members, and the peer is no longer one, or the relay is no longer dialable.
     NotServed,
 }
 
-/// The token buckets of a peer. It has two, so that a peer that dials much can still be dialled.
+/// The token buckets of a peer. They are separate, so that a peer that dials a lot can still renew its
+/// reservation.
 #[derive(Default)]
 pub(super) struct PeerBuckets {
     reserve: Option<Bucket>,
     connect: Option<Bucket>,
 }
 
+/// The reservations, circuits and per-network rate limits of a relay.
 #[derive(Debug)]
 pub(super) struct Quota {
     limits: Limits,
@@ -112,8 +115,10 @@ impl Quota {
         ends.into_iter().any(|ends| ends == (one, other) || ends == (other, one))
     }
 
-    /// Takes a token for a request. One for a target without a reservation needs none: the members of a room keep dialling
-    /// those that have left, and this refusal costs no more than that of the rate limit.
+    /// Counts a request against the rate limits.
+    ///
+    /// A request for a target without a reservation is rejected without taking a token. Peers keep dialling
+    /// others that have left, and this rejection costs no more than one by the rate limit.
     pub(super) fn admit(
         &mut self,
         (peer, request): (&PeerId, &HopRequest),
@@ -122,7 +127,8 @@ impl Quota {
         now: Instant,
     ) -> Result<(), QuotaRefusal> {
         let (bucket, origin) = match request {
-            // Others in its network cannot make a peer lose its reservation.
+            // A renewal skips the network's limit, so that others in the network cannot make a peer lose its
+            // reservation.
             HopRequest::Reserve if self.reservations.contains_key(peer) => (&mut buckets.reserve, None),
             HopRequest::Reserve => (&mut buckets.reserve, origin),
             HopRequest::Connect(target) if self.reservations.contains_key(target) => {
@@ -133,7 +139,7 @@ impl Quota {
         self.allows_request(bucket, origin, now).then_some(()).ok_or(QuotaRefusal::RateLimited)
     }
 
-    /// Whether a request is within the rate limits of its peer and of the network's owner. `bucket` is the peer's.
+    /// Takes a token from the peer's `bucket` and from its network's. Returns `false` if either is empty.
     fn allows_request(&mut self, bucket: &mut Option<Bucket>, origin: Origin, now: Instant) -> bool {
         let Some(own) = PEER.take(*bucket, now) else { return false };
         if let Some(ip) = origin
@@ -145,7 +151,8 @@ impl Quota {
         true
     }
 
-    /// Makes a reservation, or renews the one that the peer has, which always succeeds. Call [`Self::expire`] before.
+    /// Grants a reservation, or renews the peer's existing one. A renewal always succeeds. Call
+    /// [`Self::expire`] first.
     pub(super) fn reserve(
         &mut self,
         (peer, connection): End,
@@ -166,12 +173,12 @@ impl Quota {
         Ok(())
     }
 
-    /// The connection that circuits to a peer use, if it has a reservation.
+    /// Returns the connection that circuits to a peer use, if it has a reservation.
     pub(super) fn connection_of(&self, peer: &PeerId) -> Option<ConnectionId> {
         Some(self.reservations.get(peer)?.connection)
     }
 
-    /// Makes a circuit from a peer at `origin` to a connection of `target`.
+    /// Allocates a circuit from `source`, which is at `origin`, to a connection of `target`.
     pub(super) fn connect(
         &mut self,
         source: End,
@@ -204,7 +211,7 @@ impl Quota {
         Ok(id)
     }
 
-    /// Where the source of a circuit is.
+    /// Returns the IP address of a circuit's source, unless the source is exempt from the per-network limits.
     pub(super) fn origin(&self, id: CircuitId) -> Origin {
         self.circuits.get(&id)?.origin
     }
@@ -238,7 +245,7 @@ impl Quota {
         expired
     }
 
-    /// When [`Self::expire`] has something to do.
+    /// Returns when the next reservation expires.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.reservations.values().map(|reservation| reservation.until).min()
     }
