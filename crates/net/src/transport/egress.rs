@@ -61,15 +61,11 @@ pub(crate) struct Table {
 
 impl Table {
     fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
-        match source {
-            _ if !self.is_internet(to) => Egress::Kernel,
-            Some(ip) => self
-                .exits
-                .iter()
-                .find(|exit| exit.ip == ip)
-                .map_or(Egress::Kernel, |exit| Egress::Uplink(*exit)),
-            None => self.default,
+        if !self.is_internet(to) {
+            return Egress::Kernel;
         }
+        let Some(ip) = source else { return self.default };
+        self.exits.iter().find(|exit| exit.ip == ip).map_or(Egress::Kernel, |exit| Egress::Uplink(*exit))
     }
 
     /// Whether `ip` is a public IPv4 address without a route of its own. Only such packets are redirected: a

@@ -26,7 +26,9 @@ pub(super) struct Handover {
 impl Handover {
     /// Queues a connection. Closes it instead if the queue is full or there is no transport.
     pub(super) fn give(&mut self, socket: TcpStream, remote: SocketAddr) {
-        if let Some(waker) = self.waker.as_ref().filter(|_| self.waiting.len() < PENDING_INBOUND as usize) {
+        if let Some(waker) = &self.waker
+            && self.waiting.len() < PENDING_INBOUND as usize
+        {
             self.waiting.push((socket, remote));
             waker.wake_by_ref();
         }

@@ -95,9 +95,10 @@ impl Handshakes {
     /// forgotten.
     pub(crate) fn set_patient(&self, peer: PeerId, is_patient: bool) {
         let patient = &mut self.0.lock().patient;
-        let oldest = (is_patient && patient.len() == limits::PATIENT_PEERS).then_some(0);
-        if let Some(at) = patient.iter().position(|other| *other == peer).or(oldest) {
+        if let Some(at) = patient.iter().position(|other| *other == peer) {
             patient.remove(at);
+        } else if is_patient && patient.len() == limits::PATIENT_PEERS {
+            patient.remove(0);
         }
         if is_patient {
             patient.push(peer);
@@ -164,7 +165,7 @@ impl Handshakes {
     /// Returns the address under which a peer counts for the limits per network, or `None` if the peer is
     /// exempt.
     pub fn origin(&self, ip: IpAddr) -> Origin {
-        Some(ip).filter(|ip| !self.0.lock().networks.is_neighbour(*ip))
+        if self.0.lock().networks.is_neighbour(ip) { None } else { Some(ip) }
     }
 
     /// Whether a peer at `ip` may begin a handshake. This counts against the rate limit, so call it once for

@@ -57,7 +57,8 @@ impl Today {
     }
 
     fn add(&mut self, totals: [usize; 2], day: u64) {
-        if std::mem::replace(&mut self.day, day) != day {
+        if self.day != day {
+            self.day = day;
             self.bytes = [0; 2];
         }
         for (way, total) in totals.into_iter().enumerate() {

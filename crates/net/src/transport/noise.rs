@@ -38,9 +38,10 @@ pub(super) async fn secure(
     is_initiator: bool,
 ) -> io::Result<(PeerId, Unsecured)> {
     let io = Yielding { io, reads: 0, growth: Growth::default() };
-    let handshake = match is_initiator {
-        true => config.clone().upgrade_outbound(io, PROTOCOL),
-        false => config.clone().upgrade_inbound(io, PROTOCOL),
+    let handshake = if is_initiator {
+        config.clone().upgrade_outbound(io, PROTOCOL)
+    } else {
+        config.clone().upgrade_inbound(io, PROTOCOL)
     };
     match handshake.await {
         Ok((peer, stream)) => Ok((peer, Unsecured::new(stream))),

@@ -62,8 +62,9 @@ impl Proxy {
 
     /// Returns the address that dials `tcp` through the proxy, or `None` if no proxy applies to its host.
     pub fn address(&self, tcp: &Multiaddr) -> Option<Multiaddr> {
-        let (Setting { exempt, .. }, ServerName { host, port }) = (self.0.as_deref()?, ServerName::at(tcp)?);
-        if !is_proxied(&host, port, exempt) {
+        let setting = self.0.as_deref()?;
+        let ServerName { host, port } = ServerName::at(tcp)?;
+        if !is_proxied(&host, port, &setting.exempt) {
             return None;
         }
         let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
@@ -75,16 +76,15 @@ impl Proxy {
     /// other address, and for a host that is exempt from the proxy.
     pub(super) fn target(&self, addr: &Multiaddr) -> Option<ServerName> {
         let mut parts = addr.iter();
-        match (parts.next()?, parts.next()?, parts.next()?) {
+        let target = match (parts.next()?, parts.next()?, parts.next()?) {
             (Protocol::Sni(host), Protocol::Tcp(port), Protocol::Http) => {
-                Some(ServerName { host: host.into(), port })
+                ServerName { host: host.into(), port }
             }
-            (.., Protocol::Http) => ServerName::at(addr),
-            _ => None,
-        }
-        .filter(|target| {
-            self.0.as_deref().is_some_and(|setting| is_proxied(&target.host, target.port, &setting.exempt))
-        })
+            (.., Protocol::Http) => ServerName::at(addr)?,
+            _ => return None,
+        };
+        let setting = self.0.as_deref()?;
+        is_proxied(&target.host, target.port, &setting.exempt).then_some(target)
     }
 
     /// Opens a tunnel to `target`, at the first of the proxy's addresses that accepts a connection.
@@ -97,9 +97,10 @@ impl Proxy {
         };
         let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
         for ip in ips {
-            if stream.is_err() {
-                stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT, &uplinks)
-                    .await;
+            stream =
+                tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT, &uplinks).await;
+            if stream.is_ok() {
+                break;
             }
         }
         let mut stream =
@@ -122,36 +123,46 @@ pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
         head.push(byte[0]);
     }
     let is_http = head.starts_with(b"HTTP/1.") && head.len() < limits::PROXY_HEAD_BYTES;
-    let status =
-        head.get(9..12).filter(|_| is_http).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-    Err(io::Error::other(match status {
-        Some(200..300u16) => return Ok(()),
+    let status: Option<u16> = if is_http {
+        head.get(9..12).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok())
+    } else {
+        None
+    };
+    let reason: String = match status {
+        Some(200..300) => return Ok(()),
         Some(status @ (401 | 407)) => format!(
             "status {status}, a missing or wrong password; set https_proxy to http://USER:PASSWORD@HOST:PORT"
         ),
         Some(403) => "status 403; many proxies allow only port 443".into(),
         Some(status) => format!("status {status}"),
         None => "its answer is not HTTP".into(),
-    }))
+    };
+    Err(io::Error::other(reason))
 }
 
 /// Parses a proxy URL. Returns the proxy's host and port, and the authorisation header line if the URL has
 /// credentials. The error message never contains the password.
 pub fn parse(url: &str) -> Result<(ServerName, String), String> {
     let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
-    let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let (user, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
+    // Lists of proxies use the form HOST:PORT:USER:PASSWORD, and the password may contain an `@`.
     let is_host_first = user.split(':').nth(1).is_some_and(|port| port.parse::<u16>().is_ok());
-    let proxy = spelling::host_and_port(place)
+    let proxy = spelling::host_and_port(authority).and_then(|(host, port)| {
         // In HOST:PORT:USER:PASS@WORD, the end of the password would pass for a host.
-.filter(|(_, port)| port.is_some() || !is_host_first || user.matches(':').count() < 3).filter(|(host, _)| !host.is_empty() && scheme.eq_ignore_ascii_case("http"))
-        .and_then(|(host, port)| {
-            Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
-        })
-        .ok_or_else(|| {
-            // Lists of proxies put the password after the port, so nothing after the host is quoted.
-            let host = if is_host_first { rest } else { place }.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
-            format!("'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
-        })?;
+        let is_end_of_password = port.is_none() && is_host_first && user.matches(':').count() >= 3;
+        if is_end_of_password || host.is_empty() || !scheme.eq_ignore_ascii_case("http") {
+            return None;
+        }
+        Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
+    });
+    let Some(proxy) = proxy else {
+        // The password may follow the port, so nothing after the host is quoted.
+        let from_host = if is_host_first { rest } else { authority };
+        let host = from_host.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
+        return Err(format!(
+            "'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT"
+        ));
+    };
     if user.is_empty() {
         return Ok((proxy, String::new()));
     }

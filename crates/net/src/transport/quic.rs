@@ -250,9 +250,9 @@ impl libp2p::Transport for Transport {
     /// Removes a listener. Its addresses expire, and [`TransportEvent::ListenerClosed`] comes last. Its
     /// connections continue and keep the port, on which a new listener can be opened in the meantime.
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        let removed = self.listeners.remove(id);
-        self.former.extend(removed.iter().map(|listener| Arc::downgrade(listener.endpoint())));
-        removed.is_some()
+        let Some(listener) = self.listeners.remove(id) else { return false };
+        self.former.push(Arc::downgrade(listener.endpoint()));
+        true
     }
 
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Error>> {

@@ -107,7 +107,11 @@ where
         let dial = self.inner.dial(addr.clone(), opts)?;
         if addr.iter().any(|part| part == Protocol::QuicV1) {
             let dials = self.quic_dials.begin(peer);
-            return Ok(dial.map(|result| (result, drop(dials)).0).boxed());
+            let dial = dial.map(move |result| {
+                drop(dials);
+                result
+            });
+            return Ok(dial.boxed());
         }
         // A hole punch dials at an agreed time, so it must not be delayed.
         if opts.role == Role::Listener {

@@ -103,9 +103,10 @@ impl Stack {
             }
             Making::Connection(connecting) => connecting,
         };
-        let Some(traffic) = self.traffic.clone().filter(|_| features::WEB) else {
+        if !features::WEB {
             return connecting;
-        };
+        }
+        let Some(traffic) = self.traffic.clone() else { return connecting };
         let is_relayed = scope::is_circuit(addr);
         connecting.map_ok(move |(peer, muxer)| (peer, traffic.count(peer, muxer, is_relayed))).boxed()
     }

@@ -28,7 +28,12 @@ type Meter = Arc<Mutex<[Bytes; 2]>>;
 #[derive(Clone, Default)]
 pub struct Traffic(Arc<Mutex<Meters>>);
 
-type Meters = (Vec<(PeerId, Meter)>, Bytes);
+#[derive(Default)]
+struct Meters {
+    peers: Vec<(PeerId, Meter)>,
+    /// The direct bytes of the peers whose counters were removed.
+    gone: Bytes,
+}
 
 /// A connection or one of its streams, whose bytes are added to a [`Meter`].
 struct Counted<T> {
@@ -46,14 +51,14 @@ impl Traffic {
     /// Returns the bytes exchanged with the peer `wanted` since it connected. With `None`, returns the total
     /// since the start, in which relayed bytes count only once.
     pub fn of(&self, wanted: Option<&PeerId>) -> Bytes {
-        let (meters, gone) = &*self.0.lock();
+        let Meters { peers, gone } = &*self.0.lock();
         let mut sum = if wanted.is_some() { [0; 2] } else { *gone };
-        for (_, meter) in meters.iter().filter(|(peer, _)| wanted.is_none_or(|wanted| wanted == peer)) {
-            meter
-                .lock()
-                .iter()
-                .take(1 + usize::from(wanted.is_some()))
-                .for_each(|bytes| add(&mut sum, bytes));
+        for (_, meter) in peers.iter().filter(|(peer, _)| wanted.is_none_or(|wanted| wanted == peer)) {
+            let [direct, relayed] = &*meter.lock();
+            add(&mut sum, direct);
+            if wanted.is_some() {
+                add(&mut sum, relayed);
+            }
         }
         sum
     }
@@ -61,16 +66,16 @@ impl Traffic {
     /// Returns the counters of `peer`, and creates them if needed. Also removes the counters that no
     /// connection or stream uses any more.
     fn meter(&self, peer: PeerId) -> Meter {
-        let (meters, gone) = &mut *self.0.lock();
-        for (_, meter) in meters.extract_if(.., |(_, meter)| Arc::strong_count(meter) == 1) {
+        let Meters { peers, gone } = &mut *self.0.lock();
+        for (_, meter) in peers.extract_if(.., |(_, meter)| Arc::strong_count(meter) == 1) {
             add(gone, &meter.lock()[0]);
         }
-        let known = meters.iter().find(|(other, _)| *other == peer).map(|(_, meter)| meter.clone());
-        known.unwrap_or_else(|| {
-            let meter = Meter::default();
-            meters.push((peer, meter.clone()));
-            meter
-        })
+        if let Some((_, meter)) = peers.iter().find(|(other, _)| *other == peer) {
+            return meter.clone();
+        }
+        let meter = Meter::default();
+        peers.push((peer, meter.clone()));
+        meter
     }
 }
 

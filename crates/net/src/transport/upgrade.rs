@@ -51,10 +51,11 @@ fn agree(
 ) -> BoxFuture<'static, io::Result<Negotiated<Unsecured>>> {
     let names = iter::once(StreamProtocol::new(name));
     Box::pin(async move {
-        let (_, io) = match is_dialer {
-            true => dialer_select_proto(io, names, Version::V1Lazy).await,
-            false => listener_select_proto(io, names).await,
-        }?;
+        let (_, io) = if is_dialer {
+            dialer_select_proto(io, names, Version::V1Lazy).await?
+        } else {
+            listener_select_proto(io, names).await?
+        };
         Ok(io)
     })
 }

@@ -141,7 +141,8 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
     let response =
         answer.as_ref().map_or_else(handshake::UpgradeRefusal::response, handshake::Accepted::response);
     io.get_mut().write_all(response.as_bytes()).await?;
-    if answer.map_err(|refusal| io::Error::other(refusal.why))?.is_browser {
+    let accepted = answer.map_err(|refusal| io::Error::other(refusal.why))?;
+    if accepted.is_browser {
         let socket = io.get_ref().get_ref();
         let mut remote = socket.peer_addr()?;
         remote.set_ip(origin(remote.ip(), &handshakes));

@@ -95,7 +95,10 @@ pub(super) struct Query {
 impl Query {
     /// Builds a query. Returns `None` if the name is invalid.
     pub(super) fn new(id: u16, name: &str, kind: RecordType) -> Option<Self> {
-        let name = is_name(name).then(|| name.to_ascii_lowercase())?;
+        if !is_name(name) {
+            return None;
+        }
+        let name = name.to_ascii_lowercase();
         let mut packet = Packet::new_query(id);
         packet.set_flags(PacketFlag::RECURSION_DESIRED);
         packet.questions.push(Question::new(

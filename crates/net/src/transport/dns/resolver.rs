@@ -78,8 +78,10 @@ impl Resolver {
         let mut v6 = Vec::new();
         let mut v4 = Vec::new();
         for record in records {
-            if let Record::Ip(ip) = record {
-                if ip.is_ipv6() { &mut v6 } else { &mut v4 }.push(ip);
+            match record {
+                Record::Ip(ip @ IpAddr::V6(_)) => v6.push(ip),
+                Record::Ip(ip @ IpAddr::V4(_)) => v4.push(ip),
+                Record::Text(_) => {}
             }
         }
         if v6.len().max(v4.len()) > limits::DNS_ADDRESSES {
@@ -166,9 +168,11 @@ impl Resolver {
             let has_edns = (turn / count).is_multiple_of(2);
             let server = &conf.servers[asked];
             let port = self.config.port;
-            let mut unsent = (turn < turns)
-                .then(|| Exchange::send(&mut exchanges[asked], server, port, &query, has_edns).err())
-                .flatten();
+            let mut unsent = if turn < turns {
+                Exchange::send(&mut exchanges[asked], server, port, &query, has_edns).err()
+            } else {
+                None
+            };
             while unsent.is_some() || exchanges.iter().any(Option::is_some) {
                 let received = match unsent.take() {
                     Some(error) => Some((asked, Err(error))),
@@ -258,7 +262,9 @@ impl Exchange {
         cx: &mut Context<'_>,
     ) -> Poll<(usize, io::Result<ParsedResponse>)> {
         for (index, exchange) in all.iter_mut().enumerate() {
-            if let Some(Poll::Ready(reply)) = exchange.as_mut().map(|exchange| exchange.poll(query, cx)) {
+            if let Some(exchange) = exchange
+                && let Poll::Ready(reply) = exchange.poll(query, cx)
+            {
                 return Poll::Ready((index, reply));
             }
         }

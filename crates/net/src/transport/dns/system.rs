@@ -99,7 +99,11 @@ impl ResolvConf {
                     conf.search =
                         words.take_while(|word| !word.starts_with(['#', ';'])).map(str::to_owned).collect();
                 }
-                Some("options") => words.for_each(|word| conf.option(word)),
+                Some("options") => {
+                    for word in words {
+                        conf.option(word);
+                    }
+                }
                 _ => {}
             }
         }

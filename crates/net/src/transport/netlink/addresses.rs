@@ -161,12 +161,14 @@ impl Addresses {
         for Message { kind, payload, .. } in messages(changes) {
             match kind {
                 RTM_NEWADDR => {
-                    assignment(payload).into_iter().for_each(|(entry, lifecycle)| self.set(entry, lifecycle));
+                    if let Some((entry, lifecycle)) = assignment(payload) {
+                        self.set(entry, lifecycle);
+                    }
                 }
                 RTM_DELADDR => {
-                    assignment(payload)
-                        .into_iter()
-                        .for_each(|(entry, _)| self.set(entry, Lifecycle::Unusable));
+                    if let Some((entry, _)) = assignment(payload) {
+                        self.set(entry, Lifecycle::Unusable);
+                    }
                 }
                 RTM_NEWLINK | RTM_DELLINK => self.link(kind, payload),
                 _ => {}
@@ -180,7 +182,9 @@ impl Addresses {
         let listed = listed(dump);
         let gone: Vec<Assignment> =
             self.known.iter().filter(|entry| !listed.contains(entry)).copied().collect();
-        gone.into_iter().for_each(|entry| self.set(entry, Lifecycle::Unusable));
+        for entry in gone {
+            self.set(entry, Lifecycle::Unusable);
+        }
     }
 
     /// Records the state of an address, and queues the events that follow from the change.
@@ -192,9 +196,11 @@ impl Addresses {
             self.deprecated.remove(&entry);
         }
         if lifecycle == Lifecycle::Unusable {
-            self.events.extend(self.known.remove(&entry).then_some(Event::Removed(entry)));
-        } else {
-            self.events.extend(self.known.insert(entry).then_some(Event::Assigned(entry)));
+            if self.known.remove(&entry) {
+                self.events.push_back(Event::Removed(entry));
+            }
+        } else if self.known.insert(entry) {
+            self.events.push_back(Event::Assigned(entry));
         }
         match (was_up, self.is_up(entry.ip)) {
             (false, true) => self.events.push_back(Event::Up(entry.ip)),

@@ -30,7 +30,9 @@ pub fn gateways() -> io::Result<[Option<Gateway>; 2]> {
 
 fn gateway(family: u8) -> io::Result<Option<Gateway>> {
     let best = collect(RTM_GETROUTE, family, |best, part| {
-        messages(part).for_each(|message| keep_best(best, family, &message));
+        for message in messages(part) {
+            keep_best(best, family, &message);
+        }
     })?;
     Ok(best.and_then(|route| route.gateway))
 }

@@ -88,7 +88,11 @@ impl Changes {
         on_option: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Poll<io::Result<()>> {
         // Lost notifications (`None`) count as a change.
-        while ready!(self.0.poll(cx))?.is_some_and(|reports| !has_change(&reports, is_uplink, on_option)) {}
+        while let Some(reports) = ready!(self.0.poll(cx))? {
+            if has_change(&reports, is_uplink, on_option) {
+                break;
+            }
+        }
         Poll::Ready(Ok(()))
     }
 }

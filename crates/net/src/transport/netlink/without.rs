@@ -92,7 +92,9 @@ impl<'a> Route<'a> {
     pub(super) fn v6(line: &'a str) -> Option<Self> {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let [to, len, _, from_len, gateway, metric, _, _, flags, interface] = fields[..] else { return None };
-        (from_len == "00").then_some(())?;
+        if from_len != "00" {
+            return None;
+        }
         Some(Route {
             interface,
             to: v6_from_hex(to)?,
@@ -106,8 +108,11 @@ impl<'a> Route<'a> {
     /// not a default route.
     fn own_address(&self) -> Option<Assignment> {
         let IpAddr::V4(network) = self.to else { return None };
+        if self.gateway.is_some() || self.prefix == 0 {
+            return None;
+        }
+        // The kernel selects our address as the source for any host in the network.
         let other = Ipv4Addr::from_bits(network.to_bits() | u32::from(self.prefix < 32));
-        (self.gateway.is_none() && self.prefix > 0).then_some(())?;
         let ip = source((other, 1).into()).ok()?;
         Some(Assignment { ip, index: index(self.interface), prefix: self.prefix })
     }
@@ -117,7 +122,10 @@ impl<'a> Route<'a> {
 /// and `Some(None)` if the route has no gateway.
 fn gateway_if(flags: &str, gateway: IpAddr) -> Option<Option<IpAddr>> {
     let flags = u32::from_str_radix(flags, 16).ok()?;
-    (flags & RTF_REJECT == 0).then_some((flags & RTF_GATEWAY != 0).then_some(gateway))
+    if flags & RTF_REJECT != 0 {
+        return None;
+    }
+    Some((flags & RTF_GATEWAY != 0).then_some(gateway))
 }
 
 /// Returns the gateway of the default route with the lowest metric.

@@ -196,16 +196,19 @@ impl Congestion {
         // another flow.
         let is_long = queue > aim + slack.max(2.0 * packet)
             || self.has_competed && queue > aim / 2.0 && rate < self.rate * 0.6;
-        self.queued = match self.is_competing() {
-            true if self.is_limited || queue > aim / 4.0 => PATIENCE,
-            false if is_long => self.queued + 1,
-            _ => 0,
+        self.queued = if self.is_competing() {
+            if self.is_limited || queue > aim / 4.0 { PATIENCE } else { 0 }
+        } else if is_long {
+            self.queued + 1
+        } else {
+            0
         };
         // The window that meets the target delay if the queue is this flow's own.
         let fitting = self.window.min(rate * (base + aim));
         let window = if self.is_starting && (queue < aim / 2.0 || self.window < TRIAL_WINDOW) {
             2.0 * self.window
-        } else if std::mem::take(&mut self.is_starting) {
+        } else if self.is_starting {
+            self.is_starting = false;
             // The next round still shows how far slow start overshot, so it is skipped like one after a dip.
             self.since_dip = 1;
             // Beside another flow, slow start ends early, and the rate falls again as this flow backs off.
@@ -225,22 +228,31 @@ impl Congestion {
             self.fair = (self.fair * if self.queued == 0 { 0.99 } else { 1.0 }).max(fitting);
         }
         self.fair = self.fair.min(limits::BULK_WINDOW as f32);
+        self.dip_if_due(now, queue, aim, rate, fitting);
+    }
+
+    /// Begins a dip if a new cycle has begun. The arguments describe the round that has just ended.
+    fn dip_if_due(&mut self, now: Instant, queue: f32, aim: f32, rate: f32, fitting: f32) {
         // While losses keep the queue short, a dip would only give the link away to other flows.
         let is_short =
             self.is_limited && if self.is_competing() { queue < 1.5 * aim } else { queue < aim / 4.0 };
         let cycle = now.saturating_duration_since(self.origin).as_secs() as u32 / CYCLE_SECONDS;
-        if std::mem::replace(&mut self.cycle, cycle) != cycle && self.since_dip >= CYCLE_ROUNDS && !is_short {
-            self.bases = [f32::MAX, self.bases[0], self.bases[1]];
-            (self.since_dip, self.has_competed) = (0, self.is_competing());
-            self.is_starting |= !self.has_competed
-                && !self.is_limited
-                && self.window < TRIAL_WINDOW
-                && packet > LEAST_QUEUE / 2.0;
-            if self.has_competed {
-                self.window = fitting.max(LEAST_WINDOW);
-                self.rate = rate;
-                self.queued = PATIENCE - 1;
-            }
+        let is_new_cycle = cycle != self.cycle;
+        self.cycle = cycle;
+        if !is_new_cycle || self.since_dip < CYCLE_ROUNDS || is_short {
+            return;
+        }
+        self.bases = [f32::MAX, self.bases[0], self.bases[1]];
+        self.since_dip = 0;
+        self.has_competed = self.is_competing();
+        if self.has_competed {
+            // Back off, to see whether the other flow is still there.
+            self.window = fitting.max(LEAST_WINDOW);
+            self.rate = rate;
+            self.queued = PATIENCE - 1;
+        } else if !self.is_limited && self.window < TRIAL_WINDOW && PACKET / self.rate > LEAST_QUEUE / 2.0 {
+            // The link looks slow. Try a larger window, in case another flow has taken it over.
+            self.is_starting = true;
         }
     }
 

@@ -71,9 +71,9 @@ impl Future for Connecting {
             },
         };
         let connection = self.connection.take();
-        Poll::Ready(result.and_then(|peer| {
-            Ok((peer, Connection::new(connection.ok_or(Error::Gone)?, addr.ip()).carrying(peer)))
-        }))
+        let peer = result?;
+        let connection = connection.ok_or(Error::Gone)?;
+        Poll::Ready(Ok((peer, Connection::new(connection, addr.ip()).carrying(peer))))
     }
 }
 

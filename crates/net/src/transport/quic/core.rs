@@ -149,10 +149,8 @@ impl Core {
         // An address that counted as silent has answered, so the dials that wait for it may continue.
         if self.silent.on_datagram(meta.from) {
             for (id, dial) in &mut self.connections {
-                if dial.remote() == meta.from
-                    && dial.end_restraint()
-                    && !std::mem::replace(&mut dial.is_ready, true)
-                {
+                if dial.remote() == meta.from && dial.end_restraint() && !dial.is_ready {
+                    dial.is_ready = true;
                     self.ready.push_back(*id);
                 }
             }
@@ -315,11 +313,7 @@ impl Core {
             };
         }
         let ip = incoming.remote_address().ip();
-        let has_place = |core: &mut Core| {
-            core.arrivals.len() < limits::QUIC_HALF_OPEN
-                && (core.half_open < limits::QUIC_HALF_OPEN || core.displace(ip))
-        };
-        if self.handshakes.is_shunned(ip) || !(self.handshakes.may_begin(ip, now) && has_place(self)) {
+        if self.handshakes.is_shunned(ip) || !self.handshakes.may_begin(ip, now) || !self.make_room(ip) {
             self.drops.refused = self.drops.refused.wrapping_add(1);
             // The peer tries TCP sooner after a refusal.
             let transmit = self.endpoint.refuse(incoming, &mut answer);
@@ -342,6 +336,14 @@ impl Core {
                 }
             }
         }
+    }
+
+    /// Whether there is room for a handshake from `ip`, if necessary after displacing another handshake.
+    fn make_room(&mut self, ip: IpAddr) -> bool {
+        if self.arrivals.len() >= limits::QUIC_HALF_OPEN {
+            return false;
+        }
+        self.half_open < limits::QUIC_HALF_OPEN || self.displace(ip)
     }
 
     /// Closes a pending handshake of the network that has the most, to make room for a peer at `ip`. Returns
@@ -384,8 +386,9 @@ impl Core {
     /// Queues a connection for sending.
     fn mark_ready(&mut self, id: Id) {
         if let Some(connection) = self.connections.get_mut(&id)
-            && !std::mem::replace(&mut connection.is_ready, true)
+            && !connection.is_ready
         {
+            connection.is_ready = true;
             self.ready.push_back(id);
         }
     }

@@ -102,8 +102,8 @@ impl EndpointDriver {
             let mut count = 0;
             let mut size = 0;
             let polled = self.receiver.poll(socket, cx, |meta, bytes| {
-                count = count + 1;
-                size = size + bytes.len();
+                count += 1;
+                size += bytes.len();
                 match DatagramKind::of(bytes) {
                     Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
                     None if features::MAINLINE && sockets.deliver_krpc(meta, socket.local, bytes) => {}
@@ -184,15 +184,16 @@ impl Future for EndpointDriver {
             this.send(&mut state, Instant::now(), cx);
         }
         let now = Instant::now();
-        let mut again = this.receive(&mut state, now, cx);
+        let may_receive_more = this.receive(&mut state, now, cx);
         state.core.handle_timeout(now);
-        again |= this.send(&mut state, now, cx);
+        let may_send_more = this.send(&mut state, now, cx);
         state.wake_transport();
         if this.unsent.is_none() && state.is_done() {
             state.end();
             return Poll::Ready(());
         }
-        again = again || this.arm(state.core.poll_timeout(), cx);
+        // The timer is needed only if the driver is going to wait.
+        let again = may_receive_more || may_send_more || this.arm(state.core.poll_timeout(), cx);
         drop(state);
         endpoint.budget.enforce();
         if again {

@@ -207,13 +207,15 @@ impl Socket {
     /// Responds to the sender of `request`. A wildcard socket sends from the address at which the request
     /// arrived.
     pub(super) fn respond(&self, request: &Datagram, bytes: &[u8]) -> io::Result<()> {
-        self.send_to(bytes, request.from, request.local_ip.filter(|_| self.local.ip().is_unspecified()))
+        let source = if self.local.ip().is_unspecified() { request.local_ip } else { None };
+        self.send_to(bytes, request.from, source)
     }
 
     /// Like [`Self::send`], but returns `Pending` while the socket is full.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>, transmit: &Transmit, bytes: &[u8]) -> Poll<()> {
-        let send =
-            |_: &UdpSocket| self.send(transmit, bytes).then_some(()).ok_or(io::ErrorKind::WouldBlock.into());
+        let send = |_: &UdpSocket| -> io::Result<()> {
+            if self.send(transmit, bytes) { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
+        };
         // If the reactor fails, the datagrams are lost like any others.
         self.io.poll_write(cx, send).map(drop)
     }
@@ -276,11 +278,12 @@ impl Receiver {
         }))?;
         for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
-            let (from, local_ip) = match is_translated.then(|| socket.uplinks.original(meta.addr)) {
-                None => (meta.addr, meta.dst_ip),
-                Some(Some(from)) => (from, None),
+            let (from, local_ip) = if is_translated {
                 // Only the NAT64 knows this port, so datagrams from elsewhere are ignored.
-                Some(None) => continue,
+                let Some(from) = socket.uplinks.original(meta.addr) else { continue };
+                (from, None)
+            } else {
+                (meta.addr, meta.dst_ip)
             };
             socket.uplinks.on_received(from.ip(), local_ip);
             meter::count(Way::In, from.ip(), meter::UDP, meta.len, meta.stride);

@@ -52,7 +52,11 @@ impl Stream {
     /// Makes this a WebTransport stream, which its initiator begins with [`STREAM_HEADER`].
     pub(super) fn in_session(mut self, is_inbound: bool, lingering: Weak<Lingering>) -> Self {
         self.lingering = lingering;
-        *if is_inbound { &mut self.unread_header } else { &mut self.unwritten_header } = STREAM_HEADER;
+        if is_inbound {
+            self.unread_header = STREAM_HEADER;
+        } else {
+            self.unwritten_header = STREAM_HEADER;
+        }
         self
     }
 
@@ -130,7 +134,7 @@ impl Drop for Stream {
     fn drop(&mut self) {
         let reading = !self.is_read;
         let writing = !self.is_written;
-        let lingering = self.lingering.upgrade().filter(|_| features::WEBTRANSPORT && reading);
+        let lingering = if features::WEBTRANSPORT && reading { self.lingering.upgrade() } else { None };
         // A connection that is gone has no streams.
         let _ = self.with(|state| state.drop_stream(self.id, reading && lingering.is_none(), writing));
         if let Some(lingering) = lingering {

@@ -180,7 +180,10 @@ impl AsyncRead for Framed {
                 this.remaining -= count;
                 return Poll::Ready(Ok(count));
             }
-            let needed = this.on_header().inspect_err(|end| this.close(*end));
+            let needed = this.on_header();
+            if let Err(reason) = needed {
+                this.close(reason);
+            }
             // Reading does not wait until a pong or a close frame is sent. An error recurs at the next write.
             let _ = this.poll_send(cx);
             if let Some(end) = needed.map_err(|(_, why)| io::Error::new(io::ErrorKind::InvalidData, why))? {

@@ -9,7 +9,7 @@ use httparse::{EMPTY_HEADER, Header, Status};
 use sha1::{Digest, Sha1};
 use warren_base::base64;
 
-use crate::{scope, transport::limits};
+use crate::{debug_as_display, scope, transport::limits};
 
 const UPGRADE: &str = "Upgrade: websocket\r\nConnection: Upgrade\r\n";
 
@@ -43,6 +43,13 @@ pub(super) struct UpgradeRefusal {
     pub(super) why: String,
 }
 
+/// A server's response that does not accept the request. Holds the response's status line.
+#[derive(thiserror::Error)]
+#[error("it opens no WebSocket, and answers {0:?}")]
+pub(super) struct NotAccepted(String);
+
+debug_as_display!(NotAccepted);
+
 impl Accepted {
     pub(super) fn response(&self) -> String {
         format!("HTTP/1.1 101 Switching Protocols\r\n{UPGRADE}Sec-WebSocket-Accept: {}\r\n\r\n", self.proof)
@@ -67,14 +74,14 @@ pub(super) fn request(host: SocketAddr, key: &str) -> String {
 }
 
 /// Checks that the server's response accepts the request that had this `key`.
-pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), String> {
+pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), NotAccepted> {
     let head = String::from_utf8_lossy(head);
     let (status, rest) = head.split_once('\n').unwrap_or_default();
     let mut fields = [EMPTY_HEADER; limits::WEBSOCKET_FIELDS];
     let is_accepted = status.starts_with("HTTP/1.1 101")
         && httparse::parse_headers(rest.as_bytes(), &mut fields).is_ok()
         && field(&fields, "sec-websocket-accept") == Some(&proof(key));
-    is_accepted.then_some(()).ok_or_else(|| format!("it opens no WebSocket, and answers {:?}", brief(status)))
+    if is_accepted { Ok(()) } else { Err(NotAccepted(brief(status).into())) }
 }
 
 /// Decides whether to accept a client's request. `allowed` lists the origins that may connect in addition to

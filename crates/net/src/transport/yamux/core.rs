@@ -180,7 +180,9 @@ impl Core {
                 Ok(())
             }
             Kind::Ping => {
-                if let (true, RoundTrip::Asked(asked)) = (bulk::IS_BUILT, self.round_trip) {
+                if bulk::IS_BUILT
+                    && let RoundTrip::Asked(asked) = self.round_trip
+                {
                     self.round_trip = RoundTrip::Known(now.saturating_duration_since(asked));
                 }
                 Ok(())
@@ -299,12 +301,11 @@ impl Core {
         let next = waiting.map(|(id, stream)| (*id, bulk::IS_BUILT && stream.demand.is_some())).min_by_key(
             |&(id, is_bulk)| (is_bulk, id.wrapping_sub(self.turns[usize::from(is_bulk)]).wrapping_sub(1)),
         );
-        let Some(((id, is_bulk), stream)) =
-            next.and_then(|next| Some((next, self.streams.get_mut(&next.0)?)))
-        else {
+        let Some((id, is_bulk)) = next else {
             let is_last = std::mem::take(&mut self.farewell);
             return is_last.then(|| Header::of_connection(Kind::GoAway, 0, NORMAL).encode().into());
         };
+        let stream = self.streams.get_mut(&id)?;
         self.turns[usize::from(is_bulk)] = id;
         let frame = stream.next_frame(id, self.is_crowded);
         // The stream's queue has room again.
@@ -364,7 +365,10 @@ impl Core {
     /// Opens a stream as soon as the limit allows. The peer learns of the stream with its first frame. The
     /// caller owns the stream until it calls [`Self::abandon`].
     pub(super) fn poll_outbound(&mut self, cx: &Context<'_>) -> Poll<Result<u32, Error>> {
-        let Some(id) = self.next_id.filter(|_| !self.is_over) else { return Poll::Ready(Err(Error::Closed)) };
+        if self.is_over {
+            return Poll::Ready(Err(Error::Closed));
+        }
+        let Some(id) = self.next_id else { return Poll::Ready(Err(Error::Closed)) };
         if self.streams.len() >= limits::YAMUX_STREAMS {
             return wait(&mut self.opener, cx);
         }
@@ -390,15 +394,18 @@ impl Core {
 
     /// Reads from a stream. A count of 0 means the end of the stream, unless `buf` is empty.
     pub(super) fn poll_read(&mut self, id: u32, cx: &Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        if buf.is_empty() {
+            return Poll::Ready(Ok(0));
+        }
         let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
         let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.beyond_usual()).sum());
-        let Some(stream) = self.streams.get_mut(&id).filter(|_| !buf.is_empty()) else {
-            return Poll::Ready(Ok(0));
-        };
+        let Some(stream) = self.streams.get_mut(&id) else { return Poll::Ready(Ok(0)) };
         let count = stream.read(buf);
         if count > 0 {
-            if let (true, Some(demand), RoundTrip::Known(round_trip), Some(now)) =
-                (bulk::IS_BUILT, &mut stream.demand, self.round_trip, self.received)
+            if bulk::IS_BUILT
+                && let Some(demand) = &mut stream.demand
+                && let RoundTrip::Known(round_trip) = self.round_trip
+                && let Some(now) = self.received
             {
                 demand.on_read(count, round_trip, now);
                 stream.grown = demand.window().min(room) as u32;
@@ -417,9 +424,9 @@ impl Core {
     }
 
     pub(super) fn poll_write(&mut self, id: u32, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let stream = self.streams.get_mut(&id).filter(|stream| stream.sending == Sending::Open);
-        let Some(stream) = stream.filter(|_| !self.is_over) else {
-            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        let stream = match self.streams.get_mut(&id) {
+            Some(stream) if stream.sending == Sending::Open && !self.is_over => stream,
+            _ => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         };
         let count = stream.write(bytes, self.is_crowded);
         if count == 0 && !bytes.is_empty() {

@@ -119,9 +119,10 @@ impl Losses {
         }
         let (start, packets, least) = self.sample;
         let is_complete = packets >= SAMPLE_PACKETS && start < now && seconds(start, now) > least / 8.0;
-        self.sample = match is_complete {
-            true => (now, 1, round_trip),
-            false => (start, packets.saturating_add(1), least.min(round_trip)),
+        self.sample = if is_complete {
+            (now, 1, round_trip)
+        } else {
+            (start, packets.saturating_add(1), least.min(round_trip))
         };
         is_complete.then_some(least)
     }

@@ -306,9 +306,10 @@ impl ConnectionState {
             }
         };
         self.is_dirty |= chunks.finalize().should_transmit();
-        match count < buf.len() {
-            true => _ = self.unread.clear(stream),
-            false => self.unread.read(stream, count),
+        if count < buf.len() {
+            self.unread.clear(stream);
+        } else {
+            self.unread.read(stream, count);
         }
         self.on_read(stream, count);
         self.count_unread();
@@ -490,16 +491,13 @@ impl ConnectionState {
     /// table, and the new one.
     pub(super) fn next_deadline(&mut self) -> (Option<Instant>, Option<Instant>) {
         let before = self.deadline;
-        let own = self
-            .handshake_by
-            .into_iter()
-            .chain(self.silence_deadline())
-            .min()
-            .filter(|_| self.lost.is_none());
-        self.deadline = match self.is_drained {
-            true => None,
-            false => self.quic.poll_timeout().into_iter().chain(own).min(),
+        let own = if self.lost.is_none() {
+            self.handshake_by.into_iter().chain(self.silence_deadline()).min()
+        } else {
+            None
         };
+        self.deadline =
+            if self.is_drained { None } else { self.quic.poll_timeout().into_iter().chain(own).min() };
         (before, self.deadline)
     }
 
@@ -535,8 +533,10 @@ impl ConnectionState {
     }
 
     fn on_event(&mut self, event: Event) {
+        if features::WEBTRANSPORT && self.discard_http3(&event) {
+            return;
+        }
         match event {
-            _ if features::WEBTRANSPORT && self.discard_http3(&event) => {}
             Event::Connected => {
                 self.handshake_by = None;
                 self.begin_keep_alive();
@@ -582,7 +582,9 @@ impl Waiters {
             wake(waker);
         }
         for wakers in [&mut self.readers, &mut self.writers] {
-            std::mem::take(wakers).values().for_each(Waker::wake_by_ref);
+            for waker in std::mem::take(wakers).values() {
+                waker.wake_by_ref();
+            }
         }
     }
 }

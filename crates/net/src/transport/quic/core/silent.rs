@@ -35,7 +35,11 @@ pub(super) enum Restraint {
     OneDatagram,
     Nothing,
     /// Only knocks, at growing intervals. The dial began at `since`, and the next knock is due at `due`.
-    Knocks { door: Door, since: Instant, due: Instant },
+    Knocks {
+        door: Door,
+        since: Instant,
+        due: Instant,
+    },
 }
 
 impl SilentAddresses {
@@ -65,7 +69,10 @@ impl SilentAddresses {
     /// Returns the restraint for a new dial of `remote`, or `None` if the address is not silent.
     pub(super) fn restraint(&self, remote: SocketAddr, now: Instant) -> Option<Restraint> {
         let Address { door, misses, .. } = self.0[self.position(remote)?];
-        (misses >= limits::QUIC_SILENT_DIALS).then_some(match door {
+        if misses < limits::QUIC_SILENT_DIALS {
+            return None;
+        }
+        Some(match door {
             Some(door) if !misses.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
                 Restraint::Knocks { door, since: now, due: now }
             }

@@ -114,7 +114,9 @@ impl Carriers {
 
 impl Inbox {
     fn pop(&mut self) -> Option<Vec<u8>> {
-        self.queue.pop_front().inspect(|datagram| self.bytes -= cost(datagram))
+        let datagram = self.queue.pop_front()?;
+        self.bytes -= cost(&datagram);
+        Some(datagram)
     }
 }
 
@@ -189,6 +191,8 @@ impl Route<'_> {
             }
             Some(state.is_full_of_datagrams(cx))
         });
-        sent.flatten().inspect(|is_full| self.is_full = *is_full).is_some()
+        let Some(is_full) = sent.flatten() else { return false };
+        self.is_full = is_full;
+        true
     }
 }

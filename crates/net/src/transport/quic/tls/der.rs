@@ -95,6 +95,8 @@ pub(super) fn write(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
         [.., 0, low] => out.extend([0x81, low]),
         [.., high, low] => out.extend([0x82, high, low]),
     }
-    parts.iter().for_each(|part| out.extend_from_slice(part));
+    for part in parts {
+        out.extend_from_slice(part);
+    }
     out
 }

@@ -47,7 +47,9 @@ impl Pieces {
     /// Moves the first bytes to `buf`, and returns how many.
     pub(super) fn read(&mut self, buf: &mut [u8]) -> usize {
         let mut filled = 0;
-        while let Some(piece) = self.pieces.front().filter(|_| filled < buf.len()) {
+        while filled < buf.len()
+            && let Some(piece) = self.pieces.front()
+        {
             let unread = &piece[self.read..];
             let count = unread.len().min(buf.len() - filled);
             buf[filled..filled + count].copy_from_slice(&unread[..count]);

@@ -41,7 +41,9 @@ impl ConnectionState {
 
     pub(in crate::transport::quic) fn send_datagram(&mut self, bytes: Vec<u8>) {
         // After an error the datagram is lost, as it may be in the network.
-        self.is_dirty |= self.quic.datagrams().send(bytes.into(), true).is_ok();
+        if self.quic.datagrams().send(bytes.into(), true).is_ok() {
+            self.is_dirty = true;
+        }
     }
 
     /// Whether a full batch waits to be sent. If so, the task is woken when the batch is sent.
@@ -56,11 +58,15 @@ impl ConnectionState {
     /// Passes the received datagrams to the callback, and wakes the senders if their batch is sent.
     pub(super) fn poll_datagrams(&mut self) {
         while let Some(bytes) = self.quic.datagrams().recv() {
-            self.unreliable.receiver.iter().for_each(|receiver| receiver(&bytes));
+            if let Some(receiver) = &self.unreliable.receiver {
+                receiver(&bytes);
+            }
         }
         // quinn-proto always counts the overhead of one more datagram, even for an empty queue.
         if self.lost.is_some() || self.queued() <= size_of::<bytes::Bytes>() {
-            self.unreliable.senders.drain(..).for_each(Waker::wake);
+            for sender in self.unreliable.senders.drain(..) {
+                sender.wake();
+            }
         }
     }
 

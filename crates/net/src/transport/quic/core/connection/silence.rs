@@ -92,13 +92,17 @@ impl ConnectionState {
     pub(super) fn listen(&mut self, now: Instant) {
         let Silence { keep_alive, frames, challenges, restraint, .. } = &mut self.silence;
         *restraint = None;
-        if let Some(keep_alive) = keep_alive.as_mut().filter(|keep_alive| keep_alive.is_listening(now)) {
+        if let Some(keep_alive) = keep_alive
+            && keep_alive.is_listening(now)
+        {
             let received = self.quic.stats().frame_rx;
             let count = received.acks + received.ping + received.stream + received.datagram;
-            if std::mem::replace(frames, count) != count {
+            if *frames != count {
+                *frames = count;
                 keep_alive.on_heard(now);
             }
-            if std::mem::replace(challenges, received.path_challenge) != received.path_challenge {
+            if *challenges != received.path_challenge {
+                *challenges = received.path_challenge;
                 keep_alive.on_moved(now);
             }
         }
@@ -114,8 +118,11 @@ impl ConnectionState {
 
     /// Performs the keep-alive action that is due, if any.
     pub(super) fn poll_keep_alive(&mut self, now: Instant) {
-        let keep_alive = self.silence.keep_alive.as_mut().filter(|_| self.lost.is_none());
-        match keep_alive.and_then(|keep_alive| keep_alive.poll(now, self.quic.rtt())) {
+        if self.lost.is_some() {
+            return;
+        }
+        let Some(keep_alive) = &mut self.silence.keep_alive else { return };
+        match keep_alive.poll(now, self.quic.rtt()) {
             Some(Due::Nudge) => self.silence.is_nudging = true,
             Some(Due::Ping) => self.quic.ping(),
             Some(Due::Lost) => {
@@ -143,12 +150,19 @@ impl ConnectionState {
                 limits::QUIC_KNOCK_BYTES
             }
             Some(Restraint::Knocks { .. } | Restraint::Nothing) => return None,
-            _ if std::mem::take(is_nudging) => limits::QUIC_NUDGE_BYTES,
+            _ if *is_nudging => {
+                *is_nudging = false;
+                limits::QUIC_NUDGE_BYTES
+            }
             _ => {
                 let transmit = self.quic.poll_transmit(now, segments, buf)?;
                 // `Restraint::OneDatagram` is used up by this transmission.
-                *restraint = restraint.and(Some(Restraint::Nothing));
-                keep_alive.iter_mut().for_each(|keep_alive| keep_alive.on_sent(now));
+                if restraint.is_some() {
+                    *restraint = Some(Restraint::Nothing);
+                }
+                if let Some(keep_alive) = keep_alive {
+                    keep_alive.on_sent(now);
+                }
                 if *has_door && door.is_none() {
                     // Only a packet with a short header is suitable.
                     *door = buf.first_chunk().copied().filter(|door: &Door| door[0] & 0x80 == 0);

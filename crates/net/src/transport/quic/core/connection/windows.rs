@@ -183,7 +183,8 @@ impl ConnectionState {
         let bulk = &mut self.bulk;
         let window = stats.path.cwnd;
         let sent = stats.udp_tx.bytes;
-        if std::mem::replace(&mut bulk.lost, stats.path.lost_bytes) != bulk.lost {
+        if bulk.lost != stats.path.lost_bytes {
+            bulk.lost = stats.path.lost_bytes;
             bulk.repaired_at = sent + 2 * window;
         }
         let wanted = if sent < bulk.repaired_at { 4 * window } else { window + window / 8 };
@@ -194,7 +195,8 @@ impl ConnectionState {
     /// Writes to a stream, and updates which ordinary streams count as flooding.
     pub(super) fn write(&mut self, stream: StreamId, bytes: &[u8]) -> Result<usize, WriteError> {
         let written = self.write_in_turn(stream, bytes);
-        let (Bulk { streams, flooding, .. }, now) = (&mut self.bulk, self.received);
+        let Bulk { streams, flooding, .. } = &mut self.bulk;
+        let now = self.received;
         let is_other = !streams.is_empty() && !streams.contains(&stream);
         if is_other && written == Err(WriteError::Blocked) && bytes.len() > limits::BULK_FEW_BYTES {
             flooding.insert(stream, now);
@@ -203,7 +205,9 @@ impl ConnectionState {
             let is_bulk = streams.contains(stream);
             let floods = !is_bulk && now < *waited + limits::BULK_FLOOD;
             // Sets the priority of each stream, and keeps those that are still open and flooding.
-            self.quic.send_stream(*stream).set_priority(-i32::from(floods || is_bulk)).is_ok() && floods
+            let priority = if floods || is_bulk { -1 } else { 0 };
+            let is_open = self.quic.send_stream(*stream).set_priority(priority).is_ok();
+            is_open && floods
         });
         if flooding.contains_key(&stream) {
             self.bulk.yielding = Some(stream);
@@ -213,8 +217,11 @@ impl ConnectionState {
 
     /// Whether the writer of a stream has to let other tasks run before it writes again.
     pub(super) fn must_yield(&mut self, stream: StreamId) -> bool {
-        self.bulk.yielding.take_if(|yielding| *yielding == stream).is_some()
-            && self.bulk.writer == Some(stream)
+        if self.bulk.yielding != Some(stream) {
+            return false;
+        }
+        self.bulk.yielding = None;
+        self.bulk.writer == Some(stream)
     }
 
     /// Writes to a stream, with the send window raised for this write by an amount that depends on the
