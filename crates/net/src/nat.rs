@@ -144,7 +144,7 @@ impl Traversal {
 
     /// Returns the uplink selection, or `None` if the kernel alone chooses the route.
     pub fn uplinks(&mut self) -> Option<&mut Uplinks> {
-        self.uplinks.as_mut().filter(|_| egress::IS_BUILT)
+        if egress::IS_BUILT { self.uplinks.as_mut() } else { None }
     }
 
     /// Waits for the next event.
@@ -236,7 +236,9 @@ impl Traversal {
 
     /// Handles the closing of the last connection to a peer.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
-        self.uplinks().into_iter().for_each(Uplinks::suspect);
+        if let Some(uplinks) = self.uplinks() {
+            uplinks.suspect();
+        }
         self.autonat.on_disconnected(peer);
         self.hole_punch.on_disconnected(peer);
         if features::MAINLINE {

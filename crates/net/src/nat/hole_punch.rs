@@ -203,8 +203,10 @@ impl HolePunch {
 
     /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let due = self.relayed.values().filter_map(|attempts| attempts.due).min();
-        due.filter(|_| self.dcutr.has_room())
+        if !self.dcutr.has_room() {
+            return None;
+        }
+        self.relayed.values().filter_map(|attempts| attempts.due).min()
     }
 
     /// Starts the attempts that are due.

@@ -94,8 +94,10 @@ impl Uplinks {
     /// determine the egress.
     pub(crate) fn from_settings(settings: &Settings<'_>, table: &UplinkTable) -> Option<Self> {
         let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
-        let mut uplinks = (egress::IS_BUILT && settings.listen.iter().any(is_any))
-            .then(|| Self::steering(table.clone()))?;
+        if !(egress::IS_BUILT && settings.listen.iter().any(is_any)) {
+            return None;
+        }
+        let mut uplinks = Self::steering(table.clone());
         uplinks.reconfigure(settings);
         Some(uplinks)
     }
@@ -186,10 +188,15 @@ impl Uplinks {
     /// Processes route changes and runs examinations. Ready whenever the egress has been selected anew.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<UplinkChange> {
         self.poll_kernel(cx);
-        if self.settle.take_if(|delay| delay.poll_unpin(cx).is_ready()).is_some() {
+        if let Some(delay) = &mut self.settle
+            && delay.poll_unpin(cx).is_ready()
+        {
+            self.settle = None;
             return Poll::Ready(self.choose());
         }
-        self.is_suspect |= self.table.take_suspicion(cx);
+        if self.table.take_suspicion(cx) {
+            self.is_suspect = true;
+        }
         if self.is_suspect
             && self.examination.is_none()
             && (self.links.len() > 1 || self.ipv6_only.is_some())
@@ -223,7 +230,9 @@ impl Uplinks {
             self.changes.as_mut().map(|changes| changes.poll(cx, &is_uplink, &mut on_option))
         {
             self.settle.get_or_insert_with(|| Delay::new(settle));
-            self.changes.take_if(|_| changed.is_err());
+            if changed.is_err() {
+                self.changes = None;
+            }
         }
     }
 
@@ -267,7 +276,7 @@ impl Uplinks {
         let routes = routes();
         self.lacks_routes = routes.routed.is_empty();
         let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
-        let ipv6_only = ipv6.filter(|_| kernel.is_none());
+        let ipv6_only = if kernel.is_none() { ipv6 } else { None };
         let links = self.links_of(&routes.defaults, kernel);
         let is_same = |(a, b): (&UplinkEntry, &UplinkEntry)| a.exit == b.exit && a.state == b.state;
         if ipv6_only != self.ipv6_only
@@ -289,7 +298,8 @@ impl Uplinks {
         self.links = links;
         self.ipv6_only = ipv6_only;
         let advertised = self.advertised.filter(|(_, expiry)| Instant::now() < *expiry);
-        let nat64 = advertised.map(|(prefix, _)| prefix).or(self.resolved).filter(|_| ipv6_only.is_some());
+        let nat64 =
+            if ipv6_only.is_some() { advertised.map(|(prefix, _)| prefix).or(self.resolved) } else { None };
         let first = |state| self.links.iter().find(|link| link.state == state);
         let exit = first(UplinkState::Standby).or(first(UplinkState::Silent)).map(|link| link.exit);
         let egress = exit.map(Egress::Uplink).or(nat64.map(Egress::Nat64)).unwrap_or(Egress::Kernel);
@@ -304,7 +314,9 @@ impl Uplinks {
         let has_moved =
             egress != before && egress != Egress::Kernel && (before != Egress::Kernel || nat64.is_some());
         if has_moved {
-            self.infos().iter().for_each(|uplink| logs::info!("uplink {uplink}"));
+            for uplink in self.infos() {
+                logs::info!("uplink {uplink}");
+            }
         }
         UplinkChange { has_moved }
     }

@@ -240,12 +240,14 @@ impl Client {
         if let Some((_, sum)) = &mut self.data_sent {
             *sum = sum.saturating_add(sent);
         }
-        let server = self.servers.get_mut(&test.server);
         // A server that has reconnected in the meantime counts as a new one.
-        let owner = server.filter(|server| server.pending == Some(test.number)).map(|server| {
-            server.on_outcome(outcome, now);
-            server.owner()
-        });
+        let owner = match self.servers.get_mut(&test.server) {
+            Some(server) if server.pending == Some(test.number) => {
+                server.on_outcome(outcome, now);
+                Some(server.owner())
+            }
+            _ => None,
+        };
         let candidate =
             self.candidates.iter_mut().enumerate().find(|(_, candidate)| candidate.addr == test.addr);
         let Some((index, candidate)) = candidate.filter(|(_, one)| one.pending == Some(test.number)) else {
@@ -300,7 +302,9 @@ impl Client {
         let candidate = &mut self.candidates[index];
         let before = candidate.reachable;
         candidate.conclude(now, jitter);
-        self.expects_closed &= candidate.reachable != Some(true);
+        if candidate.reachable == Some(true) {
+            self.expects_closed = false;
+        }
         if self.expects_closed && before == Some(false) && candidate.confirmations > 0 {
             candidate.due = now + backoff::shorten(limits::AUTONAT_REST_CLOSED, 0.25, jitter);
         }

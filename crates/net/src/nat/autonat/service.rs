@@ -213,7 +213,8 @@ impl AutoNat {
         if self.mapped.contains(&addr) {
             return;
         }
-        if std::mem::take(&mut self.client.expects_closed) && self.client.is_reachable(&addr) == Some(false) {
+        let expected_closed = std::mem::take(&mut self.client.expects_closed);
+        if expected_closed && self.client.is_reachable(&addr) == Some(false) {
             self.client.invalidate(Instant::now());
         }
         // This node requests no more mappings than fit.
@@ -260,7 +261,9 @@ impl AutoNat {
         if !features::AUTONAT {
             return false;
         }
-        if let Some(carrier) = Carrier::of(addr).filter(|_| !self.pending.is_empty()) {
+        if !self.pending.is_empty()
+            && let Some(carrier) = Carrier::of(addr)
+        {
             self.inbound.write((peer, carrier));
         }
         self.pending.iter().any(|pending| pending.test.server == peer)
@@ -274,7 +277,9 @@ impl AutoNat {
         let ip = view.connections.ips(|other| *other == peer).next().map(|(_, ip)| ip);
         // Some peers list the protocol only on connections of one direction, and identify runs on each. So a missing
         // entry does not remove a server: if it has stopped serving, requests to it fail.
-        if let Some(ip) = ip.filter(|_| info.protocols.contains(&DIAL_REQUEST)) {
+        if let Some(ip) = ip
+            && info.protocols.contains(&DIAL_REQUEST)
+        {
             self.client.add_server(peer, ip, view.now);
         }
     }

@@ -122,7 +122,9 @@ pub async fn initiate<S: Future<Output = bool>>(
         let sent = Instant::now();
         let other = wire::read(&mut stream).await?;
         let round_trip = sent.elapsed();
-        admits(other.nat).then_some(()).ok_or(Error::Busy)?;
+        if !admits(other.nat) {
+            return Err(Error::Busy);
+        }
         wire::write_go(&mut stream).await?;
         // The go message takes about half a round trip to reach the peer.
         let ((), is_attested) = future::join(Delay::new(round_trip / 2), attest(other.nat.ip())).await;
@@ -145,7 +147,9 @@ pub async fn respond<S: Future<Output = bool>>(
     let exchange = async {
         let mut stream = stream;
         let PunchHello { nat: other, token } = wire::read(&mut stream).await?;
-        admits(other).then_some(()).ok_or(Error::Busy)?;
+        if !admits(other) {
+            return Err(Error::Busy);
+        }
         wire::write(&mut stream, &PunchHello { nat: own, token }).await?;
         let (go, is_attested) = future::join(wire::read_go(&mut stream), attest(other.ip())).await;
         go?;
@@ -192,15 +196,9 @@ pub async fn execute(
             Part::Open { sockets, to } => {
                 let sockets = sockets.min(*spare).max(1);
                 *spare = spare.saturating_sub(sockets);
-                let early = (limits::OPENER_HOPS, limits::PUNCH_PROBING);
-                open(
-                    sockets,
-                    to,
-                    token,
-                    (plan.kind == PlanKind::Birthday).then_some(early),
-                    datagrams.uplinks(),
-                )
-                .await
+                let early =
+                    (plan.kind == PlanKind::Birthday).then_some((limits::OPENER_HOPS, limits::PUNCH_PROBING));
+                open(sockets, to, token, early, datagrams.uplinks()).await
             }
             Part::Search { ip, ports, is_dialer } => {
                 search::search(ip, &ports, is_dialer, token, spare, datagrams.uplinks()).await
@@ -240,7 +238,9 @@ async fn probe(
 /// Calls `send` for each port, in paced bursts. Never completes, so race it against a receiver.
 async fn send_paced<T>(ip: Ipv4Addr, ports: &[u16], send: impl Fn(SocketAddr)) -> T {
     for burst in ports.chunks(limits::PUNCH_BURST) {
-        burst.iter().for_each(|port| send(SocketAddr::from((ip, *port))));
+        for port in burst {
+            send(SocketAddr::from((ip, *port)));
+        }
         Delay::new(limits::PUNCH_PACE).await;
     }
     std::future::pending().await

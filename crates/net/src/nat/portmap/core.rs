@@ -184,12 +184,11 @@ impl GatewayCore {
         }
         let ends = self.mappings.iter().filter_map(|mapping| mapping.grant.as_ref()).map(|grant| grant.until);
         let waits_for_job = self.method() == Some(Method::Upnp) && self.job_for.is_some();
-        let requests = self
-            .mappings
-            .iter()
-            .filter(|_| !waits_for_job && self.can_request())
-            .filter_map(|mapping| mapping.due);
-        ends.chain(requests).chain(self.address.due).min()
+        let next = ends.chain(self.address.due);
+        if waits_for_job || !self.can_request() {
+            return next.min();
+        }
+        next.chain(self.mappings.iter().filter_map(|mapping| mapping.due)).min()
     }
 
     /// Replaces the list of requested mappings. Mappings that are no longer listed will be deleted at the
@@ -298,7 +297,7 @@ impl GatewayCore {
     /// Handles the result of a UPnP job. With UPnP, this is the only input from the gateway.
     pub(super) fn handle_job(&mut self, result: Result<upnp::Done, upnp::Failure>, now: Instant) {
         let Some((protocol, internal)) = self.job_for.take() else { return };
-        let index = self.find(protocol, internal).filter(|_| self.method() == Some(Method::Upnp));
+        let index = if self.method() == Some(Method::Upnp) { self.find(protocol, internal) } else { None };
         let Some(index) = index else { return self.handle_timeout(now) };
         match result {
             Ok(upnp::Done::Mapped { external, lease, permanent, was_swept }) => {
@@ -377,7 +376,8 @@ impl GatewayCore {
             let is_sent = self.send(self.request(method, index), now);
             let tries = self.mappings[index].tries + u32::from(is_sent);
             let due = Some(now + self.retry_delay(is_sent, tries));
-            (self.mappings[index].tries, self.mappings[index].due) = (tries, due);
+            self.mappings[index].tries = tries;
+            self.mappings[index].due = due;
         }
         true
     }
@@ -414,10 +414,8 @@ impl GatewayCore {
         // Request the same external port again.
         let before = grant.as_ref().map(|grant| grant.external);
         let external = before.unwrap_or((unspecified(self.own), external).into());
-        let (external, lifetime) = match is_unwanted {
-            true => ((unspecified(self.own), 0).into(), 0),
-            false => (external, self.lease),
-        };
+        let (external, lifetime) =
+            if *is_unwanted { ((unspecified(self.own), 0).into(), 0) } else { (external, self.lease) };
         if method == Method::NatPmp {
             return natpmp::map(protocol, internal, external.port(), lifetime);
         }
@@ -432,9 +430,10 @@ impl GatewayCore {
         }
         let RequestedMapping { protocol, internal, external } = mapping.requested;
         let external = mapping.grant.as_ref().map_or(external, |grant| grant.external.port());
-        let job = match mapping.is_unwanted {
-            true => upnp::Job::Unmap { protocol, external },
-            false => upnp::Job::Map { protocol, internal, external, lease: self.lease },
+        let job = if mapping.is_unwanted {
+            upnp::Job::Unmap { protocol, external }
+        } else {
+            upnp::Job::Map { protocol, internal, external, lease: self.lease }
         };
         mapping.due = None;
         self.job_for = Some((protocol, internal));
@@ -510,7 +509,7 @@ impl GatewayCore {
         let until = now + lease;
         self.mappings[index].grant = Some(Grant { external, until, is_published });
         let RequestedMapping { protocol, internal, .. } = self.mappings[index].requested;
-        if let (true, Some(method)) = (is_published, self.method()) {
+        if is_published && let Some(method) = self.method() {
             let event = Event::Mapped { protocol, internal, external, method, until };
             self.actions.push_back(GatewayAction::Event(event));
         }
@@ -582,9 +581,14 @@ impl GatewayCore {
     }
 
     fn lose_all(&mut self) {
-        (0..self.mappings.len()).for_each(|index| self.lose(index));
-        // What a refusal has shown holds until the next one.
-        self.report.double_nat &= self.report.external.take().is_none();
+        for index in 0..self.mappings.len() {
+            self.lose(index);
+        }
+        // Clear `double_nat` only if it came from the external address. If it came from a refusal, it holds until
+        // the next refusal.
+        if self.report.external.take().is_some() {
+            self.report.double_nat = false;
+        }
     }
 
     /// Drops the grant of a mapping, and emits [`Event::Lost`] if it was published.

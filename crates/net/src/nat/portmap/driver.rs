@@ -104,8 +104,9 @@ impl Driver {
             match poll_fn(|cx| self.poll(cx)).await {
                 Input::SetWanted(wanted) => {
                     self.wanted = wanted;
-                    let links = self.links.iter_mut().flatten();
-                    links.for_each(|link| link.core.set_wanted(&self.wanted, Instant::now()));
+                    for link in self.links.iter_mut().flatten() {
+                        link.core.set_wanted(&self.wanted, Instant::now());
+                    }
                 }
                 Input::Stop => break,
                 Input::Command(Command::Check(doubt)) => {
@@ -177,15 +178,19 @@ impl Driver {
     }
 
     fn poll_links(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        match self.links.iter_mut().flatten().any(|link| link.poll(cx).is_ready()) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        for link in self.links.iter_mut().flatten() {
+            if link.poll(cx).is_ready() {
+                return Poll::Ready(());
+            }
         }
+        Poll::Pending
     }
 
     async fn handle_timeout(&mut self) {
         let now = Instant::now();
-        self.links.iter_mut().flatten().for_each(|link| link.core.handle_timeout(now));
+        for link in self.links.iter_mut().flatten() {
+            link.core.handle_timeout(now);
+        }
         if self.lookup_due.is_some_and(|at| at <= now) {
             self.look_up(now).await;
         }
@@ -224,8 +229,8 @@ impl Driver {
                 Ok(None) => events.push(Event::Report(route.report())),
                 Err(error) => {
                     logs::warn!("cannot open a socket to the gateway {:?}: {error}", route.gateway);
-                    (self.routes[index], self.lookup_due) =
-                        (None, Some(Instant::now() + limits::PORTMAP_PAUSE));
+                    self.routes[index] = None;
+                    self.lookup_due = Some(Instant::now() + limits::PORTMAP_PAUSE);
                 }
             }
             for event in events {
@@ -253,10 +258,14 @@ impl Driver {
     /// Deletes all mappings, and waits until the gateways have confirmed that or timed out.
     async fn release(&mut self) {
         self.lookup_due = None;
-        self.links.iter_mut().flatten().for_each(|link| link.core.set_wanted(&[], Instant::now()));
+        for link in self.links.iter_mut().flatten() {
+            link.core.set_wanted(&[], Instant::now());
+        }
         loop {
-            // The events are not needed any more.
-            self.links.iter_mut().flatten().for_each(|link| drop(link.run_actions()));
+            for link in self.links.iter_mut().flatten() {
+                // The events are not needed any more.
+                link.run_actions();
+            }
             if self.links.iter().flatten().all(|link| link.core.is_released()) {
                 return;
             }
@@ -267,7 +276,9 @@ impl Driver {
             });
             if due.await {
                 let now = Instant::now();
-                self.links.iter_mut().flatten().for_each(|link| link.core.handle_timeout(now));
+                for link in self.links.iter_mut().flatten() {
+                    link.core.handle_timeout(now);
+                }
             }
         }
     }

@@ -46,10 +46,11 @@ impl Route {
         // An IPv6 gateway has a link-local address, for which the kernel would select a different source
         // address. So ask for the source towards a documentation address, as without a gateway. No packet is
         // sent.
-        let destination = gateway.filter(|_| !is_ipv6).unwrap_or(match is_ipv6 {
-            false => (Ipv4Addr::new(192, 0, 2, 1), pcp::PORT).into(),
-            true => (Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), pcp::PORT).into(),
-        });
+        let destination = if is_ipv6 {
+            (Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), pcp::PORT).into()
+        } else {
+            gateway.unwrap_or((Ipv4Addr::new(192, 0, 2, 1), pcp::PORT).into())
+        };
         Self { is_ipv6, gateway, own: source(destination).ok(), interface }
     }
 

@@ -70,12 +70,16 @@ impl PortMapping {
 
     /// Renews the mappings early, because a peer connected through a relay. A mapping may have been lost.
     pub fn on_relayed(&self) {
-        self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Relayed));
+        if let Some(mapper) = &self.mapper {
+            mapper.check(Suspicion::Relayed);
+        }
     }
 
     /// Renews the mappings early, because a mapped port at `ip` that used to be reachable has failed a test.
     pub fn on_unreached(&self, ip: IpAddr) {
-        self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Unreached(ip)));
+        if let Some(mapper) = &self.mapper {
+            mapper.check(Suspicion::Unreached(ip));
+        }
     }
 
     /// Requests mappings for the ports at which this node listens, except on loopback addresses.
@@ -86,7 +90,9 @@ impl PortMapping {
                 wanted.push(mapping);
             }
         }
-        if let Some(mapper) = self.mapper.as_ref().filter(|_| wanted != self.wanted) {
+        if let Some(mapper) = &self.mapper
+            && wanted != self.wanted
+        {
             mapper.want(wanted.clone());
             self.wanted = wanted;
         }

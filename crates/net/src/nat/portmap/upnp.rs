@@ -240,9 +240,11 @@ fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service>
     let mut services = Vec::new();
     for base in bases.iter().flatten() {
         for (kind, path) in &found.services {
-            let service =
-                base.join(path).map(|control| Service { control, kind: kind.clone(), entries: Vec::new() });
-            services.extend(service.filter(|service| !services.contains(service)));
+            let Some(control) = base.join(path) else { continue };
+            let service = Service { control, kind: kind.clone(), entries: Vec::new() };
+            if !services.contains(&service) {
+                services.push(service);
+            }
         }
     }
     services.truncate(limits::UPNP_CONNECTIONS);
@@ -288,7 +290,8 @@ async fn execute(
         let listed = if is_late { None } else { time_left(service, &mapping).await.left() };
         let short = listed.filter(|left| (1..lease / 2).contains(left));
         let is_ignored = short.zip(before.left()).is_some_and(|(after, before)| after <= before);
-        if is_ignored && !std::mem::replace(&mut is_replaced, true) {
+        if is_ignored && !is_replaced {
+            is_replaced = true;
             // Whether or not this is confirmed, the mapping may be gone and is added again.
             let _ = unmap(service, protocol, mapping.external).await;
             continue;
@@ -420,7 +423,10 @@ impl Attempt {
         let Self { mapping, lease, has_moved, ports } = self;
         match error {
             // The gateway supports only permanent leases.
-            CallError::Code(725) if mapping.lease != 0 => (mapping.lease, *lease) = (0, 0),
+            CallError::Code(725) if mapping.lease != 0 => {
+                mapping.lease = 0;
+                *lease = 0;
+            }
             // External and internal port must be the same.
             CallError::Code(724) if mapping.external != mapping.internal => {
                 mapping.external = mapping.internal;

@@ -243,7 +243,7 @@ impl Client {
     /// Returns the alternate address for which the latest check withheld its mapping test, if any.
     pub(super) fn withheld(&self, family: Family) -> Option<SocketAddr> {
         let check = &self.checks[family as usize];
-        check.alternate.filter(|_| check.withholds).map(|(_, other)| other)
+        if check.withholds { check.alternate.map(|(_, other)| other) } else { None }
     }
 
     /// Handles a decoded response. If the response is dropped, returns the counter to increment.

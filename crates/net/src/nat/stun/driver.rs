@@ -321,7 +321,9 @@ impl StunDriver {
             }
             DriverCommand::Fresh => {
                 self.schedule.request_fresh(now);
-                self.findings.iter_mut().for_each(|findings| findings.repeat(now));
+                for findings in &mut self.findings {
+                    findings.repeat(now);
+                }
             }
             // The caller may no longer wait for the counters.
             DriverCommand::Counters(sender) => drop(sender.try_send(Box::new(Counters {

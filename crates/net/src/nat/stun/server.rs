@@ -53,9 +53,10 @@ impl ServerSocket {
         let external = self.external.map(|external| {
             let is_same_family = external.is_ipv4() == ip.is_ipv4() && !ip.is_unspecified();
             let is_translated = is_public(external.ip()) && !is_public(ip);
-            match self.bound.ip().is_unspecified() && is_same_family && !is_translated {
-                true => SocketAddr::new(ip, external.port()),
-                false => external,
+            if self.bound.ip().is_unspecified() && is_same_family && !is_translated {
+                SocketAddr::new(ip, external.port())
+            } else {
+                external
             }
         });
         ServerSocket { external, ..self }
@@ -162,9 +163,10 @@ impl Server {
         let change = request.change.unwrap_or_default();
         let other = self.other(socket, to.ip(), message::is_own(&request, bytes));
         let mut unknown = request.unknown;
-        let source = match change == ChangeRequest::default() {
-            true => Some(socket),
-            false => other.and(self.alternate(socket, change, to.ip())),
+        let source = if change == ChangeRequest::default() {
+            Some(socket)
+        } else {
+            other.and(self.alternate(socket, change, to.ip()))
         };
         if source.is_none() {
             // RFC 5780, section 6.1: without an alternate address, the attribute counts as unknown.
@@ -172,8 +174,8 @@ impl Server {
             unknown.push(CHANGE_REQUEST);
         }
         let is_refusal = !unknown.is_empty();
-        let (from_socket, bytes) = match source.filter(|_| !is_refusal) {
-            Some(source) => {
+        let (from_socket, bytes) = match source {
+            Some(source) if !is_refusal => {
                 let success = Success {
                     id: request.id,
                     mapped: from,
@@ -183,9 +185,7 @@ impl Server {
                 };
                 (source.bound, message::success(&success))
             }
-            None => {
-                (socket.bound, message::unknown_attributes(request.id, &unknown, request.has_fingerprint))
-            }
+            _ => (socket.bound, message::unknown_attributes(request.id, &unknown, request.has_fingerprint)),
         };
         let bytes = bytes.filter(|bytes| bytes.len() <= limits::STUN_ANSWER_BYTES).ok_or(ignored)?;
         if !self.limiter.take(from.ip(), now) {
@@ -203,7 +203,7 @@ impl Server {
     /// Returns the OTHER-ADDRESS (RFC 5780, section 7.4), which differs in both IP address and port. For
     /// warren's client, a different port is enough.
     fn other(&self, socket: ServerSocket, at: IpAddr, is_warren: bool) -> Option<SocketAddr> {
-        let port = self.alternate(socket, ChangeRequest::PORT, at).filter(|_| is_warren);
+        let port = if is_warren { self.alternate(socket, ChangeRequest::PORT, at) } else { None };
         self.alternate(socket, ChangeRequest::BOTH, at).or(port)?.external
     }
 

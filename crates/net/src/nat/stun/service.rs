@@ -191,8 +191,12 @@ fn serve(settings: &Settings<'_>) -> Serve {
     let mut serve = Serve::default();
     for (bound, port) in settings.listen.iter().filter_map(quic_socket) {
         let ip = if bound.is_unspecified() { ip_for(Family::of((bound, 0).into())) } else { Some(bound) };
+        let Some(ip) = ip else { continue };
         // If the system chose the port, clients do not know the next one.
-        let (Some(ip), Some(beside)) = (ip, port.checked_add(1).filter(|_| port > 0)) else { continue };
+        if port == 0 {
+            continue;
+        }
+        let Some(beside) = port.checked_add(1) else { continue };
         serve.beside.push((bound, beside).into());
         serve.seen.extend([port, beside].map(|port| ((bound, port).into(), (ip, port).into())));
     }

@@ -135,7 +135,10 @@ impl Samples {
 
     /// Returns the block of the observed ports, unless they are endpoint-independent or sequential.
     fn block(&self) -> Option<Block> {
-        let block = Block::around(&self.external).filter(|_| !self.is_independent())?;
+        let block = Block::around(&self.external)?;
+        if self.is_independent() {
+            return None;
+        }
         // Other hosts leave gaps between sequential ports, and a gateway may reorder requests.
         let is_sequential = block.size <= limits::STUN_SPREAD
             || self.external.iter().is_sorted()

@@ -293,9 +293,10 @@ fn mapping(observations: &[Observation]) -> Mapping {
     if pairs().any(differ) {
         // If two ports of one server address see the same external address, only the server's IP address matters.
         let mut siblings = pairs().filter(is_one_ip).peekable();
-        return match siblings.peek().is_some() && !siblings.any(differ) {
-            true => Mapping::AddressDependent,
-            false => Mapping::AddressAndPortDependent,
+        return if siblings.peek().is_some() && !siblings.any(differ) {
+            Mapping::AddressDependent
+        } else {
+            Mapping::AddressAndPortDependent
         };
     }
     match pairs().next() {

@@ -92,12 +92,16 @@ impl Examination {
         uplinks.take_received();
         for interface in &self.interfaces {
             for target in &self.targets {
-                sockets.extend(
-                    connect(*interface, *target).ok().map(|socket| (socket, target.is_quic, *interface)),
-                );
+                if let Ok(socket) = connect(*interface, *target) {
+                    sockets.push((socket, target.is_quic, *interface));
+                }
             }
             for _ in 0..limits::UPLINK_PROBES {
-                sockets.iter().filter(|(_, is_quic, _)| *is_quic).for_each(|(socket, ..)| ask(socket));
+                for (socket, is_quic, _) in &sockets {
+                    if *is_quic {
+                        ask(socket);
+                    }
+                }
                 Delay::new(limits::UPLINK_PROBE_PACE).await;
                 if let Some((.., first)) =
                     sockets.iter().find(|(socket, is_quic, _)| has_answered(socket, *is_quic))

@@ -149,12 +149,17 @@ impl Approaches {
     /// Handles a new connection, which completes the approach to `peer` unless it is relayed. Returns whether
     /// the connection uses a punched path.
     pub fn on_connected(&mut self, peer: PeerId, addr: &Multiaddr, metrics: &mut impl PunchCounter) -> bool {
-        let attempt = self.0.iter_mut().find(|attempt| attempt.approach.peer == peer);
-        let Some(attempt) = attempt.filter(|_| !scope::is_circuit(addr)) else { return false };
+        if scope::is_circuit(addr) {
+            return false;
+        }
+        let Some(attempt) = self.0.iter_mut().find(|attempt| attempt.approach.peer == peer) else {
+            return false;
+        };
         let is_there = |to: SocketAddr| scope::ip_of(addr) == Some(to.ip());
         let is_punched = scope::is_quic(addr) && attempt.approach.targets().any(is_there);
         // A guess records its own outcome in the metrics.
-        if attempt.guess.take().is_none() && is_punched && !attempt.schedule.is_met {
+        let was_guessing = attempt.guess.take().is_some();
+        if !was_guessing && is_punched && !attempt.schedule.is_met {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
         }
         attempt.schedule = Schedule { go: Some(limits::APPROACH_GO), is_met: true, ..Schedule::default() };
@@ -277,11 +282,14 @@ impl Attempt {
             return false;
         }
         // Send the scout twice, since a lost one would wrongly suggest that the TTL is safe.
-        self.scout = self.scout.take().filter(|scout| {
-            self.hops < limits::APPROACH_HOPS
+        if let Some(scout) = &self.scout {
+            let is_sent = self.hops < limits::APPROACH_HOPS
                 && scout.set_ttl(u32::from(self.hops) + 1).is_ok()
-                && (0..2).all(|_| scout.send(&[0]).is_ok())
-        });
+                && (0..2).all(|_| scout.send(&[0]).is_ok());
+            if !is_sent {
+                self.scout = None;
+            }
+        }
         true
     }
 }
@@ -309,7 +317,10 @@ impl Schedule {
             Stage::Go if self.go.is_some_and(|ticks| ticks < limits::APPROACH_GO) => {}
             // Stop the openers when the dials stop. If the dials fail, only silence lets both gateways forget
             // an occupied port.
-            Stage::Go => (self.open, self.go) = (limits::APPROACH_GO, Some(0)),
+            Stage::Go => {
+                self.open = limits::APPROACH_GO;
+                self.go = Some(0);
+            }
         }
     }
 

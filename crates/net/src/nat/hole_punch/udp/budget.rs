@@ -36,7 +36,10 @@ pub(super) struct Allowance {
 impl Allowance {
     /// Whether a punch towards this NAT may start. Only a search is ever refused.
     pub(super) fn admits(&self, peer: Nat) -> bool {
-        !matches!(peer, Nat::Block { ip, .. } if self.search == 0 || self.backed_off.contains(&ip))
+        match peer {
+            Nat::Block { ip, .. } => self.search > 0 && !self.backed_off.contains(&ip),
+            _ => true,
+        }
     }
 }
 
@@ -75,8 +78,8 @@ impl PunchBudget {
 
     /// If too few mappings are left for any punch, returns when the next ones expire.
     pub(super) fn exhausted_until(&self, own: Option<Nat>, now: Instant) -> Option<Instant> {
-        let next = self.0.iter().map(|spent| spent.expiry).find(|expiry| now < *expiry);
-        next.filter(|_| self.allowance(own, now).other < limits::PUNCH_BLOCK_SOCKETS)
+        let next = self.0.iter().map(|spent| spent.expiry).find(|expiry| now < *expiry)?;
+        (self.allowance(own, now).other < limits::PUNCH_BLOCK_SOCKETS).then_some(next)
     }
 }
 

@@ -176,8 +176,11 @@ impl UdpPunch {
         actions: &mut Vec<Action>,
     ) -> Option<(PeerId, Option<Instant>)> {
         metrics.punched(method(kind), outcome(&path));
-        if let (Some(Nat::Block { block, .. }), 1..) = (self.nat, mappings) {
-            self.budget.spend(block, mappings, searched.filter(|_| path.is_err()), view.now);
+        if let Some(Nat::Block { block, .. }) = self.nat
+            && mappings > 0
+        {
+            let missed = if path.is_err() { searched } else { None };
+            self.budget.spend(block, mappings, missed, view.now);
         }
         let is_accepting = matches!(path, Ok(PunchedPath::Accepting(..)));
         let mut retry = None;
@@ -254,7 +257,10 @@ impl UdpPunch {
             // private networks.
             let may_send = networks.may_dial(&Multiaddr::from(ip).with(Part::Tcp(1)));
             let attested = async move {
-                let Some(relay) = relay.filter(|_| may_send) else { return false };
+                let Some(relay) = relay else { return false };
+                if !may_send {
+                    return false;
+                }
                 let exchange = async {
                     let stream = streams.open(relay, attestation::PROTOCOL).await?;
                     attestation::request(stream, peer, ip.into()).await

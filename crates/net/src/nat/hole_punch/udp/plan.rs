@@ -149,9 +149,10 @@ fn with_block(own: Nat, other: Nat) -> Option<Plan> {
             (PlanKind::Birthday, Part::Probe { ip, ports })
         }
         (Nat::Block { block, .. }, Nat::EndpointIndependent { addr, knows_blocks }) => {
-            let sockets = match knows_blocks {
-                true => PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES),
-                false => limits::PUNCH_SOCKETS,
+            let sockets = if knows_blocks {
+                PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES)
+            } else {
+                limits::PUNCH_SOCKETS
             };
             (PlanKind::Birthday, Part::Open { sockets, to: addr.into() })
         }

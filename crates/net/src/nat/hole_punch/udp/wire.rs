@@ -72,8 +72,11 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<PunchH
     let mut bytes = [0; 1 + HELLO_BYTES];
     stream.read_exact(&mut bytes).await?;
     let [length, kind, a, b, c, d, p0, p1, s0, s1, token @ ..] = bytes;
-    let nat = Nat::from_bytes([kind, a, b, c, d, p0, p1, s0, s1]);
-    Ok(PunchHello { nat: nat.filter(|_| usize::from(length) == HELLO_BYTES).ok_or(Error::Malformed)?, token })
+    if usize::from(length) != HELLO_BYTES {
+        return Err(Error::Malformed);
+    }
+    let nat = Nat::from_bytes([kind, a, b, c, d, p0, p1, s0, s1]).ok_or(Error::Malformed)?;
+    Ok(PunchHello { nat, token })
 }
 
 pub(super) async fn write_go(stream: &mut (impl AsyncWrite + Unpin)) -> Result<(), Error> {

@@ -24,7 +24,8 @@ impl GatewayCore {
         if self.mappings[index].is_unwanted {
             if response.code == pcp::NOT_AUTHORIZED && self.own.is_ipv6() {
                 // miniupnpd 2.3.1 refuses to delete a pinhole that it has renewed, but shortens its lease.
-                let (Mapping { nonce, requested, .. }, client) = (&self.mappings[index], self.own);
+                let Mapping { nonce, requested, .. } = &self.mappings[index];
+                let client = self.own;
                 let protocol = requested.protocol;
                 let internal = requested.internal;
                 let external = (client, internal).into();
@@ -34,9 +35,10 @@ impl GatewayCore {
                 );
             }
             // A success with a nonzero lifetime answers an earlier request, not the deletion.
-            return if response.lifetime == 0 || response.code != 0 {
-                self.remove(index)
-            };
+            if response.lifetime == 0 || response.code != 0 {
+                self.remove(index);
+            }
+            return;
         }
         self.on_epoch(response.epoch, Some(index), now);
         let Mapped { code, external, lifetime, .. } = *response;
@@ -66,9 +68,10 @@ impl GatewayCore {
                 };
                 if self.mappings[index].is_unwanted {
                     // A nonzero lifetime answers an earlier request, not the deletion.
-                    return if lifetime == 0 {
-                        self.remove(index)
-                    };
+                    if lifetime == 0 {
+                        self.remove(index);
+                    }
+                    return;
                 }
                 // The second response to a repeated request has no new information.
                 if self.mappings[index].tries == 0 || external == 0 {

@@ -160,13 +160,14 @@ fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
 /// Returns the next datagram of a subscription, if one is ready. An error closes the subscription.
 fn receive<'a>(from: &mut Option<Receiver>, cx: &mut Context<'_>, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
     let Poll::Ready(result) = from.as_mut()?.poll(cx, buffer) else { return None };
-    let (len, _) = result
-        .inspect_err(|error| {
-            log_failure(error);
+    match result {
+        Ok((len, _)) => Some(&buffer[..len]),
+        Err(error) => {
+            log_failure(&error);
             *from = None;
-        })
-        .ok()?;
-    Some(&buffer[..len])
+            None
+        }
+    }
 }
 
 fn log_failure(error: &io::Error) {

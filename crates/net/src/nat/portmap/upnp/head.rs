@@ -16,8 +16,11 @@ pub(super) fn length(bytes: &[u8]) -> Option<usize> {
 pub(super) fn status(head: &[u8]) -> Option<u16> {
     let mut words = lines(head).next()?.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
     let is_http = words.next()?.get(..5).is_some_and(|begin| begin.eq_ignore_ascii_case(b"HTTP/"));
+    if !is_http {
+        return None;
+    }
     let code = words.next()?.get(..3)?;
-    std::str::from_utf8(code).ok().filter(|_| is_http)?.parse().ok()
+    std::str::from_utf8(code).ok()?.parse().ok()
 }
 
 /// Returns the value of the first header field with this name.

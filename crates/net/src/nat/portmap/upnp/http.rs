@@ -188,9 +188,10 @@ pub(super) fn parse(mut bytes: &[u8]) -> Option<(Response, Progress)> {
         }
         let coding = head::field(head, "Transfer-Encoding").unwrap_or_default();
         let length = head::field(head, "Content-Length").and_then(|length| length.parse::<usize>().ok());
-        let (content, is_long) = match coding.to_ascii_lowercase().contains("chunked") {
-            true => read_chunks(rest),
-            false => (rest.to_vec(), length.is_some_and(|length| rest.len() >= length)),
+        let (content, is_long) = if coding.to_ascii_lowercase().contains("chunked") {
+            read_chunks(rest)
+        } else {
+            (rest.to_vec(), length.is_some_and(|length| rest.len() >= length))
         };
         let body = String::from_utf8_lossy(&content).into_owned();
         let progress = match (xml::is_complete(&body), is_long) {

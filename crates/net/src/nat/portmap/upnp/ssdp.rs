@@ -90,7 +90,7 @@ impl Search {
                 _ => return Ok(None),
             };
             self.send(targets).await;
-            self.sent = self.sent + 1;
+            self.sent += 1;
             self.due = now + wait;
         }
     }
@@ -138,12 +138,12 @@ impl Search {
     /// known address.
     fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
         let Some(location) = location(datagram) else { return };
-        let most = match from == self.network.gateway.ip() {
-            true => limits::UPNP_LOCATIONS,
-            false if gateway_type(datagram, "ST").is_some() && !location.contains('?') => {
-                limits::UPNP_OTHER_LOCATIONS
-            }
-            false => return,
+        let most = if from == self.network.gateway.ip() {
+            limits::UPNP_LOCATIONS
+        } else if gateway_type(datagram, "ST").is_some() && !location.contains('?') {
+            limits::UPNP_OTHER_LOCATIONS
+        } else {
+            return;
         };
         let Some(url) = Url::on(self.network.own, self.network.gateway, &location) else {
             return logs::debug!("ignored the description of {from} at {location:?}");
@@ -184,7 +184,7 @@ fn gateway_type(datagram: &[u8], field: &str) -> Option<usize> {
 
 /// Returns the `LOCATION` of a successful response to a search.
 fn location(datagram: &[u8]) -> Option<String> {
-    (head::status(datagram)? == 200).then(|| head::field(datagram, "Location"))?
+    if head::status(datagram)? == 200 { head::field(datagram, "Location") } else { None }
 }
 
 #[cfg(test)]

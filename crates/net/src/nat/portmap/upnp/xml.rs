@@ -61,12 +61,12 @@ fn text_of(event: &Event<'_>) -> String {
 
 /// Whether the text ends with the end tag of its first element.
 pub(super) fn is_complete(text: &str) -> bool {
-    let end =
-        text.rfind('<').filter(|_| text.trim_end().ends_with('>')).and_then(|at| tags(&text[at..]).next());
-    tags(text)
-        .next()
-        .zip(end)
-        .is_some_and(|(first, end)| first.is_start && !end.is_start && first.name == end.name)
+    if !text.trim_end().ends_with('>') {
+        return false;
+    }
+    let Some(first) = tags(text).next() else { return false };
+    let Some(last) = text.rfind('<').and_then(|at| tags(&text[at..]).next()) else { return false };
+    first.is_start && !last.is_start && first.name == last.name
 }
 
 /// Returns the leading text of the first element with this name that has any.

@@ -226,6 +226,6 @@ impl Findings {
     /// Updates the external address, which is useful only if it is the same for all destinations.
     fn set_external(&mut self, verdict: &Verdict) {
         let is_useful = !verdict.mapping.depends_on_destination();
-        self.external = verdict.external.first().copied().filter(|_| is_useful);
+        self.external = if is_useful { verdict.external.first().copied() } else { None };
     }
 }

@@ -91,7 +91,7 @@ impl NamedServers {
     pub fn report(&self, now: Instant) -> Vec<NamedHost> {
         let state = self.0.lock();
         let report = |server: &NamedServer| {
-            let due = state.due.filter(|_| !server.has_answered);
+            let due = if server.has_answered { None } else { state.due };
             server.health.report(HostKind::Stun, server.name.to_string(), due, now)
         };
         state.servers.iter().map(report).collect()
