@@ -109,7 +109,9 @@ impl RendezvousPoint {
             }
             _ => return Vec::new(),
         };
-        *refused = refused.wrapping_add((result == Err(Rejection::Unavailable)).into());
+        if result == Err(Rejection::Unavailable) {
+            *refused = refused.wrapping_add(1);
+        }
         write_number(&mut response, status_tag, result.map_or_else(|rejection| rejection as u64, |()| 0));
         message(kind + 1, &response)
     }
@@ -196,7 +198,7 @@ impl RendezvousPoint {
                     &register(&one.namespace, &one.record, (one.until - now).as_secs().max(1)),
                 );
                 next = one.number + 1;
-                left = left - 1;
+                left -= 1;
             }
         }
         write_bytes(response, 2, &[&next.to_be_bytes(), namespace].concat());

@@ -86,7 +86,9 @@ impl Reservations {
     /// Creates the table with the relays that the operator configured. Each address ends with the peer ID.
     pub fn new(named: impl IntoIterator<Item = (PeerId, Multiaddr)>, now: Instant) -> Self {
         let mut relays = Reservations::default();
-        named.into_iter().for_each(|(peer, addr)| relays.add_named(peer, addr, now));
+        for (peer, addr) in named {
+            relays.add_named(peer, addr, now);
+        }
         relays
     }
 
@@ -111,7 +113,9 @@ impl Reservations {
             }
             stays
         });
-        new.into_iter().for_each(|(peer, addr)| self.add_named(peer, addr, now));
+        for (peer, addr) in new {
+            self.add_named(peer, addr, now);
+        }
         closed
     }
 
@@ -153,10 +157,7 @@ impl Reservations {
         let is_member = |relay: &KnownRelay| relay.is_for_members && relay.named.is_none();
         features::MEMBER_RELAYS
             && is_member(relay)
-            && self
-                .known
-                .values()
-                .any(|other| is_member(other) && !matches!(other.state, ReservationState::Idle(_)))
+            && self.known.values().any(|other| is_member(other) && !other.is_idle())
     }
 
     /// Sets how many reservations this node needs: none if every peer can dial it. Returns whether that has changed.
@@ -175,7 +176,7 @@ impl Reservations {
 
     /// Whether there is a reservation at this relay, or a request for one.
     pub fn is_used(&self, peer: &PeerId) -> bool {
-        self.known.get(peer).is_some_and(|relay| !matches!(relay.state, ReservationState::Idle(_)))
+        self.known.get(peer).is_some_and(|relay| !relay.is_idle())
     }
 
     /// Whether the first reservation may be made soon.
@@ -192,12 +193,10 @@ impl Reservations {
 
     /// Returns the next action that is due. Call it until it returns `None`.
     pub fn poll(&mut self, now: Instant) -> Option<ReservationAction> {
-        let used =
-            self.known.values().filter(|relay| !matches!(relay.state, ReservationState::Idle(_))).count();
+        let used = self.used();
         if used > self.wanted {
             // Release discovered relays before named ones, and requests before reservations.
-            let surplus =
-                self.known.iter_mut().filter(|(_, relay)| !matches!(relay.state, ReservationState::Idle(_)));
+            let surplus = self.known.iter_mut().filter(|(_, relay)| !relay.is_idle());
             let surplus = surplus.min_by_key(|&(peer, ref relay)| {
                 (relay.named.is_some(), matches!(relay.state, ReservationState::Held { .. }), peer)
             });
@@ -215,6 +214,12 @@ impl Reservations {
         Some(ReservationAction::Reserve(*peer, relay.addr.clone()))
     }
 
+    /// Returns the number of reservations that are held or requested.
+    fn used(&self) -> usize {
+        self.known.values().filter(|relay| !relay.is_idle()).count()
+    }
+
+    /// Returns the action for a reservation that has expired or is due for renewal.
     fn renewal(&mut self, now: Instant) -> Option<ReservationAction> {
         self.known.values_mut().find_map(|relay| match &mut relay.state {
             ReservationState::Held { listener, expires, .. } if *expires <= now => {
@@ -232,8 +237,7 @@ impl Reservations {
 
     /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let used =
-            self.known.values().filter(|relay| !matches!(relay.state, ReservationState::Idle(_))).count();
+        let used = self.used();
         let due = |relay: &KnownRelay| match relay.state {
             ReservationState::Idle(at) => (used < self.wanted && !self.is_spare(relay)).then_some(at),
             ReservationState::Requested(_) => None,
@@ -305,8 +309,7 @@ impl Reservations {
 
     /// Returns the status of the relays that the operator configured.
     pub fn named(&self, now: Instant) -> impl Iterator<Item = NamedHost> {
-        let idle = |relay: &&KnownRelay| matches!(relay.state, ReservationState::Idle(_));
-        let is_needed = self.known.len() - self.known.values().filter(idle).count() < self.wanted;
+        let is_needed = self.used() < self.wanted;
         self.known.values().filter_map(move |relay| {
             let due = match relay.state {
                 ReservationState::Idle(at) => is_needed.then_some(at),
@@ -315,7 +318,7 @@ impl Reservations {
             };
             let addr = relay.named.as_ref()?.to_string();
             let mut host = relay.health.report(HostKind::Relay, addr, due, now);
-            let is_idle = idle(&relay) && !is_needed;
+            let is_idle = relay.is_idle() && !is_needed;
             if is_idle && (self.wanted == 0 || !relay.health.is_down()) {
                 host.state = HostState::Unused;
                 host.cause = None;
@@ -336,11 +339,10 @@ impl Reservations {
     /// configured one.
     fn insert(&mut self, peer: PeerId, relay: KnownRelay) {
         let Err((peer, relay)) = self.known.insert(peer, relay) else { return };
-        let idle =
-            |relay: &KnownRelay| relay.named.is_none() && matches!(relay.state, ReservationState::Idle(_));
-        let idle = self.known.iter().filter(|(_, relay)| idle(relay));
+        let idle = self.known.iter().filter(|(_, relay)| relay.named.is_none() && relay.is_idle());
         let worst = idle.max_by_key(|&(peer, relay)| (relay.delay, peer)).map(|(peer, _)| *peer);
-        if worst.and_then(|worst| self.known.remove(&worst)).is_some() {
+        if let Some(worst) = worst {
+            self.known.remove(&worst);
             // There is room for it now.
             let _ = self.known.insert(peer, relay);
         }
@@ -352,6 +354,11 @@ impl KnownRelay {
         let state = ReservationState::Idle(now);
         let delay = RETRY.first;
         KnownRelay { addr, named, is_for_members: false, state, delay, health: Health::new(now) }
+    }
+
+    /// Whether no reservation is held or requested at this relay.
+    fn is_idle(&self) -> bool {
+        matches!(self.state, ReservationState::Idle(_))
     }
 
     /// Goes idle for the current delay, shortened at random by up to half, and doubles the next delay. The

@@ -138,9 +138,13 @@ impl Behaviour {
     /// Marks a connected peer as a member or not. A former member that has a reservation or a circuit is
     /// disconnected. Has no effect on a public relay.
     pub fn set_member(&mut self, peer: PeerId, is_member: bool) {
-        let Some(known) = self.peers.get_mut(&peer).filter(|_| self.is_for_members) else { return };
+        if !self.is_for_members {
+            return;
+        }
+        let Some(known) = self.peers.get_mut(&peer) else { return };
         known.standing = known.standing.max(Standing::Member);
-        if std::mem::replace(&mut known.is_member, is_member) && !is_member && self.active.contains(&peer) {
+        let was_member = std::mem::replace(&mut known.is_member, is_member);
+        if was_member && !is_member && self.active.contains(&peer) {
             self.queue
                 .push_back(ToSwarm::CloseConnection { peer_id: peer, connection: CloseConnection::All });
         }
@@ -152,7 +156,8 @@ impl Behaviour {
         let is_dialable = self.own.iter().next().is_some();
         for (peer, known) in &mut self.peers {
             let is_offered = is_dialable && known.is_member;
-            if std::mem::replace(&mut known.is_offered, is_offered) != is_offered {
+            if known.is_offered != is_offered {
+                known.is_offered = is_offered;
                 for id in known.connections.keys() {
                     let handler = NotifyHandler::One(*id);
                     let event = HandlerCommand::Serve(is_offered);
@@ -183,7 +188,9 @@ impl Behaviour {
     }
 
     fn on_circuits(&self) {
-        self.unread.iter().for_each(|budget| budget.set_circuits(self.quota.circuits()));
+        if let Some(budget) = &self.unread {
+            budget.set_circuits(self.quota.circuits());
+        }
     }
 
     /// Raises the standing of a connected peer. A standing is never lowered.
@@ -235,9 +242,10 @@ impl Behaviour {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         let ip = known.connections.get(&connection).copied().flatten();
         let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
-        let allowed = match self.is_for_members && !known.is_offered {
-            true => Err(QuotaRefusal::NotServed),
-            false => self.quota.admit((&peer, &request), &mut known.buckets, origin, now),
+        let allowed = if self.is_for_members && !known.is_offered {
+            Err(QuotaRefusal::NotServed)
+        } else {
+            self.quota.admit((&peer, &request), &mut known.buckets, origin, now)
         };
         let response = match request {
             HopRequest::Reserve => {
@@ -265,8 +273,13 @@ impl Behaviour {
                 self.quota.reservations(),
                 self.quota.circuits()
             );
-            let refused = &mut self.refused[usize::from(matches!(request, HopRequest::Connect(_)))];
-            *refused = refused.wrapping_add((status(refusal) == Status::RESOURCE_LIMIT_EXCEEDED).into());
+            if status(refusal) == Status::RESOURCE_LIMIT_EXCEEDED {
+                let refused = match request {
+                    HopRequest::Reserve => &mut self.refused[0],
+                    HopRequest::Connect(_) => &mut self.refused[1],
+                };
+                *refused = refused.wrapping_add(1);
+            }
             message::refused(status(refusal))
         });
         self.notify_handler(peer, connection, HandlerCommand::Respond(stream, bytes));
@@ -327,11 +340,13 @@ impl Behaviour {
     /// Emits an [`Event`] for each of these peers that has started or stopped using the relay.
     fn report(&mut self, peers: impl IntoIterator<Item = PeerId>) {
         for peer in peers {
-            let event = match self.quota.has(&peer) {
-                true => self.active.insert(peer).then_some(Event::Holds(peer)),
-                false => self.active.remove(&peer).then_some(Event::Lost(peer)),
-            };
-            self.queue.extend(event.map(ToSwarm::GenerateEvent));
+            if self.quota.has(&peer) {
+                if self.active.insert(peer) {
+                    self.queue.push_back(ToSwarm::GenerateEvent(Event::Holds(peer)));
+                }
+            } else if self.active.remove(&peer) {
+                self.queue.push_back(ToSwarm::GenerateEvent(Event::Lost(peer)));
+            }
         }
         wake(&mut self.waker);
     }

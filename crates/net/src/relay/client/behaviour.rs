@@ -469,7 +469,9 @@ impl Behaviour {
         for (peer, dialing) in self.dialing.iter_mut() {
             let mut is_dialing = false;
             for dial in [&mut dialing.by_ip, &mut dialing.by_private_ip, &mut dialing.by_name] {
-                dial.take_if(|dial| *dial == connection);
+                if *dial == Some(connection) {
+                    *dial = None;
+                }
                 is_dialing |= dial.is_some();
             }
             if !is_dialing {

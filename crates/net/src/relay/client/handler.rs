@@ -145,15 +145,13 @@ impl ConnectionHandler for Handler {
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
         while let Poll::Ready(Some(event)) = self.tasks.poll_next_unpin(cx) {
+            let Some(event) = event else { continue };
             match &event {
-                None => continue,
-                Some(HandlerEvent::Connected(_)) => {}
-                Some(HandlerEvent::Circuit { .. } | HandlerEvent::CircuitFailed) => self.offered -= 1,
-                Some(HandlerEvent::Reservation(_, result)) => self.is_reserved |= result.is_ok(),
+                HandlerEvent::Connected(_) => {}
+                HandlerEvent::Circuit { .. } | HandlerEvent::CircuitFailed => self.offered -= 1,
+                HandlerEvent::Reservation(_, result) => self.is_reserved |= result.is_ok(),
             }
-            if let Some(event) = event {
-                return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(event));
-            }
+            return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(event));
         }
         self.waker = Some(cx.waker().clone());
         Poll::Pending
@@ -163,7 +161,10 @@ impl ConnectionHandler for Handler {
         match command {
             HandlerCommand::Request(request) => self.requests.push_back(request),
             HandlerCommand::AcceptCircuits => self.accepts_circuits = true,
-            HandlerCommand::Release => (self.is_reserved, self.accepts_circuits) = (false, false),
+            HandlerCommand::Release => {
+                self.is_reserved = false;
+                self.accepts_circuits = false;
+            }
         }
         wake(&mut self.waker);
     }

@@ -83,8 +83,11 @@ impl libp2p::Transport for Transport {
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
         let open = |listener: &&mut Listener| listener.id == id && listener.receiver.is_some();
-        let found = self.listeners.iter_mut().find(open);
-        let is_found = found.map(|listener| listener.close(Ok(()))).is_some();
+        let mut is_found = false;
+        if let Some(listener) = self.listeners.iter_mut().find(open) {
+            listener.close(Ok(()));
+            is_found = true;
+        }
         wake(&mut self.waker);
         is_found
     }

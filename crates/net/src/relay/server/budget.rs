@@ -99,7 +99,7 @@ impl SharedBudgets {
 
     /// Creates the meter for a circuit that a peer at `origin` requested.
     pub(super) fn meter(&self, origin: Origin, standing: Standing) -> Meter {
-        let account = origin.filter(|_| standing != Standing::Named);
+        let account = if standing == Standing::Named { None } else { origin };
         Meter {
             budgets: self.clone(),
             account: account.map(|ip| (Prefix::of_owner(ip), standing)),

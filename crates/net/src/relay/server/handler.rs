@@ -167,10 +167,8 @@ impl ConnectionHandler for Handler {
     type OutboundOpenInfo = CircuitOffer;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Self::InboundProtocol> {
-        let upgrade = match self.is_serving {
-            true => Either::Left(ReadyUpgrade::new(HOP)),
-            false => Either::Right(DeniedUpgrade),
-        };
+        let upgrade =
+            if self.is_serving { Either::Left(ReadyUpgrade::new(HOP)) } else { Either::Right(DeniedUpgrade) };
         SubstreamProtocol::new(upgrade, ())
     }
 

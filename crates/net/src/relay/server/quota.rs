@@ -136,7 +136,7 @@ impl Quota {
             }
             HopRequest::Connect(_) => return Err(QuotaRefusal::NoReservation),
         };
-        self.allows_request(bucket, origin, now).then_some(()).ok_or(QuotaRefusal::RateLimited)
+        if self.allows_request(bucket, origin, now) { Ok(()) } else { Err(QuotaRefusal::RateLimited) }
     }
 
     /// Takes a token from the peer's `bucket` and from its network's. Returns `false` if either is empty.
@@ -189,9 +189,10 @@ impl Quota {
         if source.0 == target {
             return Err(QuotaRefusal::Itself);
         }
-        let Some(connection) = connection.filter(|_| self.reservations.contains_key(&target)) else {
+        let Some(connection) = connection else { return Err(QuotaRefusal::NoReservation) };
+        if !self.reservations.contains_key(&target) {
             return Err(QuotaRefusal::NoReservation);
-        };
+        }
         let all = self.circuits.values();
         let from_source = all.clone().filter(|circuit| circuit.source.0 == source.0).count();
         let to_target =
@@ -241,7 +242,9 @@ impl Quota {
     pub(super) fn expire(&mut self, now: Instant) -> Vec<PeerId> {
         let expired = self.reservations.iter().filter(|(_, reservation)| reservation.until <= now);
         let expired: Vec<PeerId> = expired.map(|(peer, _)| *peer).collect();
-        expired.iter().for_each(|peer| self.remove_reservation(peer));
+        for peer in &expired {
+            self.remove_reservation(peer);
+        }
         expired
     }
 
