@@ -136,7 +136,7 @@ impl UplinkTable {
     }
 
     /// Locks the state, or returns `None` if all routing is left to the kernel.
-    fn used(&self) -> Option<MutexGuard<'_, EgressState>> {
+    fn lock_if_used(&self) -> Option<MutexGuard<'_, EgressState>> {
         (IS_BUILT && self.0.is_used.load(Relaxed)).then(|| self.0.state.lock())
     }
 
@@ -148,20 +148,20 @@ impl UplinkTable {
     /// Returns the egress of a packet for `to`. For a response, `source` is the local address at which the
     /// request arrived.
     pub(crate) fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
-        self.used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
+        self.lock_if_used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
     }
 
     /// Returns [`Table::exits`] if they differ from `known`.
-    pub(super) fn exits_unless(&self, known: &[Exit]) -> Option<Vec<Exit>> {
-        let shared = self.used();
+    pub(super) fn exits_if_changed(&self, known: &[Exit]) -> Option<Vec<Exit>> {
+        let shared = self.lock_if_used();
         let exits = shared.as_ref().map_or(&[][..], |shared| &shared.table.exits);
         (exits != known).then(|| exits.to_vec())
     }
 
     /// Returns the public IPv4 address that is embedded in `from`, if `from` is an address of the NAT64 in
     /// use.
-    pub(super) fn original(&self, from: SocketAddr) -> Option<SocketAddr> {
-        let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (self.used()?.table.default, from.ip()) else {
+    pub(super) fn nat64_peer(&self, from: SocketAddr) -> Option<SocketAddr> {
+        let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (self.lock_if_used()?.table.default, from.ip()) else {
             return None;
         };
         let ip = prefix.extract(ip)?.into();
@@ -171,7 +171,7 @@ impl UplinkTable {
     /// Records a sent packet. Wakes the task of [`Self::take_suspicion`] if nothing has come back for too
     /// long.
     pub(super) fn on_sent(&self, to: IpAddr) {
-        if let Some(mut shared) = self.used()
+        if let Some(mut shared) = self.lock_if_used()
             && shared.table.is_internet(to)
             && shared.silence.on_sent(Instant::now())
         {
@@ -182,7 +182,7 @@ impl UplinkTable {
 
     /// Records a packet that arrived at this machine's address `at`.
     pub(super) fn on_received(&self, from: IpAddr, at: Option<IpAddr>) {
-        if let Some(mut shared) = self.used()
+        if let Some(mut shared) = self.lock_if_used()
             && shared.table.is_internet(from)
             && at == shared.table.active
         {
@@ -198,7 +198,7 @@ impl UplinkTable {
 
     /// Whether the default egress has gone silent since the last call. The task is woken when it does.
     pub(crate) fn take_suspicion(&self, cx: &Context<'_>) -> bool {
-        self.used().is_some_and(|mut shared| {
+        self.lock_if_used().is_some_and(|mut shared| {
             shared.waker = Some(cx.waker().clone());
             std::mem::take(&mut shared.is_suspect)
         })
@@ -216,8 +216,8 @@ impl Exit {
         to: SocketAddr,
     ) -> io::Result<()> {
         let mut control = self.control();
-        let are_several = bytes.len() > size;
-        if are_several {
+        let is_segmented = bytes.len() > size;
+        if is_segmented {
             // `SOL_UDP`, `UDP_SEGMENT` (udp(7)).
             add_control(&mut control, [17, 103], &(size as u16).to_ne_bytes());
         }
@@ -227,7 +227,7 @@ impl Exit {
         match SockRef::from(socket).sendmsg(&message, 0) {
             // The interface does not support segmentation offload (GSO), so each datagram is sent by itself.
             Err(error)
-                if are_several && matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::INVAL)) =>
+                if is_segmented && matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::INVAL)) =>
             {
                 bytes.chunks(size).try_for_each(|one| self.send(socket, one, size, to))
             }

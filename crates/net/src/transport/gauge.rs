@@ -68,7 +68,7 @@ pub(super) struct Gauge {
     /// The counters at the start of the current period.
     before: Counters,
     /// The number of slow periods in a row so far.
-    slow: u8,
+    slow_periods: u8,
     /// When the latest slow period ended.
     slow_at: Instant,
     /// Whether the received data trickled in the latest slow period.
@@ -77,7 +77,13 @@ pub(super) struct Gauge {
 
 impl Gauge {
     pub(super) fn new(now: Instant) -> Self {
-        Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0, slow_at: now, is_inbound: false }
+        Gauge {
+            since: now + limits::GAUGE_WARM_UP,
+            before: [0; _],
+            slow_periods: 0,
+            slow_at: now,
+            is_inbound: false,
+        }
     }
 
     /// Whether the current period is long enough for [`Self::end_period`].
@@ -86,7 +92,7 @@ impl Gauge {
     }
 
     /// Whether most of what was sent in this period so far has arrived.
-    pub(super) fn is_passing(&self, counters: Counters) -> bool {
+    pub(super) fn is_delivering(&self, counters: Counters) -> bool {
         let [sent, _, lost, .., acks] = self.growth(counters);
         acks > 0 && lost <= sent / 2
     }
@@ -97,7 +103,7 @@ impl Gauge {
     }
 
     /// Ends the current period, begins the next, and returns the symptom if there is one.
-    pub(super) fn read(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
+    pub(super) fn end_period(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
         let [sent, received, lost, large_sent, large_received, acks] = self.growth(counters);
         let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
         let is_low = received.max(sent.saturating_sub(lost)) / seconds < limits::SLOW_RATE;
@@ -114,11 +120,12 @@ impl Gauge {
         // While this node sends fast, the many small acknowledgements that it receives hide an inbound
         // trickle.
         let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
-        let goes_on = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
-        let slow = u8::from(is_slow).saturating_add(if goes_on { self.slow } else { 0 });
+        let continues_row = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
+        let slow_periods =
+            u8::from(is_slow).saturating_add(if continues_row { self.slow_periods } else { 0 });
         self.since = now;
         self.before = counters;
-        self.slow = slow;
+        self.slow_periods = slow_periods;
         if is_slow {
             self.slow_at = now;
             self.is_inbound = is_inbound;
@@ -128,10 +135,10 @@ impl Gauge {
         if sent >= limits::GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
             return Some(Symptom::Void);
         }
-        if slow > 1 && lost > limits::GAUGE_BYTES.max(sent / limits::GAUGE_LOSS_PART) {
+        if slow_periods > 1 && lost > limits::GAUGE_BYTES.max(sent / limits::GAUGE_LOSS_PART) {
             return Some(Symptom::Loss);
         }
-        (is_slow && slow >= limits::GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
+        (is_slow && slow_periods >= limits::GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
     }
 }
 
@@ -145,7 +152,8 @@ mod tests {
         let mut gauge = Gauge { since: start, before: [u32::MAX; _], ..Gauge::new(start) };
         std::array::from_fn(|at| {
             let n = at as u32 + 1;
-            gauge.read(period.map(|count| (n * count).wrapping_sub(1)), start + n * limits::GAUGE_PERIOD)
+            gauge
+                .end_period(period.map(|count| (n * count).wrapping_sub(1)), start + n * limits::GAUGE_PERIOD)
         })
     }
 
@@ -192,7 +200,7 @@ mod tests {
         let burst = [139_000, 6500, 0, 138_000, 2900, 11];
         let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {
             counters = std::array::from_fn(|at| counters[at] + period[at]);
-            gauge.read(counters, gauge.since + limits::GAUGE_PERIOD)
+            gauge.end_period(counters, gauge.since + limits::GAUGE_PERIOD)
         });
         assert!(matches!(symptoms, [.., None, Some(Symptom::Trickle)]), "{symptoms:?}");
     }
@@ -204,7 +212,7 @@ mod tests {
             let start = gauge.since;
             let read = |n: u32| {
                 let counters = [400, 16_000, 0, 0, 15_000, 0].map(|count| n / every * count);
-                gauge.read(counters, start + n * limits::GAUGE_PERIOD)
+                gauge.end_period(counters, start + n * limits::GAUGE_PERIOD)
             };
             assert_eq!((1..60).find_map(read), is_noticed.then_some(Symptom::Trickle));
         }
@@ -214,7 +222,7 @@ mod tests {
     fn one_acknowledgement_ends_a_stall_unless_it_shows_losses() {
         let gauge = Gauge::new(Instant::now());
         let periods = [[0, 40, 0, 0, 0, 1], [2400, 40, 0, 2400, 0, 0], [40, 40, 2400, 0, 0, 1]];
-        assert_eq!(periods.map(|counters| gauge.is_passing(counters)), [true, false, false]);
+        assert_eq!(periods.map(|counters| gauge.is_delivering(counters)), [true, false, false]);
     }
 
     #[test]

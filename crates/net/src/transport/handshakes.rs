@@ -33,10 +33,10 @@ use crate::{
 };
 
 /// The rate limit for the inbound handshakes of all networks together.
-const ALL: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
+const TOTAL_RATE: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
 
 /// The rate limit for one network, which applies once [`TOTAL_RATE`] is exceeded.
-const OWNER: Rate =
+const RATE_PER_NETWORK: Rate =
     Rate { burst: limits::HANDSHAKE_BURST_PER_OWNER, interval: limits::HANDSHAKE_PACE_PER_OWNER };
 
 /// A shared handle to the state of the transports and admission control.
@@ -46,7 +46,7 @@ pub struct Handshakes(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     networks: Networks,
-    pace: Pace,
+    rate_limiter: RateLimiter,
     /// Aborts the latest handshake. One slot is enough, because the swarm reports each handshake to its
     /// behaviours before it polls the transport again.
     latest: Option<AbortHandle>,
@@ -172,12 +172,12 @@ impl Handshakes {
     /// each handshake.
     pub fn may_begin(&self, ip: IpAddr, now: Instant) -> bool {
         let origin = self.origin(ip);
-        self.0.lock().pace.take(origin, now)
+        self.0.lock().rate_limiter.take(origin, now)
     }
 
     /// Whether the rate limit for all handshakes is reached, so that the limits per network apply.
     pub fn are_many(&self, now: Instant) -> bool {
-        self.0.lock().pace.is_reached(now)
+        self.0.lock().rate_limiter.is_reached(now)
     }
 
     /// Takes the handle that aborts the handshake which the swarm has reported last.
@@ -186,7 +186,7 @@ impl Handshakes {
     }
 
     /// Wraps an inbound handshake so that it can be aborted with the handle from [`Self::latest`].
-    pub(super) fn endable<O: 'static>(
+    pub(super) fn abortable<O: 'static>(
         &self,
         upgrade: BoxFuture<'static, io::Result<O>>,
     ) -> BoxFuture<'static, io::Result<O>> {
@@ -201,24 +201,24 @@ impl Handshakes {
 /// Limits the rate of inbound handshakes. The limit per network applies only while the total limit is
 /// reached, because thousands of homes may share one network.
 #[derive(Debug, Default)]
-struct Pace {
+struct RateLimiter {
     all: Option<Bucket>,
     /// Has at most [`limits::HANDSHAKE_OWNERS`] entries.
     networks: FlatMap<Prefix, Bucket>,
 }
 
-impl Pace {
+impl RateLimiter {
     fn is_reached(&self, now: Instant) -> bool {
-        ALL.take(self.all, now).is_none()
+        TOTAL_RATE.take(self.all, now).is_none()
     }
 
     /// Counts one handshake, and returns whether it may begin.
     fn take(&mut self, origin: Origin, now: Instant) -> bool {
-        if ALL.admit(&mut self.all, now) {
+        if TOTAL_RATE.admit(&mut self.all, now) {
             return true;
         }
         let Some(network) = origin.map(Prefix::of_owner) else { return true };
-        OWNER.admit_key(&mut self.networks, limits::HANDSHAKE_OWNERS, network, now)
+        RATE_PER_NETWORK.admit_key(&mut self.networks, limits::HANDSHAKE_OWNERS, network, now)
     }
 }
 
@@ -230,31 +230,33 @@ mod tests {
     use crate::tests::origin as ip;
 
     /// How many of `count` handshakes may begin.
-    fn begun(pace: &mut Pace, origin: Origin, count: usize, now: Instant) -> usize {
-        (0..count).filter(|_| pace.take(origin, now)).count()
+    fn begun(rate_limiter: &mut RateLimiter, origin: Origin, count: usize, now: Instant) -> usize {
+        (0..count).filter(|_| rate_limiter.take(origin, now)).count()
     }
 
     #[test]
     fn a_flood_slows_its_own_network_down_and_no_other() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        let [all, own] = [ALL.burst, OWNER.burst].map(|most| most as usize);
-        assert_eq!(begun(&mut pace, ip("198.51.100.1"), 1000, now), all + own);
-        assert!(pace.is_reached(now));
-        assert_eq!(begun(&mut pace, ip("198.51.100.99"), 10, now), 0, "the same owner");
-        assert_eq!(begun(&mut pace, ip("203.0.113.1"), 1, now), 1, "another network");
-        assert_eq!(begun(&mut pace, None, 100, now), 100, "neighbours are exempt");
+        let (mut rate_limiter, now) = (RateLimiter::default(), Instant::now());
+        let [all, own] = [TOTAL_RATE.burst, RATE_PER_NETWORK.burst].map(|most| most as usize);
+        assert_eq!(begun(&mut rate_limiter, ip("198.51.100.1"), 1000, now), all + own);
+        assert!(rate_limiter.is_reached(now));
+        assert_eq!(begun(&mut rate_limiter, ip("198.51.100.99"), 10, now), 0, "the same owner");
+        assert_eq!(begun(&mut rate_limiter, ip("203.0.113.1"), 1, now), 1, "another network");
+        assert_eq!(begun(&mut rate_limiter, None, 100, now), 100, "neighbours are exempt");
         let later = now + Duration::from_secs(60);
-        assert_eq!(begun(&mut pace, ip("198.51.100.99"), 10, later), 10, "the flood has ended");
-        assert!(!pace.is_reached(later));
+        assert_eq!(begun(&mut rate_limiter, ip("198.51.100.99"), 10, later), 10, "the flood has ended");
+        assert!(!rate_limiter.is_reached(later));
     }
 
     #[test]
     fn a_handshake_can_be_ended() {
         let handshakes = Handshakes::default();
-        let never = handshakes.endable(futures::future::pending::<io::Result<()>>().boxed());
+        let never = handshakes.abortable(futures::future::pending::<io::Result<()>>().boxed());
         handshakes.latest().expect("it has begun").abort();
         assert!(handshakes.latest().is_none(), "one handle for each");
         assert_eq!(smol::block_on(never).map_err(|e| e.kind()), Err(io::ErrorKind::ConnectionAborted));
-        assert!(smol::block_on(handshakes.endable(async { Ok(7) }.boxed())).is_ok_and(|result| result == 7));
+        assert!(
+            smol::block_on(handshakes.abortable(async { Ok(7) }.boxed())).is_ok_and(|result| result == 7)
+        );
     }
 }

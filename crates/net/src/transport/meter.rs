@@ -25,17 +25,17 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 static TOTALS: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
 
 #[derive(Clone, Copy)]
-pub(super) enum Way {
+pub(super) enum Direction {
     In,
     Out,
 }
 
 /// Counts `bytes` of payload exchanged with `peer`, plus the headers of their packets. Each packet is assumed
 /// to carry up to `each` bytes, behind an IP header and a transport header of `header` bytes.
-pub(super) fn count(way: Way, peer: IpAddr, header: usize, bytes: usize, each: usize) {
+pub(super) fn count(direction: Direction, peer: IpAddr, header: usize, bytes: usize, each: usize) {
     if scope::is_public(peer) {
         let headers = header + if peer.is_ipv4() { 20 } else { 40 };
-        TOTALS[way as usize].fetch_add(bytes + headers * bytes.div_ceil(each.max(1)), Relaxed);
+        TOTALS[direction as usize].fetch_add(bytes + headers * bytes.div_ceil(each.max(1)), Relaxed);
     }
 }
 
@@ -61,8 +61,8 @@ impl Today {
             self.day = day;
             self.bytes = [0; 2];
         }
-        for (way, total) in totals.into_iter().enumerate() {
-            self.bytes[way] += total.wrapping_sub(self.totals[way]) as u64;
+        for (direction, total) in totals.into_iter().enumerate() {
+            self.bytes[direction] += total.wrapping_sub(self.totals[direction]) as u64;
         }
         self.totals = totals;
     }

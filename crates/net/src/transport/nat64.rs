@@ -48,14 +48,14 @@ impl Prefix {
     pub fn embed(self, ip: Ipv4Addr) -> Ipv6Addr {
         let mut bytes = self.bytes;
         for (n, byte) in ip.octets().into_iter().enumerate() {
-            bytes[self.place(n)] = byte;
+            bytes[self.position(n)] = byte;
         }
         bytes.into()
     }
 
     /// Returns the IPv4 address that is embedded in `ip`, or `None` if `ip` is not an address of this NAT64.
     pub fn extract(self, ip: Ipv6Addr) -> Option<Ipv4Addr> {
-        let embedded = Ipv4Addr::from([0, 1, 2, 3].map(|n| ip.octets()[self.place(n)]));
+        let embedded = Ipv4Addr::from([0, 1, 2, 3].map(|n| ip.octets()[self.position(n)]));
         (self.embed(embedded) == ip).then_some(embedded)
     }
 
@@ -69,9 +69,9 @@ impl Prefix {
 
     /// Returns the index in the IPv6 address of the `n`th byte of an IPv4 address. Byte 8 is reserved and
     /// skipped (RFC 6052, section 2.2).
-    fn place(self, n: usize) -> usize {
-        let place = usize::from(self.len) + n;
-        place + usize::from(self.len <= 8 && place >= 8)
+    fn position(self, n: usize) -> usize {
+        let position = usize::from(self.len) + n;
+        position + usize::from(self.len <= 8 && position >= 8)
     }
 }
 

@@ -33,7 +33,7 @@ type Connecting = BoxFuture<'static, io::Result<(PeerId, StreamMuxerBox)>>;
 
 /// A list of transports. Each address is handled by the first transport that supports it.
 pub(super) struct Stack {
-    transports: Vec<Box<dyn Member>>,
+    transports: Vec<Box<dyn ErasedTransport>>,
     noise: Arc<noise::Config>,
     /// Limits the bytes that all connections have received and this node has not read.
     pub(super) budget: Arc<Budget>,
@@ -77,11 +77,11 @@ impl Stack {
     }
 
     /// Appends a transport. `making` converts its dials and inbound upgrades to a [`Making`].
-    pub(super) fn add<T>(&mut self, transport: T, making: fn(Made<T>) -> Making)
+    pub(super) fn add<T>(&mut self, transport: T, making: fn(OutputFuture<T>) -> Making)
     where
         T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
     {
-        self.transports.push(Box::new(Added { transport, making }));
+        self.transports.push(Box::new(Adapter { transport, making }));
     }
 
     /// Adds what a connection still lacks: Noise, yamux and a handshake timeout for a byte stream, and
@@ -160,15 +160,15 @@ impl Transport for Stack {
             TransportEvent::Incoming { send_back_addr, .. } => send_back_addr.clone(),
             _ => Multiaddr::empty(),
         };
-        Poll::Ready(event.map_upgrade(|making| self.handshakes.endable(self.finish(making, &from, false))))
+        Poll::Ready(event.map_upgrade(|making| self.handshakes.abortable(self.finish(making, &from, false))))
     }
 }
 
 /// The future of a dial or of an inbound upgrade of the transport `T`.
-type Made<T> = BoxFuture<'static, io::Result<<T as Transport>::Output>>;
+type OutputFuture<T> = BoxFuture<'static, io::Result<<T as Transport>::Output>>;
 
 /// An object-safe version of [`Transport`], without associated types.
-trait Member: Send {
+trait ErasedTransport: Send {
     fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>>;
     fn remove_listener(&mut self, id: ListenerId) -> bool;
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Making, TransportError<io::Error>>;
@@ -176,12 +176,12 @@ trait Member: Send {
 }
 
 /// Implements [`ErasedTransport`] for a [`Transport`].
-struct Added<T: Transport> {
+struct Adapter<T: Transport> {
     transport: T,
-    making: fn(Made<T>) -> Making,
+    making: fn(OutputFuture<T>) -> Making,
 }
 
-impl<T> Member for Added<T>
+impl<T> ErasedTransport for Adapter<T>
 where
     T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
 {

@@ -85,9 +85,9 @@ impl<T> Counted<T> {
     }
 
     /// Counts the bytes of a read (`direction` 0) or a write (1), and passes the result on.
-    fn note(&self, way: usize, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn record(&self, direction: usize, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(count)) = result {
-            self.meter.lock()[usize::from(self.is_relayed)][way] += count as u64;
+            self.meter.lock()[usize::from(self.is_relayed)][direction] += count as u64;
         }
         result
     }
@@ -117,14 +117,14 @@ impl StreamMuxer for Counted<StreamMuxerBox> {
 impl AsyncRead for Counted<SubstreamBox> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.inner).poll_read(cx, buf);
-        self.note(0, result)
+        self.record(0, result)
     }
 }
 
 impl AsyncWrite for Counted<SubstreamBox> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.inner).poll_write(cx, buf);
-        self.note(1, result)
+        self.record(1, result)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

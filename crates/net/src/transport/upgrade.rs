@@ -21,9 +21,9 @@ pub(super) async fn upgrade(
     yamux: yamux::Config,
     is_dialer: bool,
 ) -> io::Result<(PeerId, StreamMuxerBox)> {
-    let io = agree(stream.await?, noise::PROTOCOL, is_dialer).await.map_err(failed)?;
+    let io = negotiate(stream.await?, noise::PROTOCOL, is_dialer).await.map_err(failed)?;
     let (peer, io) = noise::secure(Unsecured::new(io), &noise, is_dialer).await.map_err(failed)?;
-    let io = agree(io, "/yamux/1.0.0", is_dialer).await.map_err(failed)?;
+    let io = negotiate(io, "/yamux/1.0.0", is_dialer).await.map_err(failed)?;
     Ok((peer, StreamMuxerBox::new(yamux.muxer(io, is_dialer))))
 }
 
@@ -44,7 +44,7 @@ fn failed(error: io::Error) -> io::Error {
 
 /// Negotiates the protocol `name`. The dialer does not wait for the listener's confirmation, which saves a
 /// round trip.
-fn agree(
+fn negotiate(
     io: Unsecured,
     name: &'static str,
     is_dialer: bool,

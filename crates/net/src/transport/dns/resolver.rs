@@ -67,11 +67,11 @@ impl Resolver {
     /// Returns the addresses of a host, in the order in which to try them. The list is never empty.
     pub(super) async fn addresses(&self, name: &str, family: Family) -> Lookup<IpAddr> {
         if let Some(known) = well_known(name) {
-            return wanted(known, family, name);
+            return keep_family(known, family, name);
         }
         let settings = self.settings(name).await?;
         if settings.addresses.iter().any(|ip| family.has(ip)) {
-            return wanted(settings.addresses, family, name);
+            return keep_family(settings.addresses, family, name);
         }
         let kind = if family == Family::V6 { RecordType::Aaaa } else { RecordType::A };
         let records = self.search(&settings.resolv_conf, name, kind, family == Family::Any).await?;
@@ -107,7 +107,7 @@ impl Resolver {
     /// Checks that the name may be looked up, and reads the settings for it on another thread.
     async fn settings(&self, name: &str) -> Result<Settings, LookupError> {
         // RFC 6761, section 6.4, and RFC 7686, section 2: these must not be sent to a server.
-        if is_below(name, "invalid") || is_below(name, "onion") {
+        if has_top_level_domain(name, "invalid") || has_top_level_domain(name, "onion") {
             return Err(LookupError::NoSuchName { name: name.to_owned() });
         }
         if !is_name(name) {
@@ -168,13 +168,13 @@ impl Resolver {
             let has_edns = (turn / count).is_multiple_of(2);
             let server = &conf.servers[asked];
             let port = self.config.port;
-            let mut unsent = if turn < turns {
+            let mut send_error = if turn < turns {
                 Exchange::send(&mut exchanges[asked], server, port, &query, has_edns).err()
             } else {
                 None
             };
-            while unsent.is_some() || exchanges.iter().any(Option::is_some) {
-                let received = match unsent.take() {
+            while send_error.is_some() || exchanges.iter().any(Option::is_some) {
+                let received = match send_error.take() {
                     Some(error) => Some((asked, Err(error))),
                     None => {
                         timeout(left(end), poll_fn(|cx| Exchange::poll_any(&mut exchanges, &query, cx))).await
@@ -317,17 +317,18 @@ fn well_known(name: &str) -> Option<Vec<IpAddr>> {
     if let Ok(ip) = name.parse() {
         return Some(vec![ip]);
     }
-    is_below(name, "localhost").then(|| vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()])
+    has_top_level_domain(name, "localhost")
+        .then(|| vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()])
 }
 
 /// Whether a name is `domain` or ends with `.domain`.
-fn is_below(name: &str, domain: &str) -> bool {
+fn has_top_level_domain(name: &str, domain: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     name.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case(domain))
 }
 
 /// Keeps the addresses of `family`, and fails if none is left.
-fn wanted(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAddr> {
+fn keep_family(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAddr> {
     ips.retain(|ip| family.has(ip));
     match (ips.is_empty(), family) {
         (false, _) => Ok(ips),

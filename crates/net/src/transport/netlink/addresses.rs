@@ -238,11 +238,11 @@ pub(super) fn listed(dump: &[u8]) -> FlatSet<Assignment> {
 fn assignment(payload: &[u8]) -> Option<(Assignment, Lifecycle)> {
     let (header, attributes) = payload.split_first_chunk::<8>()?;
     // On a point-to-point link IFA_ADDRESS is the remote end, and only IFA_LOCAL is ours.
-    let far = attribute(attributes, IFA_ADDRESS);
-    let own = attribute(attributes, IFA_LOCAL).or(far)?;
+    let remote = attribute(attributes, IFA_ADDRESS);
+    let own = attribute(attributes, IFA_LOCAL).or(remote)?;
     let ip = ip_from_bytes(own)?;
-    let is_alone = far.is_some_and(|far| far != own);
-    let prefix = if is_alone { 8 * own.len() as u8 } else { header[1] };
+    let is_point_to_point = remote.is_some_and(|remote| remote != own);
+    let prefix = if is_point_to_point { 8 * own.len() as u8 } else { header[1] };
     Some((Assignment { ip, index: u32_at(header, 4)?, prefix }, lifecycle(ip, header[2])))
 }
 
@@ -311,8 +311,8 @@ mod tests {
         let assigned = |index, prefix| Assignment { ip: LAN.into(), index, prefix };
         let [one, two] = [1, 2].map(|index| address(RTM_NEWADDR, index, &[(IFA_ADDRESS, LAN)]));
         let gone = address(RTM_DELADDR, 1, &[(IFA_ADDRESS, LAN)]);
-        let far = address(RTM_NEWADDR, 3, &[(IFA_ADDRESS, FAR), (IFA_LOCAL, LAN)]);
-        let events = interface_events(&mut Addresses::default(), &[one, two, gone, far]);
+        let remote = address(RTM_NEWADDR, 3, &[(IFA_ADDRESS, FAR), (IFA_LOCAL, LAN)]);
+        let events = interface_events(&mut Addresses::default(), &[one, two, gone, remote]);
         let [one, two, alone] = [assigned(1, 24), assigned(2, 24), assigned(3, 32)];
         let expected =
             [Event::Assigned(one), Event::Assigned(two), Event::Removed(one), Event::Assigned(alone)];

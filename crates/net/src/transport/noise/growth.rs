@@ -21,14 +21,14 @@ use crate::transport::limits::NOISE_LARGE_BYTES;
 #[derive(Default)]
 pub(super) struct Growth {
     /// The first byte of a length whose second byte has not arrived yet.
-    high: Option<u8>,
+    length_high_byte: Option<u8>,
     /// The length of the current message.
     length: usize,
     /// The number of bytes of the current message that have not arrived yet.
     missing: usize,
     /// Whether a large message has arrived completely. The buffer has then grown, and nothing is delayed any
     /// more.
-    is_over: bool,
+    has_grown: bool,
     pause: Option<Delay>,
 }
 
@@ -49,26 +49,26 @@ impl Growth {
     /// Tracks the message boundaries in bytes that were just read.
     pub(super) fn on_read(&mut self, mut bytes: &[u8]) {
         while memory::IS_BUILT
-            && !self.is_over
+            && !self.has_grown
             && let [first, ..] = *bytes
         {
             let count = self.missing.clamp(1, bytes.len());
             bytes = &bytes[count..];
             if self.missing > 0 {
                 self.missing -= count;
-                self.is_over = self.missing == 0 && self.is_growing();
-            } else if let Some(high) = self.high.take() {
+                self.has_grown = self.missing == 0 && self.is_growing();
+            } else if let Some(high) = self.length_high_byte.take() {
                 self.length = u16::from_be_bytes([high, first]).into();
                 self.missing = self.length;
             } else {
-                self.high = Some(first);
+                self.length_high_byte = Some(first);
             }
         }
     }
 
     /// Whether the first large message is being received.
     fn is_growing(&self) -> bool {
-        !self.is_over && self.length > NOISE_LARGE_BYTES
+        !self.has_grown && self.length > NOISE_LARGE_BYTES
     }
 }
 

@@ -46,17 +46,17 @@ use crate::{limits, transport::limits::FULL_DATAGRAM_BYTES};
 const PACKET: f32 = 1400.0;
 
 /// The initial window (RFC 9002, section 7.2).
-const FIRST_WINDOW: f32 = 12_000.0;
+const INITIAL_WINDOW: f32 = 12_000.0;
 
 /// The minimum window, which is enough for two acknowledgements in a round trip.
-const LEAST_WINDOW: f32 = 4.5 * PACKET;
+const MIN_WINDOW: f32 = 4.5 * PACKET;
 
 /// The window up to which slow start continues despite a queue. Until this window is tried, a slow link looks
 /// the same as a fast one that another flow has taken over.
 const TRIAL_WINDOW: f32 = 24.0 * PACKET;
 
 /// The minimum target for the queueing delay, in seconds. Tasks and radios pause for about this long.
-const LEAST_QUEUE: f32 = 0.004;
+const MIN_QUEUE_DELAY: f32 = 0.004;
 
 /// The minimum target for the RTT on a slow processor, in seconds. Its own work looks like queueing, so on a
 /// short path it would otherwise send a few packets in each turn, and spend most of its time between the
@@ -64,13 +64,13 @@ const LEAST_QUEUE: f32 = 0.004;
 const SLOW_ROUND_TRIP: f32 = 0.02;
 
 /// On a long path, the target for the queueing delay is this many seconds plus a twelfth of the base RTT.
-const LONG_QUEUE: f32 = 0.007;
+const LONG_PATH_DELAY: f32 = 0.007;
 
 /// How long a loss limits the window, in seconds. CUBIC regains the largest window in half that time.
 const LIMIT_SECONDS: f32 = 24.0;
 
 /// Number of rounds in a row with a long queue after which the queue is attributed to another flow.
-const PATIENCE: u8 = 3;
+const COMPETE_AFTER_ROUNDS: u8 = 3;
 
 /// The time from one dip to the next, in seconds.
 const CYCLE_SECONDS: u32 = 4;
@@ -82,24 +82,24 @@ const CYCLE_ROUNDS: u8 = 12;
 pub(super) struct Congestion {
     window: f32,
     /// The window of the previous round, in which the packets that are being acknowledged were sent.
-    earlier: f32,
+    previous_window: f32,
     /// The window to use when competing. While this flow is alone, it follows `window` slowly.
-    fair: f32,
+    fair_window: f32,
     /// Whether congestion has recently caused a loss, so that `fair_window` limits the window.
     is_limited: bool,
     cubic: Cubic,
     /// Whether the latest round has used at least a third of the window.
     is_used: bool,
     /// Whether the window doubles in each round.
-    is_starting: bool,
+    in_slow_start: bool,
     /// When the current round began. It ends when a packet that was sent since then is acknowledged.
-    round: Instant,
+    round_start: Instant,
     /// The bytes that were acknowledged in the current round.
     acknowledged: f32,
     /// The minimum RTT in the current round.
-    least: f32,
+    round_min_rtt: f32,
     /// The minimum RTT after each of the latest three dips, the newest first.
-    bases: [f32; 3],
+    base_rtts: [f32; 3],
     /// The highest recent delivery rate, in bytes per second. It decays slowly.
     rate: f32,
     /// When the first cycle began. All paths of a transport share this time.
@@ -107,17 +107,17 @@ pub(super) struct Congestion {
     /// The number of the current cycle.
     cycle: u32,
     /// The number of rounds since the latest dip began. The dip lasts while this is 0.
-    since_dip: u8,
+    rounds_since_dip: u8,
     /// The number of rounds in a row with a long queue. From [`COMPETE_AFTER_ROUNDS`] on, the flow competes.
-    queued: u8,
+    long_queue_rounds: u8,
     /// Whether the flow was competing at the latest dip, or slow start has ended early since.
     has_competed: bool,
     losses: Losses,
     /// When the window last shrank for a loss. Losses of packets that were sent before do not shrink it
     /// again.
-    shrunk: Instant,
+    shrunk_at: Instant,
     /// The minimum target for the RTT: [`SLOW_ROUND_TRIP`] on a slow processor, and otherwise 0.
-    floor: f32,
+    min_target_rtt: f32,
     /// When a full datagram was last acknowledged. quinn-proto reports the sizes of acknowledged packets only here.
     full_acknowledged: Option<Instant>,
 }
@@ -125,26 +125,26 @@ pub(super) struct Congestion {
 impl Congestion {
     pub(super) fn new(origin: Instant, now: Instant) -> Self {
         Congestion {
-            window: FIRST_WINDOW,
-            earlier: FIRST_WINDOW,
-            fair: 0.0,
+            window: INITIAL_WINDOW,
+            previous_window: INITIAL_WINDOW,
+            fair_window: 0.0,
             is_limited: false,
             cubic: Cubic::default(),
             is_used: false,
-            is_starting: true,
-            round: now,
+            in_slow_start: true,
+            round_start: now,
             acknowledged: 0.0,
-            least: f32::MAX,
-            bases: [f32::MAX; 3],
+            round_min_rtt: f32::MAX,
+            base_rtts: [f32::MAX; 3],
             rate: 0.0,
             origin,
             cycle: 0,
-            since_dip: 2,
-            queued: 0,
+            rounds_since_dip: 2,
+            long_queue_rounds: 0,
             has_competed: false,
             losses: Losses::new(now),
-            shrunk: now,
-            floor: 0.0,
+            shrunk_at: now,
+            min_target_rtt: 0.0,
             full_acknowledged: None,
         }
     }
@@ -156,177 +156,183 @@ impl Congestion {
 
     fn on_acknowledged(&mut self, now: Instant, sent: Instant, bytes: f32) {
         let round_trip = seconds(sent, now);
-        self.least = self.least.min(round_trip);
-        self.bases[0] = self.bases[0].min(round_trip);
+        self.round_min_rtt = self.round_min_rtt.min(round_trip);
+        self.base_rtts[0] = self.base_rtts[0].min(round_trip);
         self.acknowledged += bytes;
         if let Some(sample) = self.losses.on_acknowledged(now, round_trip, bytes) {
-            self.losses.on_sample(now, sample, self.aim());
+            self.losses.on_sample(now, sample, self.target_delay());
         }
-        if sent >= self.round {
+        if sent >= self.round_start {
             // A window that is not used says nothing about the path, and must not grow.
-            self.is_used = self.acknowledged >= self.window.min(self.earlier) / 3.0;
+            self.is_used = self.acknowledged >= self.window.min(self.previous_window) / 3.0;
             if self.is_used {
                 self.end_round(now);
             }
-            self.round = now;
+            self.round_start = now;
             self.acknowledged = 0.0;
-            self.least = f32::MAX;
+            self.round_min_rtt = f32::MAX;
         }
     }
 
     /// Chooses the window for the next round, from the queueing delay and the delivery rate of the round that
     /// has ended.
     fn end_round(&mut self, now: Instant) {
-        let rate = self.acknowledged / seconds(self.round, now);
+        let rate = self.acknowledged / seconds(self.round_start, now);
         self.rate = (self.rate * 0.996).max(rate);
-        let base = self.base();
-        let aim = self.aim();
-        let packet = PACKET / self.rate;
-        let queue = self.least - base;
-        let earlier = std::mem::replace(&mut self.earlier, self.window);
-        self.since_dip = self.since_dip.saturating_add(1);
-        self.losses.on_round(now, queue, aim);
-        self.follow_tcp(now);
-        if self.since_dip <= 2 {
+        let base_rtt = self.base_rtt();
+        let target_delay = self.target_delay();
+        let packet_time = PACKET / self.rate;
+        let queue = self.round_min_rtt - base_rtt;
+        let previous_window = std::mem::replace(&mut self.previous_window, self.window);
+        self.rounds_since_dip = self.rounds_since_dip.saturating_add(1);
+        self.losses.on_round(now, queue, target_delay);
+        self.grow_fair_window(now);
+        if self.rounds_since_dip <= 2 {
             // The measurements of these rounds are distorted by the dip.
             return;
         }
-        let slack = if self.window < self.fair * 0.7 { 0.0 } else { aim / 2.0 + packet };
+        let slack = if self.window < self.fair_window * 0.7 { 0.0 } else { target_delay / 2.0 + packet_time };
         // A flow that is alone has the whole rate as long as there is any queue, so a lower rate indicates
         // another flow.
-        let is_long = queue > aim + slack.max(2.0 * packet)
-            || self.has_competed && queue > aim / 2.0 && rate < self.rate * 0.6;
-        self.queued = if self.is_competing() {
-            if self.is_limited || queue > aim / 4.0 { PATIENCE } else { 0 }
+        let is_long = queue > target_delay + slack.max(2.0 * packet_time)
+            || self.has_competed && queue > target_delay / 2.0 && rate < self.rate * 0.6;
+        self.long_queue_rounds = if self.is_competing() {
+            if self.is_limited || queue > target_delay / 4.0 { COMPETE_AFTER_ROUNDS } else { 0 }
         } else if is_long {
-            self.queued + 1
+            self.long_queue_rounds + 1
         } else {
             0
         };
         // The window that meets the target delay if the queue is this flow's own.
-        let fitting = self.window.min(rate * (base + aim));
-        let window = if self.is_starting && (queue < aim / 2.0 || self.window < TRIAL_WINDOW) {
+        let fitting = self.window.min(rate * (base_rtt + target_delay));
+        let window = if self.in_slow_start && (queue < target_delay / 2.0 || self.window < TRIAL_WINDOW) {
             2.0 * self.window
-        } else if self.is_starting {
-            self.is_starting = false;
+        } else if self.in_slow_start {
+            self.in_slow_start = false;
             // The next round still shows how far slow start overshot, so it is skipped like one after a dip.
-            self.since_dip = 1;
+            self.rounds_since_dip = 1;
             // Beside another flow, slow start ends early, and the rate falls again as this flow backs off.
-            self.has_competed = earlier < 3.0 * TRIAL_WINDOW;
-            self.fair = self.fair.max(earlier.min(2.0 * TRIAL_WINDOW));
+            self.has_competed = previous_window < 3.0 * TRIAL_WINDOW;
+            self.fair_window = self.fair_window.max(previous_window.min(2.0 * TRIAL_WINDOW));
             fitting
         } else if self.is_competing() {
-            self.fair
+            self.fair_window
         } else {
-            let from = if queue < aim / 2.0 { self.window } else { (self.window + earlier) / 2.0 };
-            let window =
-                if is_long { fitting } else { from * ((base + aim) / self.least).min(1.25) + PACKET };
-            if self.is_limited { window.min(self.fair) } else { window }
+            let from =
+                if queue < target_delay / 2.0 { self.window } else { (self.window + previous_window) / 2.0 };
+            let window = if is_long {
+                fitting
+            } else {
+                from * ((base_rtt + target_delay) / self.round_min_rtt).min(1.25) + PACKET
+            };
+            if self.is_limited { window.min(self.fair_window) } else { window }
         };
-        self.window = window.min(4.0 * self.acknowledged).max(LEAST_WINDOW);
+        self.window = window.min(4.0 * self.acknowledged).max(MIN_WINDOW);
         if !self.is_limited {
-            self.fair = (self.fair * if self.queued == 0 { 0.99 } else { 1.0 }).max(fitting);
+            self.fair_window =
+                (self.fair_window * if self.long_queue_rounds == 0 { 0.99 } else { 1.0 }).max(fitting);
         }
-        self.fair = self.fair.min(limits::BULK_WINDOW as f32);
-        self.dip_if_due(now, queue, aim, rate, fitting);
+        self.fair_window = self.fair_window.min(limits::BULK_WINDOW as f32);
+        self.dip_if_due(now, queue, target_delay, rate, fitting);
     }
 
     /// Begins a dip if a new cycle has begun. The arguments describe the round that has just ended.
-    fn dip_if_due(&mut self, now: Instant, queue: f32, aim: f32, rate: f32, fitting: f32) {
+    fn dip_if_due(&mut self, now: Instant, queue: f32, target_delay: f32, rate: f32, fitting: f32) {
         // While losses keep the queue short, a dip would only give the link away to other flows.
-        let is_short =
-            self.is_limited && if self.is_competing() { queue < 1.5 * aim } else { queue < aim / 4.0 };
+        let is_short = self.is_limited
+            && if self.is_competing() { queue < 1.5 * target_delay } else { queue < target_delay / 4.0 };
         let cycle = now.saturating_duration_since(self.origin).as_secs() as u32 / CYCLE_SECONDS;
         let is_new_cycle = cycle != self.cycle;
         self.cycle = cycle;
-        if !is_new_cycle || self.since_dip < CYCLE_ROUNDS || is_short {
+        if !is_new_cycle || self.rounds_since_dip < CYCLE_ROUNDS || is_short {
             return;
         }
-        self.bases = [f32::MAX, self.bases[0], self.bases[1]];
-        self.since_dip = 0;
+        self.base_rtts = [f32::MAX, self.base_rtts[0], self.base_rtts[1]];
+        self.rounds_since_dip = 0;
         self.has_competed = self.is_competing();
         if self.has_competed {
             // Back off, to see whether the other flow is still there.
-            self.window = fitting.max(LEAST_WINDOW);
+            self.window = fitting.max(MIN_WINDOW);
             self.rate = rate;
-            self.queued = PATIENCE - 1;
-        } else if !self.is_limited && self.window < TRIAL_WINDOW && PACKET / self.rate > LEAST_QUEUE / 2.0 {
+            self.long_queue_rounds = COMPETE_AFTER_ROUNDS - 1;
+        } else if !self.is_limited && self.window < TRIAL_WINDOW && PACKET / self.rate > MIN_QUEUE_DELAY / 2.0
+        {
             // The link looks slow. Try a larger window, in case another flow has taken it over.
-            self.is_starting = true;
+            self.in_slow_start = true;
         }
     }
 
     /// Grows `fair_window` by one round's increase, as TCP would, while it limits the window or the flow
     /// competes.
-    fn follow_tcp(&mut self, now: Instant) {
-        let calm = seconds(self.shrunk, now);
-        self.is_limited &= calm < LIMIT_SECONDS;
-        let growth = if self.is_limited && self.window >= self.fair * BETA {
-            self.cubic.grow(seconds(self.round, now))
+    fn grow_fair_window(&mut self, now: Instant) {
+        let since_loss = seconds(self.shrunk_at, now);
+        self.is_limited &= since_loss < LIMIT_SECONDS;
+        let growth = if self.is_limited && self.window >= self.fair_window * BETA {
+            self.cubic.grow(seconds(self.round_start, now))
         } else if self.is_competing() {
             // This is more than CUBIC's growth, to make up for the rounds in which this flow backs off.
-            PACKET * (0.6 + (5.0 + 1.5 * calm * calm) * self.least)
+            PACKET * (0.6 + (5.0 + 1.5 * since_loss * since_loss) * self.round_min_rtt)
         } else {
             0.0
         };
-        self.fair += growth.min(PACKET + self.fair / 16.0);
+        self.fair_window += growth.min(PACKET + self.fair_window / 16.0);
     }
 
     /// Handles the loss by congestion of a packet that was sent at `sent`.
     fn shrink(&mut self, now: Instant, sent: Instant, cause: Cause) {
-        let is_yielding = self.since_dip <= 2;
-        if self.is_starting || self.losses.is_deep(sent) || is_yielding && !self.is_limited {
+        let is_yielding = self.rounds_since_dip <= 2;
+        if self.in_slow_start || self.losses.is_deep(sent) || is_yielding && !self.is_limited {
             // Slow start overruns any link, and in a deep buffer the delay reveals other flows. Neither case
             // needs a limit.
             self.is_limited = false;
-            if self.is_competing() || self.is_starting || cause == Cause::Overrun {
-                self.fair *= 0.8;
-                let alone = self.window.min(self.earlier) * 0.8;
-                self.cut(now, if self.is_competing() { self.fair } else { alone });
+            if self.is_competing() || self.in_slow_start || cause == Cause::Overrun {
+                self.fair_window *= 0.8;
+                let alone = self.window.min(self.previous_window) * 0.8;
+                self.cut(now, if self.is_competing() { self.fair_window } else { alone });
             }
             return;
         }
-        let claimed = if self.queued > 0 { self.fair } else { self.window };
-        self.fair = self.cubic.shrink(claimed).max(LEAST_WINDOW);
+        let claimed = if self.long_queue_rounds > 0 { self.fair_window } else { self.window };
+        self.fair_window = self.cubic.shrink(claimed).max(MIN_WINDOW);
         self.is_limited = true;
         if is_yielding {
-            self.cut(now, self.fair.min(self.window));
+            self.cut(now, self.fair_window.min(self.window));
         } else {
-            self.cut(now, self.fair);
-            self.queued = PATIENCE;
+            self.cut(now, self.fair_window);
+            self.long_queue_rounds = COMPETE_AFTER_ROUNDS;
         }
     }
 
     /// Shrinks the window just enough to remove this flow's own packets from the queue, so that the link
     /// stays full.
     fn drain(&mut self, now: Instant) {
-        self.cut(now, (self.rate * self.base()).min(self.window * 0.97));
-        self.fair = self.window;
+        self.cut(now, (self.rate * self.base_rtt()).min(self.window * 0.97));
+        self.fair_window = self.window;
         self.is_limited = true;
     }
 
     /// Sets the window after a loss, and ends slow start.
     fn cut(&mut self, now: Instant, window: f32) {
-        self.window = window.max(LEAST_WINDOW);
-        self.earlier = self.window;
-        self.is_starting = false;
-        self.shrunk = now;
+        self.window = window.max(MIN_WINDOW);
+        self.previous_window = self.window;
+        self.in_slow_start = false;
+        self.shrunk_at = now;
     }
 
     /// Returns the base RTT: the round-trip time of the path without a queue.
-    fn base(&self) -> f32 {
-        self.bases[0].min(self.bases[1]).min(self.bases[2])
+    fn base_rtt(&self) -> f32 {
+        self.base_rtts[0].min(self.base_rtts[1]).min(self.base_rtts[2])
     }
 
     /// Returns the target for the queueing delay while this flow is alone.
-    fn aim(&self) -> f32 {
-        let base = self.base();
-        let least = LEAST_QUEUE.max(self.floor - base).max(3.0 * PACKET / self.rate);
-        (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(least)
+    fn target_delay(&self) -> f32 {
+        let base_rtt = self.base_rtt();
+        let least = MIN_QUEUE_DELAY.max(self.min_target_rtt - base_rtt).max(3.0 * PACKET / self.rate);
+        (base_rtt / 4.0).min(base_rtt / 12.0 + LONG_PATH_DELAY).max(least)
     }
 
     fn is_competing(&self) -> bool {
-        self.queued >= PATIENCE
+        self.long_queue_rounds >= COMPETE_AFTER_ROUNDS
     }
 }
 
@@ -341,26 +347,26 @@ impl Controller for Congestion {
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost: u64) {
         if is_persistent {
             *self = Congestion {
-                window: LEAST_WINDOW,
-                floor: self.floor,
+                window: MIN_WINDOW,
+                min_target_rtt: self.min_target_rtt,
                 full_acknowledged: self.full_acknowledged,
                 ..Congestion::new(self.origin, now)
             };
         }
-        match self.losses.judge(now, sent, lost as f32) {
+        match self.losses.classify(now, sent, lost as f32) {
             Cause::LossyLink => self.is_limited = false,
-            _ if sent <= self.shrunk => {}
+            _ if sent <= self.shrunk_at => {}
             cause @ Cause::Overrun => self.shrink(now, sent, cause),
             cause @ Cause::Congestion if self.is_used => self.shrink(now, sent, cause),
             Cause::Unclear if self.is_used => self.drain(now),
-            Cause::Congestion | Cause::Unclear | Cause::Chance => {}
+            Cause::Congestion | Cause::Unclear | Cause::Random => {}
         }
     }
 
     fn on_mtu_update(&mut self, _: u16) {}
 
     fn window(&self) -> u64 {
-        (if self.since_dip == 0 { LEAST_WINDOW.max(self.window * 0.6) } else { self.window }) as u64
+        (if self.rounds_since_dip == 0 { MIN_WINDOW.max(self.window * 0.6) } else { self.window }) as u64
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
@@ -368,7 +374,7 @@ impl Controller for Congestion {
     }
 
     fn initial_window(&self) -> u64 {
-        FIRST_WINDOW as u64
+        INITIAL_WINDOW as u64
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
@@ -383,8 +389,8 @@ pub(super) struct Factory(OnceLock<Instant>);
 
 impl ControllerFactory for Factory {
     fn build(self: Arc<Self>, now: Instant, _: u16) -> Box<dyn Controller> {
-        let floor = if super::tls::has_aes() { 0.0 } else { SLOW_ROUND_TRIP };
-        Box::new(Congestion { floor, ..Congestion::new(*self.0.get_or_init(|| now), now) })
+        let min_target_rtt = if super::tls::has_aes() { 0.0 } else { SLOW_ROUND_TRIP };
+        Box::new(Congestion { min_target_rtt, ..Congestion::new(*self.0.get_or_init(|| now), now) })
     }
 }
 

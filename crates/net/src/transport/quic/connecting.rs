@@ -73,7 +73,7 @@ impl Future for Connecting {
         let connection = self.connection.take();
         let peer = result?;
         let connection = connection.ok_or(Error::Gone)?;
-        Poll::Ready(Ok((peer, Connection::new(connection, addr.ip()).carrying(peer))))
+        Poll::Ready(Ok((peer, Connection::new(connection, addr.ip()).register_peer(peer))))
     }
 }
 

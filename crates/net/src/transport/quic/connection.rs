@@ -36,7 +36,7 @@ use crate::{
 pub struct Connection {
     connection: ConnectionGuard,
     /// Keeps the budget's weak reference to this connection alive.
-    _holder: Arc<UnreadOf>,
+    _holder: Arc<UnreadHolder>,
     /// Keeps the weak reference alive by which tunnels send datagrams on this connection.
     _carrier: Option<Arc<ConnectionRef>>,
     /// Set if the streams belong to a WebTransport session.
@@ -44,12 +44,12 @@ pub struct Connection {
 }
 
 /// Lets the budget measure and discard the unread data of a connection.
-struct UnreadOf {
+struct UnreadHolder {
     connection: ConnectionRef,
     origin: IpAddr,
 }
 
-impl Holder for UnreadOf {
+impl Holder for UnreadHolder {
     fn origin(&self) -> IpAddr {
         self.origin
     }
@@ -65,7 +65,7 @@ impl Holder for UnreadOf {
 
 impl Connection {
     pub(super) fn new(connection: ConnectionGuard, origin: IpAddr) -> Self {
-        let holder = Arc::new(UnreadOf { connection: connection.reference(), origin });
+        let holder = Arc::new(UnreadHolder { connection: connection.reference(), origin });
         let weak = Arc::downgrade(&holder);
         connection.budget().add(weak);
         let share = Share::new(Arc::clone(connection.budget()));
@@ -75,7 +75,7 @@ impl Connection {
 
     /// Registers the connection under its authenticated peer, for reports of poor performance and for the
     /// datagrams of tunnels.
-    pub(super) fn carrying(self, peer: PeerId) -> Self {
+    pub(super) fn register_peer(self, peer: PeerId) -> Self {
         self.connection.watch(peer);
         let add = || self.connection.carriers().add(peer, self.connection.reference());
         Connection { _carrier: features::DATAGRAMS.then(add), ..self }

@@ -127,7 +127,7 @@ impl KeepAlive {
     }
 
     /// Whether a packet that arrives now is worth a call of [`Self::on_heard`].
-    pub(super) fn is_listening(&self, now: Instant) -> bool {
+    pub(super) fn is_update_due(&self, now: Instant) -> bool {
         now >= self.heard + limits::QUIC_HEARD_STEP
     }
 

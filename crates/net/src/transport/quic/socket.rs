@@ -21,7 +21,7 @@ use super::core::Meta;
 use crate::transport::{
     egress::{self, Egress, UplinkTable},
     limits,
-    meter::{self, Way},
+    meter::{self, Direction},
     readiness::Polled,
 };
 
@@ -57,7 +57,7 @@ pub(super) struct Socket {
     pub(super) local: SocketAddr,
     /// The IPv6 socket that carries the datagrams of this IPv4 socket through a NAT64. It is opened for the
     /// first such datagram.
-    translated: OnceLock<Box<Socket>>,
+    nat64_socket: OnceLock<Box<Socket>>,
     /// The receiving task, which is woken when `nat64_socket` is opened, so that it polls that socket too.
     receiver: AtomicWaker,
     pub(super) uplinks: UplinkTable,
@@ -93,7 +93,7 @@ impl Socket {
             io,
             state,
             local,
-            translated: OnceLock::new(),
+            nat64_socket: OnceLock::new(),
             receiver: AtomicWaker::new(),
             uplinks: uplinks.clone(),
         })
@@ -151,11 +151,11 @@ impl Socket {
 
     /// Sends a datagram that opens the NAT, by the same egress as QUIC. See [`egress::send_opener`].
     pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
-        let is_free = self.local.ip().is_unspecified();
+        let is_wildcard = self.local.ip().is_unspecified();
         let (socket, exit, to) = match (self.uplinks.lookup(to.ip(), None), to.ip()) {
-            (Egress::Uplink(exit), _) if is_free => (self, Some(exit), to),
-            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
-                (self.translated()?, None, (prefix.embed(ip), to.port()).into())
+            (Egress::Uplink(exit), _) if is_wildcard => (self, Some(exit), to),
+            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_wildcard => {
+                (self.nat64_socket()?, None, (prefix.embed(ip), to.port()).into())
             }
             _ => (self, None, to),
         };
@@ -167,24 +167,24 @@ impl Socket {
         self.route(transmit)?;
         let to = transmit.destination.ip();
         let bytes = transmit.contents.len();
-        meter::count(Way::Out, to, meter::UDP, bytes, transmit.segment_size.unwrap_or(bytes));
+        meter::count(Direction::Out, to, meter::UDP, bytes, transmit.segment_size.unwrap_or(bytes));
         Ok(())
     }
 
     /// Sends datagrams by the egress that the uplink table chooses. Only a wildcard socket is redirected.
     fn route(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
-        let is_free = self.local.ip().is_unspecified();
+        let is_wildcard = self.local.ip().is_unspecified();
         match (self.uplinks.lookup(to.ip(), transmit.src_ip), to.ip()) {
-            (Egress::Uplink(exit), _) if is_free => exit.send(
+            (Egress::Uplink(exit), _) if is_wildcard => exit.send(
                 self.io.get_ref(),
                 transmit.contents,
                 transmit.segment_size.unwrap_or(usize::MAX),
                 to,
             ),
-            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
+            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_wildcard => {
                 let destination = (prefix.embed(ip), to.port()).into();
-                let sent = self.translated()?.route(&quinn_udp::Transmit { destination, ..*transmit });
+                let sent = self.nat64_socket()?.route(&quinn_udp::Transmit { destination, ..*transmit });
                 // The error's kind is hidden, because after `WouldBlock` callers would wait for the wrong
                 // socket. So the datagram is lost if the NAT64 socket is full.
                 sent.map_err(io::Error::other)
@@ -194,12 +194,12 @@ impl Socket {
     }
 
     /// Returns the socket for the NAT64, and opens it if necessary.
-    fn translated(&self) -> io::Result<&Socket> {
-        if let Some(socket) = self.translated.get() {
+    fn nat64_socket(&self) -> io::Result<&Socket> {
+        if let Some(socket) = self.nat64_socket.get() {
             return Ok(socket);
         }
         let new = Box::new(Socket::bind((Ipv6Addr::UNSPECIFIED, 0).into(), &self.uplinks)?);
-        let socket = self.translated.get_or_init(|| new);
+        let socket = self.nat64_socket.get_or_init(|| new);
         self.receiver.wake();
         Ok(socket)
     }
@@ -228,7 +228,7 @@ pub(super) struct Receiver {
     each: usize,
     metas: [RecvMeta; limits::QUIC_RECEIVE_BUFFERS],
     /// The number of calls left until the single buffer of a new socket is replaced by the full set.
-    until_all: u32,
+    calls_until_all_buffers: u32,
 }
 
 impl Receiver {
@@ -236,7 +236,7 @@ impl Receiver {
         let each = if socket.state.gro_segments() > 1 { MERGED_BYTES } else { DATAGRAM_BYTES };
         Receiver {
             buffers: vec![0; each].into(),
-            until_all: limits::QUIC_CALLS_OF_ONE_BUFFER,
+            calls_until_all_buffers: limits::QUIC_CALLS_OF_ONE_BUFFER,
             each,
             metas: [RecvMeta::default(); limits::QUIC_RECEIVE_BUFFERS],
         }
@@ -254,8 +254,8 @@ impl Receiver {
             socket.receiver.register(cx.waker());
         }
         let own = self.receive(socket, false, cx, &mut take)?;
-        match socket.translated.get() {
-            Some(translated) if self.receive(translated, true, cx, &mut take)?.is_ready() => {
+        match socket.nat64_socket.get() {
+            Some(nat64_socket) if self.receive(nat64_socket, true, cx, &mut take)?.is_ready() => {
                 Poll::Ready(Ok(()))
             }
             _ => own.map(Ok),
@@ -265,7 +265,7 @@ impl Receiver {
     fn receive(
         &mut self,
         socket: &Socket,
-        is_translated: bool,
+        is_nat64: bool,
         cx: &mut Context<'_>,
         take: &mut dyn FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
@@ -278,23 +278,23 @@ impl Receiver {
         }))?;
         for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
-            let (from, local_ip) = if is_translated {
+            let (from, local_ip) = if is_nat64 {
                 // Only the NAT64 knows this port, so datagrams from elsewhere are ignored.
-                let Some(from) = socket.uplinks.original(meta.addr) else { continue };
+                let Some(from) = socket.uplinks.nat64_peer(meta.addr) else { continue };
                 (from, None)
             } else {
                 (meta.addr, meta.dst_ip)
             };
             socket.uplinks.on_received(from.ip(), local_ip);
-            meter::count(Way::In, from.ip(), meter::UDP, meta.len, meta.stride);
+            meter::count(Direction::In, from.ip(), meter::UDP, meta.len, meta.stride);
             let meta_of_each = Meta { from, local_ip, ecn };
             // An empty datagram has no stride, and is ignored.
             for datagram in buffer[..meta.len.min(self.each)].chunks(meta.stride.max(1)) {
                 take(meta_of_each, datagram);
             }
         }
-        self.until_all = self.until_all.saturating_sub(1);
-        if self.until_all == 0 && buffers == 1 {
+        self.calls_until_all_buffers = self.calls_until_all_buffers.saturating_sub(1);
+        if self.calls_until_all_buffers == 0 && buffers == 1 {
             // The kernel allocates zeroed pages when they are touched.
             self.buffers = vec![0; self.each * limits::QUIC_RECEIVE_BUFFERS].into();
         }

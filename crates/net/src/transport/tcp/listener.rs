@@ -45,7 +45,7 @@ pub(super) struct Listener {
     uplinks: Vec<Exit>,
     /// One listener bound to each uplink, so that responses leave by the uplink at which the connection
     /// arrived.
-    at_uplinks: Vec<Listener>,
+    uplink_listeners: Vec<Listener>,
     table: UplinkTable,
     given_up: GivenUp,
 }
@@ -70,7 +70,7 @@ impl Listener {
             next_pause,
             handshakes,
             uplinks: Vec::new(),
-            at_uplinks: Vec::new(),
+            uplink_listeners: Vec::new(),
             table: table.clone(),
             given_up: given_up.clone(),
         })
@@ -78,8 +78,8 @@ impl Listener {
 
     /// Reopens the listeners for the uplinks if the set of uplinks has changed.
     fn follow_uplinks(&mut self) {
-        let Some(uplinks) = self.table.exits_unless(&self.uplinks) else { return };
-        self.at_uplinks.clear();
+        let Some(uplinks) = self.table.exits_if_changed(&self.uplinks) else { return };
+        self.uplink_listeners.clear();
         for exit in &uplinks {
             let addr = (exit.ip, self.bound.port()).into();
             let bound = Self::bind(
@@ -95,7 +95,7 @@ impl Listener {
                 Ok(listener)
             });
             match bound {
-                Ok(listener) => self.at_uplinks.push(listener),
+                Ok(listener) => self.uplink_listeners.push(listener),
                 Err(error) => logs::debug!("no listener for the uplink of TCP {addr}: {error}"),
             }
         }
@@ -120,7 +120,7 @@ impl Listener {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            match accepted.and_then(opened) {
+            match accepted.and_then(wrap_accepted) {
                 Ok(connection) => return Poll::Ready(Ok(connection)),
                 Err(error) if is_about_one_connection(&error) && skipped < limits::TCP_ACCEPT_SKIPS => {
                     logs::debug!("a connection to {} failed before it was accepted: {error}", self.bound);
@@ -145,7 +145,7 @@ impl Listen for Listener {
         if egress::IS_BUILT && self.bound.ip() == Ipv4Addr::UNSPECIFIED {
             self.follow_uplinks();
             if let Some(ready) =
-                self.at_uplinks.iter_mut().map(|listener| listener.poll(cx)).find(Poll::is_ready)
+                self.uplink_listeners.iter_mut().map(|listener| listener.poll(cx)).find(Poll::is_ready)
             {
                 return ready;
             }
@@ -179,7 +179,7 @@ impl Listen for Listener {
 
 /// Wraps an accepted socket, and returns it with its local and its remote address. Fails if too few
 /// descriptors are left.
-fn opened((socket, remote): (TcpStream, SocketAddr)) -> io::Result<(Stream, SocketAddr, SocketAddr)> {
+fn wrap_accepted((socket, remote): (TcpStream, SocketAddr)) -> io::Result<(Stream, SocketAddr, SocketAddr)> {
     Caller::Network.admit(&socket)?;
     let local = socket.local_addr()?;
     Ok((Stream::new(socket)?, local, remote))

@@ -45,12 +45,12 @@ pub(super) fn connect(
     uplinks: &UplinkTable,
 ) -> io::Result<TcpStream> {
     let egress = uplinks.lookup(addr.ip(), None);
-    let is_far = scope::is_public(addr.ip());
+    let is_public = scope::is_public(addr.ip());
     if let (Egress::Nat64(prefix), SocketAddr::V4(peer)) = (egress, addr) {
         addr.set_ip(prefix.embed(*peer.ip()).into());
     }
     let socket = new(addr)?;
-    if is_far {
+    if is_public {
         // The handshake announces the segment size to the peer, so it applies in both directions. An error is
         // ignored, since most links work without the option.
         let _ = socket.set_tcp_mss(limits::TCP_SEGMENT_BYTES as u32);

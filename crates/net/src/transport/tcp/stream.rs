@@ -23,7 +23,7 @@ use crate::{
     address, scope,
     transport::{
         limits,
-        meter::{self, Way},
+        meter::{self, Direction},
         readiness::Polled,
     },
 };
@@ -111,11 +111,11 @@ impl Stream {
     }
 
     /// Adds the bytes of a read or write to the traffic meter, and passes the result on.
-    fn count(&mut self, way: Way, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn count(&mut self, direction: Direction, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = result {
             self.peer = self.peer.or_else(|| Some(self.get_ref().peer_addr().ok()?.ip()));
             if let Some(peer) = self.peer {
-                meter::count(way, peer, meter::TCP, bytes, limits::TCP_SEGMENT_BYTES);
+                meter::count(direction, peer, meter::TCP, bytes, limits::TCP_SEGMENT_BYTES);
             }
         }
         result
@@ -139,7 +139,7 @@ impl Drop for Stream {
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         let result = self.io.poll_read(cx, |mut socket| socket.read(buf));
-        self.get_mut().count(Way::In, result)
+        self.get_mut().count(Direction::In, result)
     }
 
     fn poll_read_vectored(
@@ -148,14 +148,14 @@ impl AsyncRead for Stream {
         bufs: &mut [IoSliceMut<'_>],
     ) -> Poll<io::Result<usize>> {
         let result = self.io.poll_read(cx, |mut socket| socket.read_vectored(bufs));
-        self.get_mut().count(Way::In, result)
+        self.get_mut().count(Direction::In, result)
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let result = self.io.poll_write(cx, |mut socket| socket.write(buf));
-        self.get_mut().count(Way::Out, result)
+        self.get_mut().count(Direction::Out, result)
     }
 
     fn poll_write_vectored(
@@ -164,7 +164,7 @@ impl AsyncWrite for Stream {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let result = self.io.poll_write(cx, |mut socket| socket.write_vectored(bufs));
-        self.get_mut().count(Way::Out, result)
+        self.get_mut().count(Direction::Out, result)
     }
 
     /// Nothing to do: the kernel has all written data already.

@@ -28,18 +28,18 @@ const MASKED: u8 = 0x80;
 const SHORT: usize = 125;
 
 /// The status code (section 7.4.1) and the text of a close frame.
-type End = (u16, &'static str);
+type CloseReason = (u16, &'static str);
 
-const NORMAL: End = (1000, "");
-const MALFORMED: End = (1002, "a WebSocket frame is malformed");
-const NOT_BINARY: End = (1003, "a WebSocket frame has text; only binary ones are accepted");
-const TOO_LONG: End = (1009, "a WebSocket frame is too long");
+const NORMAL: CloseReason = (1000, "");
+const MALFORMED: CloseReason = (1002, "a WebSocket frame is malformed");
+const NOT_BINARY: CloseReason = (1003, "a WebSocket frame has text; only binary ones are accepted");
+const TOO_LONG: CloseReason = (1009, "a WebSocket frame is too long");
 
 /// An open WebSocket. The same task has to read and write it, because a read may send a pong.
 pub(super) struct Framed {
     io: Unsecured,
     /// Maximum size of a received frame, in bytes.
-    most_bytes: u32,
+    max_frame_bytes: u32,
     /// A client masks its frames, a server does not.
     is_client: bool,
     /// The header that is being received, followed by the payload if it is a control frame.
@@ -59,10 +59,10 @@ pub(super) struct Framed {
 }
 
 impl Framed {
-    pub(super) fn new(io: Unsecured, is_client: bool, most_bytes: u32) -> Self {
+    pub(super) fn new(io: Unsecured, is_client: bool, max_frame_bytes: u32) -> Self {
         Framed {
             io,
-            most_bytes,
+            max_frame_bytes,
             is_client,
             header: [0; _],
             filled: 0,
@@ -77,7 +77,7 @@ impl Framed {
 
     /// Handles the header and returns `None` if it is complete. Otherwise returns the length to which
     /// `header` has to be filled next.
-    fn on_header(&mut self) -> Result<Option<usize>, End> {
+    fn on_header(&mut self) -> Result<Option<usize>, CloseReason> {
         let [first, second, ..] = self.header[..self.filled] else { return Ok(Some(2)) };
         // The reserved bits stay in the opcode and make it invalid, since no extension is negotiated.
         let opcode = first & !FINAL;
@@ -116,7 +116,7 @@ impl Framed {
             PING | PONG => {}
             _ => {
                 let length = if short <= SHORT { short as u64 } else { big_endian(&header[2..mask_at]) };
-                if length > self.most_bytes.into() {
+                if length > self.max_frame_bytes.into() {
                     return Err(TOO_LONG);
                 }
                 self.remaining = length as usize;
@@ -149,7 +149,7 @@ impl Framed {
         apply_mask(mask, &mut out[start..]);
     }
 
-    fn close(&mut self, (code, why): End) {
+    fn close(&mut self, (code, why): CloseReason) {
         self.queue(CLOSE, &[&code.to_be_bytes(), why.as_bytes()].concat());
         self.is_close_sent = true;
     }

@@ -81,7 +81,7 @@ pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), NotAccepted> 
     let is_accepted = status.starts_with("HTTP/1.1 101")
         && httparse::parse_headers(rest.as_bytes(), &mut fields).is_ok()
         && field(&fields, "sec-websocket-accept") == Some(&proof(key));
-    if is_accepted { Ok(()) } else { Err(NotAccepted(brief(status).into())) }
+    if is_accepted { Ok(()) } else { Err(NotAccepted(shorten(status).into())) }
 }
 
 /// Decides whether to accept a client's request. `allowed` lists the origins that may connect in addition to
@@ -116,8 +116,8 @@ pub(super) fn answer(
     }
     let is_named = |origin| allowed.is_none_or(|allowed| allowed.iter().any(|named| named == origin));
     match field(request.headers, "origin") {
-        Some(origin) if !is_near(origin, text("host")) && !is_named(origin) => {
-            refuse(403, &format!("pages from {:?} may not connect; see --allow-origin", brief(origin)))
+        Some(origin) if !is_trusted_origin(origin, text("host")) && !is_named(origin) => {
+            refuse(403, &format!("pages from {:?} may not connect; see --allow-origin", shorten(origin)))
         }
         origin => Ok(Accepted { proof, is_browser: origin.is_some() }),
     }
@@ -128,7 +128,7 @@ pub(super) fn answer(
 ///
 /// Any other page could reach into a home network through its visitor's browser. A host name proves nothing
 /// (DNS rebinding), nor does `null`, which any site can send from a sandboxed frame.
-fn is_near(origin: &str, host: &str) -> bool {
+fn is_trusted_origin(origin: &str, host: &str) -> bool {
     let Some(authority) = origin.strip_prefix("http://").or(origin.strip_prefix("https://")) else {
         return false;
     };
@@ -152,7 +152,7 @@ fn field<'a>(fields: &[Header<'a>], name: &str) -> Option<&'a str> {
 }
 
 /// Shortens a text from the peer for an error message.
-fn brief(text: &str) -> &str {
+fn shorten(text: &str) -> &str {
     text[..text.floor_char_boundary(80)].trim()
 }
 

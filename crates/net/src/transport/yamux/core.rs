@@ -38,19 +38,19 @@ pub(super) struct Core {
     /// ones to which it sent data.
     refused: Vec<u32>,
     /// The rate limiter for the streams that the peer opens.
-    pace: Option<Bucket>,
+    stream_rate: Option<Bucket>,
     input: ReadState,
     /// The IDs of the ordinary stream and of the bulk stream that sent last. Within each kind, streams take
     /// turns.
-    turns: [u32; 2],
+    last_sender: [u32; 2],
     /// The value of the latest ping that still has to be answered.
     pong: Option<u32>,
     /// Whether a ping of this node waits to be sent.
     has_ping: bool,
     /// Whether the connection is closed or closing. Received data can still be read.
-    is_over: bool,
+    is_closed: bool,
     /// Whether a GoAway frame has to be sent after all other frames.
-    farewell: bool,
+    must_send_go_away: bool,
     /// Whether the budget of unread bytes is scarce.
     pub(super) is_crowded: bool,
     /// The bytes that the budget allows for the windows of all bulk streams together.
@@ -103,13 +103,13 @@ impl Core {
             next_id: Some(if is_client { 1 } else { 2 }),
             arrivals: VecDeque::new(),
             refused: Vec::new(),
-            pace: None,
+            stream_rate: None,
             input: EMPTY,
-            turns: [0; 2],
+            last_sender: [0; 2],
             pong: None,
             has_ping: false,
-            is_over: false,
-            farewell: false,
+            is_closed: false,
+            must_send_go_away: false,
             is_crowded: false,
             bulk_room: 0,
             received: None,
@@ -221,7 +221,7 @@ impl Core {
         if let Some(stream) = self.streams.get_mut(&id)
             && kind == Kind::WindowUpdate
         {
-            stream.add_credit(length);
+            stream.grow_send_window(length);
             wake(&mut stream.writer);
         }
         if is_last {
@@ -235,7 +235,7 @@ impl Core {
         if !is_theirs || self.streams.contains_key(&id) {
             return Err(Error::Stream(id));
         }
-        self.pace = Some(STREAM_PACE.take(self.pace, now).ok_or(Error::Pace)?);
+        self.stream_rate = Some(STREAM_PACE.take(self.stream_rate, now).ok_or(Error::Pace)?);
         if self.streams.len() < limits::YAMUX_STREAMS {
             self.streams.insert(id, StreamState::inbound());
             self.arrivals.push_back(id);
@@ -280,7 +280,7 @@ impl Core {
     /// sent.
     pub(super) fn poll_frame(&mut self, cx: &Context<'_>) -> Poll<Option<Vec<u8>>> {
         let frame = self.next_frame();
-        if frame.is_none() && !self.is_over {
+        if frame.is_none() && !self.is_closed {
             return wait(&mut self.driver, cx);
         }
         Poll::Ready(frame)
@@ -299,14 +299,16 @@ impl Core {
         let waiting = self.streams.iter().filter(|(_, stream)| stream.has_frame(self.is_crowded));
         // Round robin by ID, starting after the stream of the same kind that sent last. Bulk streams go last.
         let next = waiting.map(|(id, stream)| (*id, bulk::IS_BUILT && stream.demand.is_some())).min_by_key(
-            |&(id, is_bulk)| (is_bulk, id.wrapping_sub(self.turns[usize::from(is_bulk)]).wrapping_sub(1)),
+            |&(id, is_bulk)| {
+                (is_bulk, id.wrapping_sub(self.last_sender[usize::from(is_bulk)]).wrapping_sub(1))
+            },
         );
         let Some((id, is_bulk)) = next else {
-            let is_last = std::mem::take(&mut self.farewell);
+            let is_last = std::mem::take(&mut self.must_send_go_away);
             return is_last.then(|| Header::of_connection(Kind::GoAway, 0, NORMAL).encode().into());
         };
         let stream = self.streams.get_mut(&id)?;
-        self.turns[usize::from(is_bulk)] = id;
+        self.last_sender[usize::from(is_bulk)] = id;
         let frame = stream.next_frame(id, self.is_crowded);
         // The stream's queue has room again.
         wake(&mut stream.writer);
@@ -318,8 +320,8 @@ impl Core {
 
     /// Closes the connection after all written data is sent. Streams can still read what was received.
     pub(super) fn close(&mut self) {
-        if !self.is_over {
-            self.farewell = true;
+        if !self.is_closed {
+            self.must_send_go_away = true;
             self.finish();
         }
     }
@@ -331,7 +333,7 @@ impl Core {
         }
         self.pong = None;
         self.has_ping = false;
-        self.farewell = false;
+        self.must_send_go_away = false;
         self.refused.clear();
         self.finish();
     }
@@ -339,7 +341,7 @@ impl Core {
     /// Marks the connection as closed, forgets the streams that no caller holds and that have nothing to
     /// send, and wakes the waiting readers, writers and openers.
     fn finish(&mut self) {
-        self.is_over = true;
+        self.is_closed = true;
         for id in std::mem::take(&mut self.arrivals) {
             self.streams.remove(&id);
         }
@@ -357,7 +359,7 @@ impl Core {
     pub(super) fn poll_inbound(&mut self, cx: &Context<'_>) -> Poll<Result<u32, Error>> {
         match self.arrivals.pop_front() {
             Some(id) => Poll::Ready(Ok(id)),
-            None if self.is_over => Poll::Ready(Err(Error::Closed)),
+            None if self.is_closed => Poll::Ready(Err(Error::Closed)),
             None => wait(&mut self.acceptor, cx),
         }
     }
@@ -365,7 +367,7 @@ impl Core {
     /// Opens a stream as soon as the limit allows. The peer learns of the stream with its first frame. The
     /// caller owns the stream until it calls [`Self::abandon`].
     pub(super) fn poll_outbound(&mut self, cx: &Context<'_>) -> Poll<Result<u32, Error>> {
-        if self.is_over {
+        if self.is_closed {
             return Poll::Ready(Err(Error::Closed));
         }
         let Some(id) = self.next_id else { return Poll::Ready(Err(Error::Closed)) };
@@ -398,7 +400,7 @@ impl Core {
             return Poll::Ready(Ok(0));
         }
         let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
-        let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.beyond_usual()).sum());
+        let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.excess_window()).sum());
         let Some(stream) = self.streams.get_mut(&id) else { return Poll::Ready(Ok(0)) };
         let count = stream.read(buf);
         if count > 0 {
@@ -408,9 +410,9 @@ impl Core {
                 && let Some(now) = self.received
             {
                 demand.on_read(count, round_trip, now);
-                stream.grown = demand.window().min(room) as u32;
+                stream.bulk_window = demand.window().min(room) as u32;
             }
-            if stream.due(self.is_crowded) > 0 {
+            if stream.window_update(self.is_crowded) > 0 {
                 wake(&mut self.driver);
             }
             return Poll::Ready(Ok(count));
@@ -418,14 +420,14 @@ impl Core {
         match stream.receiving {
             Receiving::Ended => Poll::Ready(Ok(0)),
             Receiving::Discarded => Poll::Ready(Err(reset("the stream was not read in time"))),
-            Receiving::Open if self.is_over => Poll::Ready(Err(reset("the connection is closed"))),
+            Receiving::Open if self.is_closed => Poll::Ready(Err(reset("the connection is closed"))),
             Receiving::Open => wait(&mut stream.reader, cx),
         }
     }
 
     pub(super) fn poll_write(&mut self, id: u32, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let stream = match self.streams.get_mut(&id) {
-            Some(stream) if stream.sending == Sending::Open && !self.is_over => stream,
+            Some(stream) if stream.sending == Sending::Open && !self.is_closed => stream,
             _ => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         };
         let count = stream.write(bytes, self.is_crowded);

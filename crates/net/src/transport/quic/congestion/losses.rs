@@ -54,7 +54,7 @@ pub(super) enum Cause {
     /// the cause.
     Unclear,
     /// A random loss.
-    Chance,
+    Random,
     /// Repeated random losses. TCP cannot fill such a link, so sending faster takes nothing away from TCP.
     LossyLink,
 }
@@ -85,9 +85,9 @@ pub(super) struct Losses {
     /// The lost bytes beyond [`RANDOM_LOSS`].
     excess: f32,
     /// The number of round trips with random losses since the last congestion.
-    chances: u8,
+    random_rounds: u8,
     /// The number of round trips with [`Cause::Unclear`] losses since the last random loss.
-    doubts: u8,
+    unclear_rounds: u8,
     /// When a round trip with losses was last counted.
     counted: Instant,
 }
@@ -105,8 +105,8 @@ impl Losses {
             policed_until: now,
             overrun: None,
             excess: 0.0,
-            chances: 0,
-            doubts: 0,
+            random_rounds: 0,
+            unclear_rounds: 0,
             counted: now,
         }
     }
@@ -129,7 +129,7 @@ impl Losses {
 
     /// Records which kinds of queue a sample shows. `target_delay` is the queueing delay that congestion
     /// control aims at, in seconds.
-    pub(super) fn on_sample(&mut self, now: Instant, round_trip: f32, aim: f32) {
+    pub(super) fn on_sample(&mut self, now: Instant, round_trip: f32, target_delay: f32) {
         if now > self.period + FLOOR_PERIOD {
             self.floors = [f32::MAX, self.floors[0]];
             self.period = now;
@@ -141,20 +141,20 @@ impl Losses {
         if wait > QUEUE {
             self.queued_until = now;
         }
-        if wait > aim * 0.75 {
+        if wait > target_delay * 0.75 {
             self.buffered_until = now + BUFFER_MEMORY;
             self.overrun = None;
         }
         // On a long path, CoDel allows higher peaks before its drops take effect.
-        if wait > DEEP_QUEUE.max(1.5 * aim).max(0.75 * floor) {
+        if wait > DEEP_QUEUE.max(1.5 * target_delay).max(0.75 * floor) {
             self.deep_until = now;
         }
     }
 
     /// Records the queueing delay `wait` of a round. It is the minimum over the whole round, so it cannot be
     /// a short peak.
-    pub(super) fn on_round(&mut self, now: Instant, wait: f32, aim: f32) {
-        if wait > DEEP_QUEUE.max(1.5 * aim) {
+    pub(super) fn on_round(&mut self, now: Instant, wait: f32, target_delay: f32) {
+        if wait > DEEP_QUEUE.max(1.5 * target_delay) {
             self.deep_until = now;
         }
     }
@@ -166,14 +166,14 @@ impl Losses {
 
     /// Classifies the loss of `lost` bytes that were sent at `sent`. `lost` is 0 if a router has only marked
     /// a packet (ECN).
-    pub(super) fn judge(&mut self, now: Instant, sent: Instant, lost: f32) -> Cause {
+    pub(super) fn classify(&mut self, now: Instant, sent: Instant, lost: f32) -> Cause {
         self.excess += lost;
         if self.excess > EXCESS_LOSS {
             if sent >= self.buffered_until && sent > *self.overrun.get_or_insert(now) {
                 self.policed_until = now + POLICER_MEMORY;
             }
             self.excess = 0.0;
-            self.chances = 0;
+            self.random_rounds = 0;
             return Cause::Overrun;
         }
         let rounds = u8::from(sent > self.counted);
@@ -182,16 +182,16 @@ impl Losses {
         }
         if lost > 0.0 && sent >= self.policed_until {
             if sent >= self.queued_until {
-                self.chances = self.chances.saturating_add(rounds);
-                self.doubts = 0;
-                return if self.chances < LOSSY_ROUNDS { Cause::Chance } else { Cause::LossyLink };
+                self.random_rounds = self.random_rounds.saturating_add(rounds);
+                self.unclear_rounds = 0;
+                return if self.random_rounds < LOSSY_ROUNDS { Cause::Random } else { Cause::LossyLink };
             }
-            if self.chances >= LOSSY_ROUNDS && self.doubts < UNCLEAR_ROUNDS {
-                self.doubts += rounds;
+            if self.random_rounds >= LOSSY_ROUNDS && self.unclear_rounds < UNCLEAR_ROUNDS {
+                self.unclear_rounds += rounds;
                 return Cause::Unclear;
             }
         }
-        self.chances = 0;
+        self.random_rounds = 0;
         Cause::Congestion
     }
 }

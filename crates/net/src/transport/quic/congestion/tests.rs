@@ -322,9 +322,9 @@ fn a_window_that_is_not_used_stays_as_it_is() {
 #[test]
 fn a_slow_processor_sends_whole_bursts_on_a_short_path() {
     // The packets of a round leave together, and the processor takes a microsecond for each byte.
-    let window = |floor| {
+    let window = |min_target_rtt| {
         let mut now = Instant::now();
-        let mut congestion = Congestion { floor, ..Congestion::new(now, now) };
+        let mut congestion = Congestion { min_target_rtt, ..Congestion::new(now, now) };
         let mut bytes = 100;
         for _ in 0..100 {
             let sent = now;

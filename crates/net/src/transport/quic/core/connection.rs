@@ -67,7 +67,7 @@ pub(in crate::transport::quic) struct ConnectionState {
     /// Whether the peer's address has changed since [`Self::poll_change`] last reported it.
     has_moved: bool,
     /// The size of the latest received datagram, or 0 if none has arrived.
-    datagram: usize,
+    last_datagram_bytes: usize,
     /// When the latest datagram was received. Methods without a `now` argument use it as the current time.
     received: Instant,
     silence: Silence,
@@ -75,13 +75,13 @@ pub(in crate::transport::quic) struct ConnectionState {
     unreliable: datagrams::Unreliable,
     bulk: Bulk,
     /// Detects poor performance. `None` until the peer is known.
-    watch: Option<strain::Watch>,
+    watch: Option<strain::PathMonitor>,
     /// This connection's part of the budget for unread bytes. `None` until the handshake is complete.
     share: Option<Share>,
     /// Streams that this node has reset because the budget was exceeded, until they are dropped.
     discarded: FlatSet<StreamId>,
     /// The rate limiter for the streams that the peer opens.
-    pace: Option<Bucket>,
+    stream_rate: Option<Bucket>,
     waiters: Waiters,
 }
 
@@ -132,7 +132,7 @@ impl ConnectionState {
             is_released: false,
             deadline: None,
             has_moved: false,
-            datagram: 0,
+            last_datagram_bytes: 0,
             received: now,
             silence,
             unread: Unread::default(),
@@ -141,7 +141,7 @@ impl ConnectionState {
             watch: None,
             share: None,
             discarded: FlatSet::default(),
-            pace: None,
+            stream_rate: None,
             waiters: Waiters::default(),
         }
     }
@@ -195,8 +195,8 @@ impl ConnectionState {
         cx: &mut Context<'_>,
     ) -> Poll<Result<StreamId, ConnectionError>> {
         if let Some(stream) = self.quic.streams().accept(Dir::Bi) {
-            self.pace = STREAM_PACE.take(self.pace, self.received);
-            if self.pace.is_some() {
+            self.stream_rate = STREAM_PACE.take(self.stream_rate, self.received);
+            if self.stream_rate.is_some() {
                 return Poll::Ready(Ok(stream));
             }
             logs::debug!("{} opens streams too fast", self.remote);
@@ -400,9 +400,9 @@ impl ConnectionState {
     /// Handles the event that the endpoint made of a received datagram of `bytes` bytes.
     pub(super) fn handle_datagram(&mut self, now: Instant, event: ConnectionEvent, bytes: usize) {
         self.received = now;
-        self.datagram = bytes;
+        self.last_datagram_bytes = bytes;
         self.quic.handle_event(event);
-        self.listen(now);
+        self.note_received(now);
         if let Some(watch) = &mut self.watch {
             watch.on_received(bytes);
         }
@@ -462,7 +462,7 @@ impl ConnectionState {
 
     /// Handles the events of quinn-proto.
     pub(super) fn poll_events(&mut self) {
-        self.follow_congestion();
+        self.update_send_window();
         while let Some(event) = self.quic.poll() {
             self.on_event(event);
         }
@@ -546,7 +546,7 @@ impl ConnectionState {
             Event::Stream(StreamEvent::Opened { .. }) => wake(&mut self.waiters.inbound),
             Event::Stream(StreamEvent::Available { .. }) => wake(&mut self.waiters.outbound),
             Event::Stream(StreamEvent::Readable { id }) => {
-                self.unread.receive(id, self.datagram, self.window());
+                self.unread.receive(id, self.last_datagram_bytes, self.window());
                 self.count_unread();
                 self.on_readable();
                 wake(&mut self.waiters.readers.remove(&id));

@@ -14,7 +14,7 @@ use super::filter::ID_BYTES;
 use crate::transport::limits;
 
 /// The start of a knock: a short packet header, up to the end of the connection ID.
-pub(super) type Door = [u8; 1 + ID_BYTES];
+pub(super) type KnockHeader = [u8; 1 + ID_BYTES];
 
 /// The addresses of the latest connections and dials that have ended, the oldest first.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct SilentAddresses(Vec<Address>);
 struct Address {
     remote: SocketAddr,
     /// Known if a warren node was connected at this address.
-    door: Option<Door>,
+    knock_header: Option<KnockHeader>,
     /// The number of unanswered dials in a row.
     misses: u32,
 }
@@ -36,7 +36,7 @@ pub(super) enum Restraint {
     Nothing,
     /// Only knocks, at growing intervals. The dial began at `since`, and the next knock is due at `due`.
     Knocks {
-        door: Door,
+        knock_header: KnockHeader,
         since: Instant,
         due: Instant,
     },
@@ -45,13 +45,18 @@ pub(super) enum Restraint {
 impl SilentAddresses {
     /// Records that a connection or a dial to `remote` has ended. The oldest address is forgotten if the list
     /// is full.
-    pub(super) fn on_ended(&mut self, remote: SocketAddr, door: Option<Door>, is_unanswered: bool) {
-        if door.is_none() && !is_unanswered {
+    pub(super) fn on_ended(
+        &mut self,
+        remote: SocketAddr,
+        knock_header: Option<KnockHeader>,
+        is_unanswered: bool,
+    ) {
+        if knock_header.is_none() && !is_unanswered {
             return;
         }
         let known = self.position(remote).map(|at| self.0.remove(at));
-        let mut address = known.unwrap_or(Address { remote, door, misses: 0 });
-        address.door = door.or(address.door);
+        let mut address = known.unwrap_or(Address { remote, knock_header, misses: 0 });
+        address.knock_header = knock_header.or(address.knock_header);
         address.misses = address.misses.wrapping_add(is_unanswered.into());
         if self.0.len() == limits::QUIC_SILENT_ADDRESSES {
             self.0.remove(0);
@@ -68,13 +73,13 @@ impl SilentAddresses {
 
     /// Returns the restraint for a new dial of `remote`, or `None` if the address is not silent.
     pub(super) fn restraint(&self, remote: SocketAddr, now: Instant) -> Option<Restraint> {
-        let Address { door, misses, .. } = self.0[self.position(remote)?];
+        let Address { knock_header, misses, .. } = self.0[self.position(remote)?];
         if misses < limits::QUIC_SILENT_DIALS {
             return None;
         }
-        Some(match door {
-            Some(door) if !misses.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
-                Restraint::Knocks { door, since: now, due: now }
+        Some(match knock_header {
+            Some(knock_header) if !misses.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
+                Restraint::Knocks { knock_header, since: now, due: now }
             }
             _ => Restraint::OneDatagram,
         })

@@ -17,19 +17,19 @@ pub(super) struct StreamState {
     /// The data that was received and not read yet.
     unread: Pieces,
     /// The number of bytes that the peer may still send.
-    promised: u32,
+    receive_window: u32,
     /// Estimates the window that the reader needs. Only a bulk stream has this.
     pub(super) demand: Option<Demand>,
     /// The window that follows from `demand` and the budget, in bytes. It is 0 for an ordinary stream.
-    pub(super) grown: u32,
+    pub(super) bulk_window: u32,
     pub(super) receiving: Receiving,
     /// The data frames that wait to be sent, each with room for its header.
     unsent: VecDeque<Vec<u8>>,
     /// The number of bytes that the peer still accepts.
-    credit: u32,
+    send_window: u32,
     pub(super) sending: Sending,
     /// The flag for this end's first frame, SYN or ACK. It is 0 once that frame is sent.
-    greeting: u16,
+    opening_flag: u16,
     /// Whether the user has dropped the stream. The state is kept until the remaining frames are sent.
     pub(super) is_dropped: bool,
     pub(super) reader: Option<Waker>,
@@ -59,14 +59,14 @@ impl StreamState {
     pub(super) fn outbound() -> Self {
         StreamState {
             unread: Pieces::default(),
-            promised: YAMUX_WINDOW,
+            receive_window: YAMUX_WINDOW,
             demand: None,
-            grown: 0,
+            bulk_window: 0,
             receiving: Receiving::Open,
             unsent: VecDeque::new(),
-            credit: YAMUX_WINDOW,
+            send_window: YAMUX_WINDOW,
             sending: Sending::Open,
-            greeting: SYN,
+            opening_flag: SYN,
             is_dropped: false,
             reader: None,
             writer: None,
@@ -74,7 +74,7 @@ impl StreamState {
     }
 
     pub(super) fn inbound() -> Self {
-        StreamState { greeting: ACK, ..StreamState::outbound() }
+        StreamState { opening_flag: ACK, ..StreamState::outbound() }
     }
 
     /// Returns the bytes of memory that the unread and the unsent data take.
@@ -85,14 +85,14 @@ impl StreamState {
     }
 
     /// Returns how many bytes beyond the usual window the peer can make this stream hold.
-    pub(super) fn beyond_usual(&self) -> usize {
-        (self.promised as usize + self.unread.len()).saturating_sub(YAMUX_WINDOW as usize)
+    pub(super) fn excess_window(&self) -> usize {
+        (self.receive_window as usize + self.unread.len()).saturating_sub(YAMUX_WINDOW as usize)
     }
 
     /// Deducts the length of a new data frame from the receive window. If the frame is too long, returns the
     /// remaining window as the error.
     pub(super) fn begin_data(&mut self, length: u32) -> Result<(), u32> {
-        self.promised = self.promised.checked_sub(length).ok_or(self.promised)?;
+        self.receive_window = self.receive_window.checked_sub(length).ok_or(self.receive_window)?;
         Ok(())
     }
 
@@ -121,7 +121,7 @@ impl StreamState {
     /// With 0, the writer has to wait. `is_crowded` means that the budget is scarce.
     pub(super) fn write(&mut self, bytes: &[u8], is_crowded: bool) -> usize {
         let frames = if is_crowded { 1 } else { limits::YAMUX_FRAMES };
-        let accepted = bytes.len().min(self.credit as usize);
+        let accepted = bytes.len().min(self.send_window as usize);
         let mut rest = &bytes[..accepted];
         while !rest.is_empty() {
             let room = self.unsent.back().map_or(0, |frame| FRAME_BYTES - frame.len());
@@ -139,13 +139,13 @@ impl StreamState {
             }
         }
         let count = accepted - rest.len();
-        self.credit -= count as u32;
+        self.send_window -= count as u32;
         count
     }
 
     /// Handles a window update from the peer.
-    pub(super) fn add_credit(&mut self, bytes: u32) {
-        self.credit = self.credit.saturating_add(bytes);
+    pub(super) fn grow_send_window(&mut self, bytes: u32) {
+        self.send_window = self.send_window.saturating_add(bytes);
     }
 
     /// Closes the sending direction without a FIN or RST, and discards the unsent data.
@@ -163,7 +163,7 @@ impl StreamState {
         self.unread = Pieces::default();
         if self.sending == Sending::Open {
             self.sending = match self.receiving {
-                _ if self.greeting == SYN && self.unsent.is_empty() => Sending::Ended,
+                _ if self.opening_flag == SYN && self.unsent.is_empty() => Sending::Ended,
                 Receiving::Ended => Sending::Ending(FIN),
                 _ => Sending::Ending(RST),
             };
@@ -177,27 +177,29 @@ impl StreamState {
 
     /// Returns the size of the window update that is due, in bytes. Returns 0 while that is less than half of
     /// the ordinary window, because each update costs a frame.
-    pub(super) fn due(&self, is_crowded: bool) -> u32 {
+    pub(super) fn window_update(&self, is_crowded: bool) -> u32 {
         if self.receiving != Receiving::Open || self.is_dropped {
             return 0;
         }
         let window = if is_crowded { limits::YAMUX_WINDOW_CROWDED } else { YAMUX_WINDOW };
-        let held = self.promised.saturating_add(self.unread.len() as u32);
-        let due = window.max(self.grown).saturating_sub(held);
-        if due < window / 2 { 0 } else { due }
+        let held = self.receive_window.saturating_add(self.unread.len() as u32);
+        let window_update = window.max(self.bulk_window).saturating_sub(held);
+        if window_update < window / 2 { 0 } else { window_update }
     }
 
     /// Whether [`Self::next_frame`] has something to send.
     pub(super) fn has_frame(&self, is_crowded: bool) -> bool {
-        !self.unsent.is_empty() || matches!(self.sending, Sending::Ending(_)) || self.due(is_crowded) > 0
+        !self.unsent.is_empty()
+            || matches!(self.sending, Sending::Ending(_))
+            || self.window_update(is_crowded) > 0
     }
 
     /// Returns the next frame to send: a window update, else data, else the closing flag.
     pub(super) fn next_frame(&mut self, id: u32, is_crowded: bool) -> Vec<u8> {
-        let flags = mem::take(&mut self.greeting);
-        let length = self.due(is_crowded);
+        let flags = mem::take(&mut self.opening_flag);
+        let length = self.window_update(is_crowded);
         if length > 0 {
-            self.promised += length;
+            self.receive_window += length;
             return Header { kind: Kind::WindowUpdate, flags, stream: id, length }.encode().into();
         }
         let mut header = Header { kind: Kind::Data, flags, stream: id, length: 0 };

@@ -14,7 +14,7 @@ use crate::{
     transport::{
         limits,
         quic::{
-            core::silent::{Door, Restraint, SilentAddresses},
+            core::silent::{KnockHeader, Restraint, SilentAddresses},
             rhythm::{Due, KeepAlive, Rhythm},
         },
     },
@@ -38,9 +38,9 @@ pub(in crate::transport::quic::core) struct Silence {
     /// Whether a nudge waits to be sent.
     is_nudging: bool,
     /// Whether the peer's offer shows that it is a warren node, which answers knocks.
-    has_door: bool,
+    answers_knocks: bool,
     /// The start of a packet that was sent to such a peer, from which later dials can make knocks.
-    door: Option<Door>,
+    knock_header: Option<KnockHeader>,
 }
 
 impl Silence {
@@ -52,8 +52,8 @@ impl Silence {
             frames: 0,
             challenges: 0,
             is_nudging: false,
-            has_door: false,
-            door: None,
+            answers_knocks: false,
+            knock_header: None,
         }
     }
 }
@@ -66,7 +66,7 @@ impl ConnectionState {
         let has_nat = !self.quic.local_ip().is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
         let rhythm = self.silence.offer.agree(theirs);
         let is_dialler = self.quic.side().is_client();
-        self.silence.has_door = theirs != Rhythm::Usual;
+        self.silence.answers_knocks = theirs != Rhythm::Usual;
         self.silence.keep_alive = Some(KeepAlive::new(rhythm, is_dialler, has_nat, self.received));
     }
 
@@ -89,11 +89,11 @@ impl ConnectionState {
 
     /// Lifts any restraint and updates the keep-alive timers after a datagram was handled. Anybody on the
     /// path can forge a datagram, so only newly decrypted frames prove that the peer is alive.
-    pub(super) fn listen(&mut self, now: Instant) {
+    pub(super) fn note_received(&mut self, now: Instant) {
         let Silence { keep_alive, frames, challenges, restraint, .. } = &mut self.silence;
         *restraint = None;
         if let Some(keep_alive) = keep_alive
-            && keep_alive.is_listening(now)
+            && keep_alive.is_update_due(now)
         {
             let received = self.quic.stats().frame_rx;
             let count = received.acks + received.ping + received.stream + received.datagram;
@@ -142,11 +142,12 @@ impl ConnectionState {
         segments: usize,
         buf: &mut Vec<u8>,
     ) -> Option<Transmit> {
-        let Silence { restraint, keep_alive, is_nudging, has_door, door, .. } = &mut self.silence;
+        let Silence { restraint, keep_alive, is_nudging, answers_knocks, knock_header, .. } =
+            &mut self.silence;
         let size = match restraint {
-            Some(Restraint::Knocks { door, since, due }) if *due <= now && self.lost.is_none() => {
+            Some(Restraint::Knocks { knock_header, since, due }) if *due <= now && self.lost.is_none() => {
                 *due = now + (now - *since) + limits::QUIC_PING_AGAIN;
-                buf.extend_from_slice(door);
+                buf.extend_from_slice(knock_header);
                 limits::QUIC_KNOCK_BYTES
             }
             Some(Restraint::Knocks { .. } | Restraint::Nothing) => return None,
@@ -163,9 +164,12 @@ impl ConnectionState {
                 if let Some(keep_alive) = keep_alive {
                     keep_alive.on_sent(now);
                 }
-                if *has_door && door.is_none() {
+                if *answers_knocks && knock_header.is_none() {
                     // Only a packet with a short header is suitable.
-                    *door = buf.first_chunk().copied().filter(|door: &Door| door[0] & 0x80 == 0);
+                    *knock_header = buf
+                        .first_chunk()
+                        .copied()
+                        .filter(|knock_header: &KnockHeader| knock_header[0] & 0x80 == 0);
                 }
                 return Some(transmit);
             }
@@ -189,8 +193,8 @@ impl ConnectionState {
     /// Records in `silent` how the connection has ended, for later dials of the same address.
     pub(in crate::transport::quic::core) fn note_end(&self, silent: &mut SilentAddresses) {
         let is_unanswered = self.quic.side().is_client()
-            && self.datagram == 0
+            && self.last_datagram_bytes == 0
             && matches!(self.lost, Some(ConnectionError::TimedOut));
-        silent.on_ended(self.remote, self.silence.door, is_unanswered);
+        silent.on_ended(self.remote, self.silence.knock_header, is_unanswered);
     }
 }

@@ -22,7 +22,7 @@ use crate::transport::{
 };
 
 /// The gauge of one connection, with the counters that quinn-proto does not keep.
-pub(super) struct Watch {
+pub(super) struct PathMonitor {
     gauge: Gauge,
     peer: PeerId,
     strains: Strains,
@@ -35,7 +35,7 @@ pub(super) struct Watch {
     last_full_sent: Option<Instant>,
 }
 
-impl Watch {
+impl PathMonitor {
     pub(super) fn on_received(&mut self, datagram_bytes: usize) {
         if datagram_bytes >= LARGE_DATAGRAM_BYTES {
             self.large_received = self.large_received.wrapping_add(datagram_bytes as u32);
@@ -56,7 +56,7 @@ impl Watch {
 impl ConnectionState {
     /// Starts reporting this connection's symptoms to `strains`.
     pub(in crate::transport::quic) fn watch(&mut self, peer: PeerId, strains: Strains) {
-        self.watch = Some(Watch {
+        self.watch = Some(PathMonitor {
             gauge: Gauge::new(self.received),
             peer,
             strains,
@@ -87,11 +87,11 @@ impl ConnectionState {
         let stays_void = was_void
             && watch.last_full_sent.is_some()
             && Congestion::last_full_acknowledgement(&self.quic) <= watch.last_full_sent;
-        if !stays_void && watch.gauge.is_passing(counters) {
+        if !stays_void && watch.gauge.is_delivering(counters) {
             watch.is_void.store(false, Relaxed);
         }
         if watch.gauge.is_due(now)
-            && let Some(symptom) = watch.gauge.read(counters, now)
+            && let Some(symptom) = watch.gauge.end_period(counters, now)
         {
             watch.is_void.store(stays_void || symptom == Symptom::Void, Relaxed);
             self.report(symptom);
@@ -111,7 +111,7 @@ impl ConnectionState {
     }
 
     fn report(&self, symptom: Symptom) {
-        if let Some(Watch { peer, strains, is_void, .. }) = &self.watch {
+        if let Some(PathMonitor { peer, strains, is_void, .. }) = &self.watch {
             let ip = self.remote.ip().to_canonical();
             strains.report(Strain { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
         }

@@ -44,9 +44,9 @@ pub(super) struct Bulk {
     /// The receive window of each stream, in bytes.
     stream_window: u32,
     /// Whether memory has been short. If so, a dialled connection gets the small window of an accepted one.
-    is_frugal: bool,
+    was_memory_short: bool,
     /// The send window: a blocked writer is woken when fewer bytes than this are unacknowledged.
-    unacknowledged: u64,
+    send_window: u64,
     /// The stream that made the latest large write in [`ConnectionState::write_in_turn`].
     writer: Option<StreamId>,
     /// The total of lost bytes at the last check.
@@ -67,7 +67,7 @@ impl ConnectionState {
         if self.bulk.streams.insert(stream) {
             // An error means that this direction has ended already.
             let _ = self.quic.send_stream(stream).set_priority(-1);
-            self.follow_congestion();
+            self.update_send_window();
         }
     }
 
@@ -76,7 +76,7 @@ impl ConnectionState {
     pub(super) fn forget_bulk(&mut self, stream: StreamId) {
         if self.bulk.streams.remove(&stream) && self.bulk.streams.is_empty() {
             self.set_extra(0);
-            self.bulk.unacknowledged = limits::QUIC_SEND_WINDOW;
+            self.bulk.send_window = limits::QUIC_SEND_WINDOW;
             self.quic.set_send_window(limits::QUIC_SEND_WINDOW);
         }
     }
@@ -87,7 +87,7 @@ impl ConnectionState {
     }
 
     fn usual_window(&self) -> usize {
-        let is_ample = self.quic.side() == Side::Client && !self.bulk.is_frugal;
+        let is_ample = self.quic.side() == Side::Client && !self.bulk.was_memory_short;
         (if is_ample { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED }) as usize
     }
 
@@ -146,8 +146,8 @@ impl ConnectionState {
     /// Adjusts the receive window after `count` bytes were read from `stream`.
     pub(super) fn on_read(&mut self, stream: StreamId, count: usize) {
         self.shrink_backlog(count);
-        if !self.bulk.is_frugal && memory::window() < limits::QUIC_WINDOW_ACCEPTED as usize {
-            self.bulk.is_frugal = true;
+        if !self.bulk.was_memory_short && memory::window() < limits::QUIC_WINDOW_ACCEPTED as usize {
+            self.bulk.was_memory_short = true;
             self.set_extra(self.bulk.extra);
         }
         if count > 0 && self.bulk.streams.contains(&stream) {
@@ -175,7 +175,7 @@ impl ConnectionState {
     /// Little data should be buffered, because nothing can overtake it within its stream. After a loss the
     /// window is larger for a while, because quinn-proto counts all data after a lost packet until that
     /// packet is repaired.
-    pub(super) fn follow_congestion(&mut self) {
+    pub(super) fn update_send_window(&mut self) {
         if self.bulk.streams.is_empty() {
             return;
         }
@@ -188,8 +188,8 @@ impl ConnectionState {
             bulk.repaired_at = sent + 2 * window;
         }
         let wanted = if sent < bulk.repaired_at { 4 * window } else { window + window / 8 };
-        bulk.unacknowledged = wanted.min(BULK_WINDOW.min(memory::window()) as u64);
-        self.quic.set_send_window(bulk.unacknowledged);
+        bulk.send_window = wanted.min(BULK_WINDOW.min(memory::window()) as u64);
+        self.quic.set_send_window(bulk.send_window);
     }
 
     /// Writes to a stream, and updates which ordinary streams count as flooding.
@@ -231,29 +231,29 @@ impl ConnectionState {
     /// leaves room for the pieces of the others, since the writer that is woken first would otherwise take
     /// everything. Ordinary streams and small writes get more room still.
     fn write_in_turn(&mut self, stream: StreamId, mut bytes: &[u8]) -> Result<usize, WriteError> {
-        let Bulk { streams, flooding, unacknowledged, writer, .. } = &mut self.bulk;
+        let Bulk { streams, flooding, send_window, writer, .. } = &mut self.bulk;
         let usual = limits::QUIC_SEND_WINDOW.min(memory::window() as u64);
         if streams.is_empty() {
             self.quic.set_send_window(usual);
             return self.quic.send_stream(stream).write(bytes);
         }
         let count = (streams.len() + flooding.len()) as u64;
-        let piece = limits::BULK_WRITE_BYTES.max(*unacknowledged / 8 / count);
+        let piece = limits::BULK_WRITE_BYTES.max(*send_window / 8 / count);
         let is_bulk = streams.contains(&stream) || flooding.contains_key(&stream);
-        let is_much = is_bulk && bytes.len() > limits::BULK_FEW_BYTES;
-        let more = match (is_bulk, is_much) {
+        let is_large_write = is_bulk && bytes.len() > limits::BULK_FEW_BYTES;
+        let more = match (is_bulk, is_large_write) {
             (false, _) => count * piece + usual,
             (true, false) => (count + 2) * piece,
             (true, true) if *writer == Some(stream) => piece,
             (true, true) => count * piece,
         };
-        if is_much {
+        if is_large_write {
             bytes = &bytes[..bytes.len().min(piece as usize)];
         }
-        self.quic.set_send_window(*unacknowledged + more);
+        self.quic.set_send_window(*send_window + more);
         let written = self.quic.send_stream(stream).write(bytes);
-        self.quic.set_send_window(*unacknowledged);
-        if is_much && written.is_ok() {
+        self.quic.set_send_window(*send_window);
+        if is_large_write && written.is_ok() {
             *writer = Some(stream);
         }
         written
