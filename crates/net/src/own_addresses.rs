@@ -121,9 +121,8 @@ impl OwnAddresses {
             let rank = (rank(addr), !scope::ip_of(addr).is_some_and(|ip| Outward::now().has(ip)));
             let at = self.known.partition_point(|own| own.rank <= rank);
             let addr = addr.clone();
-            let is_advertised = false;
-            self.known
-                .insert(at, OwnAddress { addr, rank, is_listener: false, is_external: false, is_advertised });
+            let own = OwnAddress { addr, rank, is_listener: false, is_external: false, is_advertised: false };
+            self.known.insert(at, own);
             at
         });
         let Some(own) = self.known.get_mut(at) else { return };

@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn of_the_others_only_named_peers_are_admitted_beside_allowed_ones() {
-        let [ada, bootstrap, relay, bootstrap, eve] = [(); 5].map(|()| PeerId::random());
+        let [ada, bootstrap, relay, place, eve] = [(); 5].map(|()| PeerId::random());
         let options = [
             ("allow", ada.to_base58()),
             ("bootstrap", format!("/ip4/192.0.2.1/tcp/1/p2p/{bootstrap}")),
@@ -110,19 +110,19 @@ mod tests {
         ];
         let mut lists = access(&options);
         assert!([ada, bootstrap, relay].iter().all(|peer| lists.admits(peer)));
-        assert!(!lists.admits(&bootstrap) && !lists.admits(&eve));
+        assert!(!lists.admits(&place) && !lists.admits(&eve));
         let found = |addr: &str, peer| (addr.parse::<Multiaddr>().expect("valid"), peer);
         for (addr, peer) in [
             found("/dns4/meet.example.net/tcp/2", eve),
             found("/dns4/meet.example.net", eve),
             found(&format!("/dns4/meet.example.net/tcp/1/p2p/{relay}/p2p-circuit/p2p/{eve}"), eve),
-            found("/dns4/meet.example.net/tcp/1", bootstrap),
+            found("/dns4/meet.example.net/tcp/1", place),
         ] {
             lists.found(&addr, peer);
         }
-        assert!(lists.admits(&bootstrap) && !lists.admits(&eve));
+        assert!(lists.admits(&place) && !lists.admits(&eve));
         let again = access(&options).after(&lists);
-        assert!(again.admits(&bootstrap), "a reload does not forget it");
-        assert!(!access(&options[..2]).after(&lists).admits(&bootstrap), "unless it is not named any more");
+        assert!(again.admits(&place), "a reload does not forget it");
+        assert!(!access(&options[..2]).after(&lists).admits(&place), "unless it is not named any more");
     }
 }
