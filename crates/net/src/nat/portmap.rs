@@ -177,9 +177,9 @@ impl PortMapper {
     }
 
     /// Reports a sign that mappings may be lost, which causes an early renewal.
-    fn check(&self, doubt: Suspicion) {
+    fn check(&self, suspicion: Suspicion) {
         // A full queue causes a renewal anyway.
-        let _ = self.commands.try_send(Box::new(Command::Check(doubt)));
+        let _ = self.commands.try_send(Box::new(Command::Check(suspicion)));
     }
 
     /// Waits for the next event. Returns `None` once the future has completed.

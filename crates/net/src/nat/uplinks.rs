@@ -54,7 +54,7 @@ pub struct Uplinks {
     links: Vec<UplinkEntry>,
     /// An uplink whose route has been removed. Its connections must not send through another uplink: in that
     /// uplink's NAT they would occupy the external port that the next hole punch needs.
-    former: Option<Exit>,
+    removed: Option<Exit>,
     /// This machine's address, if it has IPv6 only.
     ipv6_only: Option<IpAddr>,
     /// The NAT64 prefix from a router advertisement, and its expiry.
@@ -93,22 +93,23 @@ impl Uplinks {
     /// Returns `None` unless the node listens on the IPv4 wildcard address. Specific listen addresses already
     /// determine the egress.
     pub(crate) fn from_settings(settings: &Settings<'_>, table: &UplinkTable) -> Option<Self> {
-        let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
-        if !(egress::IS_BUILT && settings.listen.iter().any(is_any)) {
+        let is_ipv4_wildcard =
+            |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
+        if !(egress::IS_BUILT && settings.listen.iter().any(is_ipv4_wildcard)) {
             return None;
         }
-        let mut uplinks = Self::steering(table.clone());
+        let mut uplinks = Self::with_table(table.clone());
         uplinks.reconfigure(settings);
         Some(uplinks)
     }
 
     /// Starts monitoring the uplinks for sockets that belong to no node.
     pub fn start() -> Self {
-        Self::steering(UplinkTable::default())
+        Self::with_table(UplinkTable::default())
     }
 
     /// Starts monitoring the uplinks, and keeps `table` up to date.
-    pub(crate) fn steering(table: UplinkTable) -> Self {
+    pub(crate) fn with_table(table: UplinkTable) -> Self {
         let mut uplinks = Uplinks {
             // The connection manager logs the same failure.
             changes: Changes::new().ok(),
@@ -116,7 +117,7 @@ impl Uplinks {
             targets: Vec::new(),
             failures: 0,
             links: Vec::new(),
-            former: None,
+            removed: None,
             ipv6_only: None,
             advertised: None,
             resolved: None,
@@ -257,17 +258,17 @@ impl Uplinks {
         self.resolved = found.nat64.or(self.resolved);
         // If no uplink works, the peers may be down instead, so the states are left unchanged.
         if let Some(working) = self.links.iter().position(|link| Some(link.exit.interface) == found.working) {
-            for (place, link) in
+            for (index, link) in
                 self.links.iter_mut().enumerate().filter(|(_, link)| link.state != UplinkState::Down)
             {
-                link.state = if place < working { UplinkState::Silent } else { UplinkState::Standby };
+                link.state = if index < working { UplinkState::Silent } else { UplinkState::Standby };
             }
         }
         self.is_suspect = self.links.iter().any(|link| link.state == UplinkState::Silent);
         self.failures = if found.working.is_some() { 0 } else { self.failures.saturating_add(1) };
         let retry = RETRY.nth(self.failures.saturating_sub(1).into());
-        let is_well = found.has_answer && !self.is_suspect;
-        self.pause = Some(Delay::new(if is_well { limits::UPLINK_PAUSE } else { retry }));
+        let is_healthy = found.has_answer && !self.is_suspect;
+        self.pause = Some(Delay::new(if is_healthy { limits::UPLINK_PAUSE } else { retry }));
         self.choose()
     }
 
@@ -293,8 +294,8 @@ impl Uplinks {
         let mut exits: Vec<Exit> = links.iter().map(|link| link.exit).collect();
         let is_gone =
             |old: &Exit| exits.iter().all(|exit| exit.ip != old.ip && exit.interface != old.interface);
-        self.former = self.links.iter().map(|link| link.exit).chain(self.former).find(is_gone);
-        exits.extend(self.former);
+        self.removed = self.links.iter().map(|link| link.exit).chain(self.removed).find(is_gone);
+        exits.extend(self.removed);
         self.links = links;
         self.ipv6_only = ipv6_only;
         let advertised = self.advertised.filter(|(_, expiry)| Instant::now() < *expiry);
@@ -337,8 +338,8 @@ impl Uplinks {
             };
             if links.iter().all(|link| link.exit != exit) {
                 // Routing rules may prefer a different uplink than the metrics do.
-                let place = if kernel == Some(exit.ip.into()) { 0 } else { links.len() };
-                links.insert(place, UplinkEntry { exit, name, state });
+                let index = if kernel == Some(exit.ip.into()) { 0 } else { links.len() };
+                links.insert(index, UplinkEntry { exit, name, state });
             }
         }
         if links.first().map(|link| link.exit.ip.into()) != kernel {

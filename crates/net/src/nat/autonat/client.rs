@@ -25,10 +25,10 @@ use crate::{
 };
 
 /// Backoff between rounds with the same result.
-const REST: Backoff = Backoff { first: limits::AUTONAT_REST, most: limits::AUTONAT_REST_MOST };
+const ROUND_BACKOFF: Backoff = Backoff { first: limits::AUTONAT_REST, most: limits::AUTONAT_REST_MOST };
 
 /// Backoff between requests to a server that is busy or fails.
-const SERVER_RETRY: Backoff =
+const SERVER_BACKOFF: Backoff =
     Backoff { first: limits::AUTONAT_SERVER_RETRY, most: limits::AUTONAT_REST_MOST };
 
 /// The addresses of this node, and the servers that can test them.
@@ -206,8 +206,8 @@ impl Client {
             let due = self.candidates.iter().enumerate().filter(|(_, candidate)| candidate.is_due(now));
             let (index, _) = due.min_by_key(|(_, candidate)| candidate.due)?;
             let candidate = &mut self.candidates[index];
-            match choose(&self.servers, candidate, now) {
-                Choice::Test(peer) => {
+            match next_step(&self.servers, candidate, now) {
+                NextStep::Test(peer) => {
                     self.number = self.number.wrapping_add(1);
                     let addr = candidate.addr.clone();
                     let number = self.number;
@@ -220,8 +220,8 @@ impl Client {
                     }
                     return Some(Test { server: peer, addr, number, allowance: self.allowance(now) });
                 }
-                Choice::Wait(until) => candidate.due = until,
-                Choice::NoServer => self.conclude(index, now, jitter),
+                NextStep::Wait(until) => candidate.due = until,
+                NextStep::NoServer => self.conclude(index, now, jitter),
             }
         }
         None
@@ -229,8 +229,8 @@ impl Client {
 
     /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let is_idle = self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty();
-        let available = self.candidates.iter().filter(|candidate| is_idle && candidate.pending.is_none());
+        let can_request = self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty();
+        let available = self.candidates.iter().filter(|candidate| can_request && candidate.pending.is_none());
         available.map(|candidate| candidate.due).min()
     }
 
@@ -250,7 +250,9 @@ impl Client {
         };
         let candidate =
             self.candidates.iter_mut().enumerate().find(|(_, candidate)| candidate.addr == test.addr);
-        let Some((index, candidate)) = candidate.filter(|(_, one)| one.pending == Some(test.number)) else {
+        let Some((index, candidate)) =
+            candidate.filter(|(_, candidate)| candidate.pending == Some(test.number))
+        else {
             return;
         };
         candidate.pending = None;
@@ -322,10 +324,13 @@ impl Client {
             let of = |candidate: &&Candidate| candidate.reachable == Some(reachable) && among(candidate);
             self.candidates.iter().filter(of).count()
         };
-        let is_open = self.candidates.iter().any(|one| one.reachable.is_none() && one.concluded.is_none());
+        let has_untested = self
+            .candidates
+            .iter()
+            .any(|candidate| candidate.reachable.is_none() && candidate.concluded.is_none());
         self.verdict = match (count(true, &|_| true), count(false, &|_| true)) {
             (0, 0) => Reachability::Unknown,
-            (0, _) if is_open && self.verdict != Reachability::Unreachable => Reachability::Unknown,
+            (0, _) if has_untested && self.verdict != Reachability::Unreachable => Reachability::Unknown,
             (0, _) => Reachability::Unreachable,
             _ if count(true, &is_ipv4) == 0 && count(false, &is_ipv4) > 0 => Reachability::Partly,
             _ => Reachability::Reachable,
@@ -344,7 +349,7 @@ impl Client {
 }
 
 /// The next step for a candidate.
-enum Choice {
+enum NextStep {
     /// Request a test from this server.
     Test(PeerId),
     /// Wait until a server is available.
@@ -354,7 +359,7 @@ enum Choice {
 }
 
 /// Chooses the next server for a candidate, among those whose owner has no result in this round yet.
-fn choose(servers: &Servers, candidate: &Candidate, now: Instant) -> Choice {
+fn next_step(servers: &Servers, candidate: &Candidate, now: Instant) -> NextStep {
     let is_left = |(peer, server): &(&PeerId, &KnownServer)| {
         !candidate.tried.contains(peer) && candidate.votes.iter().all(|(owner, _)| *owner != server.owner())
     };
@@ -364,13 +369,13 @@ fn choose(servers: &Servers, candidate: &Candidate, now: Instant) -> Choice {
     let idle = left().filter(|(_, server)| server.pending.is_none() && server.available <= now);
     let next = idle.min_by_key(|&(peer, server)| (server.ip.is_ipv4() != is_ipv4, server.last_used, peer));
     if let Some((peer, _)) = next {
-        return Choice::Test(*peer);
+        return NextStep::Test(*peer);
     }
     let soon = |(_, server): (&PeerId, &KnownServer)| match server.pending {
         Some(_) => Some(now + limits::AUTONAT_SERVER_PAUSE),
         None => Some(server.available).filter(|available| *available <= now + limits::AUTONAT_PATIENCE),
     };
-    left().filter_map(soon).min().map_or(Choice::NoServer, Choice::Wait)
+    left().filter_map(soon).min().map_or(NextStep::NoServer, NextStep::Wait)
 }
 
 impl Candidate {
@@ -429,12 +434,12 @@ impl Candidate {
                 }
                 self.interval = limits::AUTONAT_REST;
             }
-            (Some(_), Some(_)) => self.interval = REST.after(self.interval),
+            (Some(_), Some(_)) => self.interval = ROUND_BACKOFF.after(self.interval),
             (None, reachable) => {
                 if reachable.is_none() {
                     interval = self.interval / 5;
                 }
-                self.interval = REST.after(self.interval);
+                self.interval = ROUND_BACKOFF.after(self.interval);
             }
         }
         if result == self.reachable {
@@ -459,7 +464,7 @@ impl KnownServer {
                 self.interval = limits::AUTONAT_SERVER_RETRY;
                 limits::AUTONAT_SERVER_PAUSE
             }
-            TestOutcome::Busy | TestOutcome::Failed => SERVER_RETRY.advance(&mut self.interval),
+            TestOutcome::Busy | TestOutcome::Failed => SERVER_BACKOFF.advance(&mut self.interval),
             TestOutcome::Unconfirmed => limits::AUTONAT_REST_MOST,
         };
         self.available = now + pause;

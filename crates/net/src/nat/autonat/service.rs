@@ -62,7 +62,7 @@ pub struct AutoNat {
     pending: Vec<Pending>,
     /// The latest inbound connections since a request became pending, for verifying dial-backs. Boxed, since
     /// a full buffer has 3 kB.
-    inbound: Box<HistoryBuf<(PeerId, Carrier), { limits::AUTONAT_SERVERS }>>,
+    inbound: Box<HistoryBuf<(PeerId, ConnectionKind), { limits::AUTONAT_SERVERS }>>,
     /// Streams on which servers return nonces.
     dial_backs: Protocol<DialBack>,
     /// Addresses that the router maps to this node.
@@ -76,7 +76,7 @@ pub struct AutoNat {
     /// The latest verdict, as published.
     verdict: Reachability,
     /// When [`Reachability::Reachable`] will have lasted long enough to do without relays.
-    settles: Option<Instant>,
+    settles_at: Option<Instant>,
     /// Whether that time has passed.
     is_settled: bool,
     server: Server,
@@ -99,15 +99,15 @@ struct Pending {
 
 /// The transport and IP family of a connection. A dial-back must match the tested address in both.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Carrier {
+struct ConnectionKind {
     is_quic: bool,
     is_ipv4: bool,
 }
 
-impl Carrier {
+impl ConnectionKind {
     /// Returns `None` for a relayed address or a DNS name.
     fn of(addr: &Multiaddr) -> Option<Self> {
-        scope::ip_of(addr).map(|ip| Carrier { is_quic: scope::is_quic(addr), is_ipv4: ip.is_ipv4() })
+        scope::ip_of(addr).map(|ip| ConnectionKind { is_quic: scope::is_quic(addr), is_ipv4: ip.is_ipv4() })
     }
 }
 
@@ -162,7 +162,7 @@ impl AutoNat {
             listening: FlatSet::default(),
             is_stale: true,
             verdict: Reachability::Unknown,
-            settles: None,
+            settles_at: None,
             is_settled: false,
             server: Server::default(),
             requests: Protocol::new(streams, DIAL_REQUEST, limits::AUTONAT_SERVING, false),
@@ -262,9 +262,9 @@ impl AutoNat {
             return false;
         }
         if !self.pending.is_empty()
-            && let Some(carrier) = Carrier::of(addr)
+            && let Some(kind) = ConnectionKind::of(addr)
         {
-            self.inbound.write((peer, carrier));
+            self.inbound.write((peer, kind));
         }
         self.pending.iter().any(|pending| pending.test.server == peer)
     }
@@ -289,7 +289,7 @@ impl AutoNat {
         if !features::AUTONAT {
             return None;
         }
-        self.client.next_timeout().into_iter().chain(self.settles).min()
+        self.client.next_timeout().into_iter().chain(self.settles_at).min()
     }
 
     /// Whether [`Self::poll`] has work to do now.
@@ -316,8 +316,8 @@ impl AutoNat {
             let candidates = self.candidates(view, observed);
             self.client.set_candidates(candidates, now);
         }
-        if self.settles.is_some_and(|at| at <= now) {
-            self.settles = None;
+        if self.settles_at.is_some_and(|at| at <= now) {
+            self.settles_at = None;
             self.is_settled = true;
         }
         while let Some(test) = self.client.poll(now, fastrand::f64()) {
@@ -340,7 +340,7 @@ impl AutoNat {
             Event::Request(StreamEvent::Inbound(caller, stream)) => self.on_request(caller, *stream, view),
             Event::Request(StreamEvent::Done(done)) => match done {
                 RequestResult::Tested { test, nonce, outcome, sent } => {
-                    let has_nonce = self.end(nonce);
+                    let has_nonce = self.finish_request(nonce);
                     if matches!(outcome, TestOutcome::Unreached)
                         && self.mapped.contains(&test.addr)
                         && self.client.is_reachable(&test.addr) == Some(true)
@@ -376,7 +376,7 @@ impl AutoNat {
                 }
             }
             Event::DialBack(StreamEvent::Done(DialBack::Nonce(caller, nonce, stream))) => {
-                if self.is_expected(caller.peer, nonce) {
+                if self.accept_nonce(caller.peer, nonce) {
                     let confirm = async move {
                         // The result is ignored: the server's response reports whether the confirmation
                         // arrived.
@@ -393,12 +393,13 @@ impl AutoNat {
     /// Accepts a returned nonce if it belongs to a pending request and `peer` has dialled this kind of
     /// address. Without the second check, a server could claim success over a connection that it did not have
     /// to dial.
-    fn is_expected(&mut self, peer: PeerId, nonce: u64) -> bool {
+    fn accept_nonce(&mut self, peer: PeerId, nonce: u64) -> bool {
         let Self { pending, inbound, .. } = self;
         let expected = pending.iter_mut().find(|pending| pending.nonce == nonce && !pending.has_nonce);
         let Some(expected) = expected else { return false };
-        let carrier = Carrier::of(&expected.test.addr);
-        expected.has_nonce = inbound.iter().any(|(other, by)| *other == peer && Some(*by) == carrier);
+        let kind = ConnectionKind::of(&expected.test.addr);
+        expected.has_nonce =
+            inbound.iter().any(|(other, other_kind)| *other == peer && Some(*other_kind) == kind);
         expected.has_nonce
     }
 
@@ -423,7 +424,7 @@ impl AutoNat {
     }
 
     /// Removes a pending request. Returns whether its nonce came back.
-    fn end(&mut self, nonce: u64) -> bool {
+    fn finish_request(&mut self, nonce: u64) -> bool {
         let index = self.pending.iter().position(|pending| pending.nonce == nonce);
         let has_nonce = index.is_some_and(|index| self.pending.swap_remove(index).has_nonce);
         if self.pending.is_empty() {
@@ -467,7 +468,7 @@ impl AutoNat {
         logs::info!("{}", verdict.sentence());
         self.verdict = verdict;
         self.is_settled = false;
-        self.settles = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
+        self.settles_at = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
     }
 
     /// Returns the addresses to test, most likely first: those that are valid for all peers. On a machine

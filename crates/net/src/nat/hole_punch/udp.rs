@@ -182,7 +182,7 @@ pub async fn execute(
     spare: &mut usize,
 ) -> Result<PunchedPath, Error> {
     let Agreement { plan, token } = agreement;
-    let late = async {
+    let deadline = async {
         // A search has its own time limit.
         if plan.kind == PlanKind::Search {
             std::future::pending::<()>().await;
@@ -206,7 +206,7 @@ pub async fn execute(
             Part::Sweep { ip, ports } => sweep(ip, &ports, token, datagrams.uplinks()).await,
         }
     };
-    smol::future::or(part, late).await
+    smol::future::or(part, deadline).await
 }
 
 /// Executes [`Part::Probe`]: sends probes from the listening socket to one port after another, until a packet
@@ -319,16 +319,16 @@ async fn open(
     Ok(PunchedPath::Outbound(to, socket.get_ref().try_clone()?))
 }
 
-/// Waits for a packet of this punch from a source that `fits` accepts, and returns that source.
+/// Waits for a packet of this punch from a source that `is_expected` accepts, and returns that source.
 async fn receive(
     socket: &Polled<UdpSocket>,
-    fits: impl Fn(SocketAddr) -> bool,
+    is_expected: impl Fn(SocketAddr) -> bool,
     token: PunchToken,
 ) -> SocketAddr {
     let mut buffer = [0; 64];
     loop {
         match future::poll_fn(|cx| socket.poll_read(cx, |socket| socket.recv_from(&mut buffer))).await {
-            Ok((len, sender)) if fits(sender) && read_packet(&buffer[..len], token).is_some() => {
+            Ok((len, sender)) if is_expected(sender) && read_packet(&buffer[..len], token).is_some() => {
                 return sender;
             }
             Ok(_) => {}

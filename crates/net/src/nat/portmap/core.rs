@@ -59,7 +59,7 @@ pub(super) enum GatewayAction {
 pub(super) struct GatewayCore {
     methods: Vec<Method>,
     /// The index of the method in use. Out of range once all methods have failed.
-    at: usize,
+    method_index: usize,
     /// Whether the method in use has granted a mapping.
     is_supported: bool,
     /// Whether a response has arrived after its method was abandoned. If so, methods get more time.
@@ -74,7 +74,7 @@ pub(super) struct GatewayCore {
     /// The requested mappings, with room for as many that await deletion.
     mappings: heapless::Vec<Mapping, { 2 * limits::PORTMAP_MAPPINGS }>,
     /// The gateway's external address, which NAT-PMP requests separately.
-    address: Address,
+    address: ExternalAddress,
     epoch: Epoch,
     /// Spaces out the renewals that apparent restarts and failed reachability tests cause.
     restarts: Spacing,
@@ -83,7 +83,7 @@ pub(super) struct GatewayCore {
     /// The token bucket for [`REQUESTS`].
     requests: Option<Bucket>,
     /// The protocol and internal port of the mapping whose UPnP job is running.
-    job_for: Option<(Protocol, u16)>,
+    job_mapping: Option<(Protocol, u16)>,
     /// Number of consecutive rounds in which all methods failed.
     failures: u32,
     /// When to try all methods again.
@@ -111,7 +111,7 @@ struct Mapping {
     tries: u32,
     /// Maximum time until the next renewal, whatever lifetime the gateway grants. It is short after the
     /// gateway has dropped a mapping early.
-    trust: Duration,
+    renewal_limit: Duration,
 }
 
 /// A mapping that the gateway has granted.
@@ -124,7 +124,7 @@ struct Grant {
 
 /// The external address according to NAT-PMP, and the state of the request for it.
 #[derive(Default)]
-struct Address {
+struct ExternalAddress {
     known: Option<IpAddr>,
     /// When to send the next request.
     due: Option<Instant>,
@@ -145,7 +145,7 @@ impl GatewayCore {
             RouterReport { gateway: Some(gateway), own: Some(own), ..RouterReport::new(own.is_ipv6()) };
         let mut core = Self {
             methods,
-            at: 0,
+            method_index: 0,
             is_supported: false,
             is_slow: false,
             lease,
@@ -154,12 +154,12 @@ impl GatewayCore {
             secret,
             rng,
             mappings: heapless::Vec::new(),
-            address: Address::default(),
+            address: ExternalAddress::default(),
             epoch: Epoch::default(),
             restarts: Spacing::new(limits::PORTMAP_RESTARTS),
             relayed: Spacing::new(limits::PORTMAP_RESTARTS),
             requests: None,
-            job_for: None,
+            job_mapping: None,
             failures: 0,
             resume: None,
             refused_until: None,
@@ -183,7 +183,7 @@ impl GatewayCore {
             return self.resume;
         }
         let ends = self.mappings.iter().filter_map(|mapping| mapping.grant.as_ref()).map(|grant| grant.until);
-        let waits_for_job = self.method() == Some(Method::Upnp) && self.job_for.is_some();
+        let waits_for_job = self.method() == Some(Method::Upnp) && self.job_mapping.is_some();
         let next = ends.chain(self.address.due);
         if waits_for_job || !self.can_request() {
             return next.min();
@@ -206,9 +206,16 @@ impl GatewayCore {
             if !self.mappings.iter().any(|mapping| is_same(&requested, &mapping.requested)) {
                 let nonce = pcp::nonce(&self.secret, self.gateway, requested.protocol, requested.internal);
                 let due = Some(now);
-                let trust = limits::PORTMAP_LEASE_MAX;
-                let mapping =
-                    Mapping { requested, nonce, grant: None, is_unwanted: false, due, tries: 0, trust };
+                let renewal_limit = limits::PORTMAP_LEASE_MAX;
+                let mapping = Mapping {
+                    requested,
+                    nonce,
+                    grant: None,
+                    is_unwanted: false,
+                    due,
+                    tries: 0,
+                    renewal_limit,
+                };
                 // A full table leaves this mapping out.
                 let _ = self.mappings.push(mapping);
             }
@@ -246,10 +253,10 @@ impl GatewayCore {
         // acknowledge.
         let patience = limits::PORTMAP_QUICK.len() as u32;
         let is_active = self.resume.is_none();
-        let job_for = self.job_for;
+        let job_mapping = self.job_mapping;
         self.mappings.retain(|mapping| {
             let is_due = mapping.due.is_some_and(|due| due <= now) || !is_active;
-            let is_busy = job_for == Some((mapping.requested.protocol, mapping.requested.internal));
+            let is_busy = job_mapping == Some((mapping.requested.protocol, mapping.requested.internal));
             let may_stay = is_busy || mapping.grant.is_some() && !(is_due && mapping.tries >= patience);
             !mapping.is_unwanted || may_stay
         });
@@ -296,13 +303,13 @@ impl GatewayCore {
 
     /// Handles the result of a UPnP job. With UPnP, this is the only input from the gateway.
     pub(super) fn handle_job(&mut self, result: Result<upnp::Done, upnp::Failure>, now: Instant) {
-        let Some((protocol, internal)) = self.job_for.take() else { return };
+        let Some((protocol, internal)) = self.job_mapping.take() else { return };
         let index = if self.method() == Some(Method::Upnp) { self.find(protocol, internal) } else { None };
         let Some(index) = index else { return self.handle_timeout(now) };
         match result {
-            Ok(upnp::Done::Mapped { external, lease, permanent, was_swept }) => {
-                if was_swept {
-                    self.on_swept();
+            Ok(upnp::Done::Mapped { external, lease, permanent, was_lost }) => {
+                if was_lost {
+                    self.on_lost_early();
                 }
                 self.report.permanent = permanent;
                 let renewal = Some(limits::PORTMAP_UPNP_RENEWAL);
@@ -330,7 +337,7 @@ impl GatewayCore {
     }
 
     fn method(&self) -> Option<Method> {
-        self.methods.get(self.at).copied()
+        self.methods.get(self.method_index).copied()
     }
 
     /// Whether mappings can be requested: NAT-PMP needs the external address first.
@@ -425,7 +432,7 @@ impl GatewayCore {
     /// Starts the UPnP job for a mapping, unless another job is running.
     fn begin_job(&mut self, index: usize) {
         let mapping = &mut self.mappings[index];
-        if self.job_for.is_some() {
+        if self.job_mapping.is_some() {
             return;
         }
         let RequestedMapping { protocol, internal, external } = mapping.requested;
@@ -436,7 +443,7 @@ impl GatewayCore {
             upnp::Job::Map { protocol, internal, external, lease: self.lease }
         };
         mapping.due = None;
-        self.job_for = Some((protocol, internal));
+        self.job_mapping = Some((protocol, internal));
         self.actions.push_back(GatewayAction::Job(job));
     }
 
@@ -445,15 +452,15 @@ impl GatewayCore {
     fn on_epoch(&mut self, epoch: u32, fresh: Option<usize>, now: Instant) {
         if !self.epoch.update(epoch, now) {
             logs::debug!("the gateway was restarted, or its clock is wrong");
-            let at = self.restarts.reaction_to(now);
+            let at = self.restarts.schedule(now);
             self.renew_all(at, fresh);
         }
     }
 
-    /// Moves the renewal of each granted mapping forward to `at`, except for the one at index `but`.
-    fn renew_all(&mut self, at: Instant, but: Option<usize>) {
+    /// Moves the renewal of each granted mapping forward to `at`, except for the one at index `except`.
+    fn renew_all(&mut self, at: Instant, except: Option<usize>) {
         for (index, mapping) in self.mappings.iter_mut().enumerate() {
-            if mapping.grant.is_some() && Some(index) != but && mapping.due.is_some_and(|due| at < due) {
+            if mapping.grant.is_some() && Some(index) != except && mapping.due.is_some_and(|due| at < due) {
                 mapping.due = Some(at);
                 mapping.tries = 0;
             }
@@ -485,7 +492,7 @@ impl GatewayCore {
         let lease = Duration::from_secs(seconds.into()).min(limits::PORTMAP_LEASE_MAX);
         // Between 1/2 and 5/8 of the lease (RFC 6887, section 11.2.1).
         let renewal = lease.mul_f64(0.5 + self.rng.f64() / 8.0).max(limits::PORTMAP_RENEWAL_MIN);
-        let renewal = most.map_or(renewal, |most| renewal.min(most)).min(self.extend_trust(index));
+        let renewal = most.map_or(renewal, |most| renewal.min(most)).min(self.next_renewal_limit(index));
         self.report.ends_early |= seconds < self.lease / 2;
         let mapping = &mut self.mappings[index];
         mapping.tries = 0;
@@ -543,7 +550,7 @@ impl GatewayCore {
         if let Some(method) = self.method() {
             *self.report.support(method) = why;
         }
-        self.begin(self.at + 1, now);
+        self.begin(self.method_index + 1, now);
         if self.method().is_none() {
             let resume = now + jitter(PAUSE.nth(self.failures), &mut self.rng);
             self.resume = Some(resume).max(self.refused_until.take());
@@ -559,10 +566,10 @@ impl GatewayCore {
 
     /// Switches to the method with this index, and makes all requests due.
     fn begin(&mut self, at: usize, now: Instant) {
-        self.at = at;
+        self.method_index = at;
         self.is_supported = false;
         self.resume = None;
-        self.address = Address::default();
+        self.address = ExternalAddress::default();
         self.epoch = Epoch::default();
         for mapping in &mut self.mappings {
             mapping.due = Some(now);
@@ -571,8 +578,8 @@ impl GatewayCore {
     }
 
     fn find(&self, protocol: Protocol, internal: u16) -> Option<usize> {
-        let is_it = |m: &Mapping| m.requested.protocol == protocol && m.requested.internal == internal;
-        self.mappings.iter().position(is_it)
+        let is_match = |m: &Mapping| m.requested.protocol == protocol && m.requested.internal == internal;
+        self.mappings.iter().position(is_match)
     }
 
     fn remove(&mut self, index: usize) {

@@ -109,9 +109,9 @@ impl Driver {
                     }
                 }
                 Input::Stop => break,
-                Input::Command(Command::Check(doubt)) => {
+                Input::Command(Command::Check(suspicion)) => {
                     for link in self.links.iter_mut().flatten() {
-                        link.core.handle_doubt(doubt, Instant::now());
+                        link.core.handle_suspicion(suspicion, Instant::now());
                     }
                 }
                 Input::Command(Command::Restart) => {
@@ -219,7 +219,7 @@ impl Driver {
                 continue;
             }
             self.routes[index] = Some(route);
-            self.lookup_after = self.lookup_after.max(self.moves.reaction_to(Instant::now()));
+            self.lookup_after = self.lookup_after.max(self.moves.schedule(Instant::now()));
             let mut events = Vec::new();
             if let Some(link) = self.links[index].take() {
                 events.extend(link.core.abandon());

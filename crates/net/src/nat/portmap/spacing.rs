@@ -23,7 +23,7 @@ impl Spacing {
     }
 
     /// Records an event that is noticed now, and returns when to react to it.
-    pub(super) fn reaction_to(&mut self, now: Instant) -> Instant {
+    pub(super) fn schedule(&mut self, now: Instant) -> Instant {
         let (at, pause) = match self.last {
             // The previous reaction is still pending, and covers this event too.
             Some((at, pause)) if now < at => (at, pause),
@@ -43,18 +43,18 @@ mod tests {
     fn reactions_that_follow_each_other_are_further_and_further_apart() {
         let [first, longest] = [10, 1800].map(Duration::from_secs);
         let (start, mut spacing) = (Instant::now(), Spacing::new([first, longest]));
-        assert_eq!(spacing.reaction_to(start), start, "at once");
+        assert_eq!(spacing.schedule(start), start, "at once");
         let mut last = start;
         let mut pauses = Vec::new();
         for _ in 0..12 {
-            let at = spacing.reaction_to(last);
-            assert_eq!(spacing.reaction_to(last), at, "one reaction to all events until then");
+            let at = spacing.schedule(last);
+            assert_eq!(spacing.schedule(last), at, "one reaction to all events until then");
             pauses.push(at - last);
             last = at;
         }
         assert_eq!(pauses[..3], [first, 2 * first, 4 * first]);
         assert_eq!(pauses[11], longest);
         let later = last + 3 * longest;
-        assert_eq!(spacing.reaction_to(later), later, "an event after a long time");
+        assert_eq!(spacing.schedule(later), later, "an event after a long time");
     }
 }

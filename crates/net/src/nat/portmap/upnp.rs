@@ -23,7 +23,7 @@ use std::{
     time::Instant,
 };
 
-pub(super) use self::ssdp::Presence;
+pub(super) use self::ssdp::LastNotifications;
 use warren_base::timeout::timeout;
 
 use self::{http::Url, ssdp::Search};
@@ -49,13 +49,13 @@ pub(super) enum Job {
 /// The result of a successful [`Job`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Done {
-    /// The mapping exists. `permanent` is true if the gateway does not support leases, and `was_swept` if it
+    /// The mapping exists. `permanent` is true if the gateway does not support leases, and `was_lost` if it
     /// had lost the mapping since the last job.
     Mapped {
         external: SocketAddr,
         lease: u32,
         permanent: bool,
-        was_swept: bool,
+        was_lost: bool,
     },
     Unmapped,
 }
@@ -278,9 +278,9 @@ async fn execute(
     };
     let before = match service.forget(protocol, mapping.external) {
         Some(_) => time_left(service, &mapping).await,
-        None => Listed::Unknown,
+        None => MappingStatus::Unknown,
     };
-    let was_swept = matches!(before, Listed::Absent);
+    let was_lost = matches!(before, MappingStatus::Absent);
     let mut is_replaced = false;
     loop {
         mapping = map(service, mapping).await?;
@@ -301,7 +301,7 @@ async fn execute(
         }
         let external = SocketAddr::new(ip, mapping.external);
         let lease = short.unwrap_or(lease);
-        return Ok(Done::Mapped { external, lease, permanent: mapping.lease == 0, was_swept });
+        return Ok(Done::Mapped { external, lease, permanent: mapping.lease == 0, was_lost });
     }
 }
 
@@ -375,7 +375,7 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
 
 /// The state of a mapping according to the gateway.
 #[derive(Clone, Copy)]
-enum Listed {
+enum MappingStatus {
     /// The mapping exists, with this many seconds left; 0 if it has no known expiry.
     Left(u32),
     /// There is no such mapping, or it leads to another host or port.
@@ -384,25 +384,25 @@ enum Listed {
     Unknown,
 }
 
-impl Listed {
+impl MappingStatus {
     fn left(self) -> Option<u32> {
-        if let Listed::Left(left) = self { Some(left) } else { None }
+        if let MappingStatus::Left(left) = self { Some(left) } else { None }
     }
 }
 
 /// Asks the gateway whether a mapping exists, and for how long.
-async fn time_left(service: &Service, mapping: &UpnpMapping) -> Listed {
+async fn time_left(service: &Service, mapping: &UpnpMapping) -> MappingStatus {
     let key = key(mapping.protocol, mapping.external);
     let entry = match call(service, "GetSpecificPortMappingEntry", &key).await {
         Ok(entry) => entry,
-        Err(CallError::Code(714)) => return Listed::Absent,
-        Err(_) => return Listed::Unknown,
+        Err(CallError::Code(714)) => return MappingStatus::Absent,
+        Err(_) => return MappingStatus::Unknown,
     };
     let left = xml::value(&entry, "NewLeaseDuration").and_then(|left| left.trim().parse().ok());
     let is = |name, expected: String| xml::value(&entry, name).is_some_and(|value| value.trim() == expected);
     let is_own = is("NewInternalClient", mapping.own.to_string())
         && is("NewInternalPort", mapping.internal.to_string());
-    if is_own { Listed::Left(left.unwrap_or(0)) } else { Listed::Absent }
+    if is_own { MappingStatus::Left(left.unwrap_or(0)) } else { MappingStatus::Absent }
 }
 
 /// The parameters to try next for a mapping that the gateway has rejected.

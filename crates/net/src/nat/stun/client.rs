@@ -108,7 +108,7 @@ pub struct ClientCounters {
 /// The state machine of the STUN client. See the module documentation for the steps of a check.
 #[derive(Debug)]
 pub struct Client {
-    ids: Ids,
+    ids: TransactionIds,
     transactions: Vec<Transaction>,
     /// The latest check of each family, indexed by [`Family`].
     checks: [Check; 2],
@@ -132,9 +132,9 @@ struct Check {
     /// The server for behaviour discovery, and its alternate address.
     alternate: Option<(Target, SocketAddr)>,
     /// Whether step 3 has started.
-    tests_mapping: bool,
+    has_begun_mapping: bool,
     /// Whether step 3 skips the alternate port, because a request to it could change the external port.
-    withholds: bool,
+    withholds_port_test: bool,
 }
 
 impl Client {
@@ -142,7 +142,7 @@ impl Client {
     /// that have seen a request know its ID.
     pub fn new(seed: [u8; 32]) -> Self {
         Client {
-            ids: Ids { seed, next: 0 },
+            ids: TransactionIds { seed, next: 0 },
             transactions: Vec::new(),
             checks: Default::default(),
             events: VecDeque::new(),
@@ -243,7 +243,7 @@ impl Client {
     /// Returns the alternate address for which the latest check withheld its mapping test, if any.
     pub(super) fn withheld(&self, family: Family) -> Option<SocketAddr> {
         let check = &self.checks[family as usize];
-        if check.withholds { check.alternate.map(|(_, other)| other) } else { None }
+        if check.withholds_port_test { check.alternate.map(|(_, other)| other) } else { None }
     }
 
     /// Handles a decoded response. If the response is dropped, returns the counter to increment.
@@ -274,7 +274,7 @@ impl Client {
             {
                 Purpose::Filtering(_) if ignores_change => {}
                 Purpose::Filtering(change) => {
-                    self.checks[family as usize].withholds = false;
+                    self.checks[family as usize].withholds_port_test = false;
                     self.emit(Event::Tested(transaction.test(change, true, now)));
                 }
                 Purpose::Server | Purpose::Mapping => {
@@ -320,7 +320,7 @@ impl Client {
         {
             check.alternate = Some((transaction.target, other));
             let local = transaction.target.local;
-            check.withholds =
+            check.withholds_port_test =
                 self.keeps_port && mapped.is_ipv4() && mapped != local && mapped.port() == local.port();
             self.test_filtering(transaction.target, other, now);
         }
@@ -356,9 +356,9 @@ impl Client {
         let alternates =
             [SocketAddr::new(other.ip(), server.port()), SocketAddr::new(server.ip(), other.port()), other];
         let mut contacted = vec![server];
-        let withholds = self.withheld(Family::of(server)).is_some();
+        let withholds_port_test = self.withheld(Family::of(server)).is_some();
         for to in alternates {
-            let is_withheld = withholds && (to == other || to.port() != server.port());
+            let is_withheld = withholds_port_test && (to == other || to.port() != server.port());
             if !is_withheld && !contacted.contains(&to) {
                 contacted.push(to);
                 self.send_request(Purpose::Mapping, target, to, to, now);
@@ -375,17 +375,19 @@ impl Client {
         let of_family = |transaction: &&Transaction| transaction.family() == family;
         let is_testing = |transaction: &Transaction| transaction.purpose != Purpose::Server;
         if let Some((target, other)) = check.alternate
-            && !check.tests_mapping
+            && !check.has_begun_mapping
             && !self.transactions.iter().filter(of_family).any(is_testing)
         {
-            self.checks[family as usize].tests_mapping = true;
+            self.checks[family as usize].has_begun_mapping = true;
             self.test_mapping(target, other, now);
         }
-        let mut left = self.transactions.iter().filter(of_family);
-        let is_done = left.clone().next().is_none();
+        let mut remaining = self.transactions.iter().filter(of_family);
+        let is_done = remaining.clone().next().is_none();
         let check = &mut self.checks[family as usize];
         let settles = check.has_response
-            && left.all(|left| left.purpose == Purpose::Server && left.sends >= limits::STUN_SETTLED_SENDS);
+            && remaining.all(|transaction| {
+                transaction.purpose == Purpose::Server && transaction.sends >= limits::STUN_SETTLED_SENDS
+            });
         if settles && !check.has_settled && !is_done {
             check.has_settled = true;
             self.emit(Event::Settled(family));
@@ -445,12 +447,12 @@ fn is_allowed(server: SocketAddr, other: SocketAddr) -> bool {
 }
 
 /// Generates transaction IDs that are unpredictable without the seed: SHA-256 of the seed and a counter.
-struct Ids {
+struct TransactionIds {
     seed: [u8; 32],
     next: u32,
 }
 
-impl Ids {
+impl TransactionIds {
     /// Returns the next ID and its sequence number.
     fn next(&mut self) -> (TransactionId, u32) {
         let number = self.next;
@@ -460,9 +462,9 @@ impl Ids {
     }
 }
 
-impl std::fmt::Debug for Ids {
+impl std::fmt::Debug for TransactionIds {
     /// Leaves out the seed, which is secret.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Ids").field("next", &self.next).finish_non_exhaustive()
+        f.debug_struct("TransactionIds").field("next", &self.next).finish_non_exhaustive()
     }
 }

@@ -29,7 +29,7 @@ use self::{
 };
 use super::{
     Family, ServerName,
-    client::{Client, ClientCounters, Depth, Event as Found, Target},
+    client::{Client, ClientCounters, Depth, Event as ClientEvent, Target},
     rate::ConnectedHosts,
     schedule::Schedule,
     server::{Server, ServerCounters, ServerSocket},
@@ -322,7 +322,7 @@ impl StunDriver {
             DriverCommand::Fresh => {
                 self.schedule.request_fresh(now);
                 for findings in &mut self.findings {
-                    findings.repeat(now);
+                    findings.report_again(now);
                 }
             }
             // The caller may no longer wait for the counters.
@@ -420,20 +420,20 @@ impl StunDriver {
         }
         while let Some(found) = self.client.poll_event() {
             match found {
-                Found::Observed(seen) => {
+                ClientEvent::Observed(seen) => {
                     self.unresponsive.forget(seen.server);
                     self.named.on_result(seen.server, None, now);
                     self.findings[Family::of(seen.server) as usize].observe(seen, now);
                 }
-                Found::Tested(test) => self.findings[Family::of(test.server) as usize].test(test),
-                Found::Failed { server, cause } => {
+                ClientEvent::Tested(test) => self.findings[Family::of(test.server) as usize].test(test),
+                ClientEvent::Failed { server, cause } => {
                     let is_named = self.named.on_result(server, Some(cause), now);
-                    let is_news = self.unresponsive.remember(server) && is_named;
-                    let level = if is_news { log::Level::Warn } else { log::Level::Debug };
+                    let should_warn = self.unresponsive.remember(server) && is_named;
+                    let level = if should_warn { log::Level::Warn } else { log::Level::Debug };
                     logs::at!(level, "STUN server {server} {cause}");
                 }
-                Found::Settled(family) | Found::Done(family) => {
-                    self.conclude(family, matches!(found, Found::Done(_)), now);
+                ClientEvent::Settled(family) | ClientEvent::Done(family) => {
+                    self.conclude(family, matches!(found, ClientEvent::Done(_)), now);
                 }
             }
         }

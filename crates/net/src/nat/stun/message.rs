@@ -143,7 +143,7 @@ pub(super) fn request(id: TransactionId, change: Option<ChangeRequest>) -> Optio
 
 /// Whether a request has the form that [`request`] produces in all versions of warren: a fingerprint, an
 /// optional CHANGE-REQUEST, and nothing else.
-pub(super) fn is_own(request: &Binding, bytes: &[u8]) -> bool {
+pub(super) fn has_warren_form(request: &Binding, bytes: &[u8]) -> bool {
     request.has_fingerprint
         && bytes.len() == HEADER_BYTES + FINGERPRINT_BYTES + request.change.map_or(0, |_| 8)
 }

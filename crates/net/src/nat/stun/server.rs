@@ -161,7 +161,7 @@ impl Server {
         let socket = socket.map(|socket| socket.reached_at(to.ip()));
         let socket = socket.unwrap_or(ServerSocket { bound: to, external: None });
         let change = request.change.unwrap_or_default();
-        let other = self.other(socket, to.ip(), message::is_own(&request, bytes));
+        let other = self.other(socket, to.ip(), message::has_warren_form(&request, bytes));
         let mut unknown = request.unknown;
         let source = if change == ChangeRequest::default() {
             Some(socket)

@@ -159,16 +159,16 @@ impl StunService {
 
 /// Spawns the driver. If that fails, records a fault and returns `None`.
 fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Option<Handle> {
-    let with = driver::Config {
+    let config = driver::Config {
         servers: settings.stun_servers.to_vec(),
         named: settings.stun_servers.len(),
-        serve: settings.is_relay.then(|| serve(settings)),
+        serve: settings.is_relay.then(|| server_config(settings)),
         ..driver::Config::default()
     };
-    let made = driver::new(datagrams, with);
-    let why = made.as_ref().err().map(|e| format!("cannot find out this node's external address: {e}"));
+    let created = driver::new(datagrams, config);
+    let why = created.as_ref().err().map(|e| format!("cannot find out this node's external address: {e}"));
     faults!(settings.faults, Kind::Unavailable).set(&"STUN", why);
-    let (driver, handle) = made.ok()?;
+    let (driver, handle) = created.ok()?;
     streams.spawn(driver);
     Some(handle)
 }
@@ -178,7 +178,7 @@ fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Op
 /// The server listens at the QUIC port and at the next one, since clients need a second port to find out
 /// whether their NAT's behaviour depends on ports. It must report the addresses of both sockets, so a
 /// wildcard is replaced by the machine's best address.
-fn serve(settings: &Settings<'_>) -> Serve {
+fn server_config(settings: &Settings<'_>) -> Serve {
     let own = transport::local_networks().unwrap_or_default();
     let ip_for = |family: Family| {
         let external = settings.external.iter().filter_map(scope::ip_of);

@@ -158,12 +158,12 @@ pub struct Evidence {
     observations: Vec<Observation>,
     tests: Vec<FilterTest>,
     /// The results of earlier checks.
-    earlier: Option<Earlier>,
+    earlier: Option<EarlierResults>,
 }
 
 /// The conclusions of earlier checks, and the addresses that identify their NAT.
 #[derive(Clone, Copy, Debug)]
-struct Earlier {
+struct EarlierResults {
     /// Another local address means another network.
     local: SocketAddr,
     /// Another external IP address means another NAT, or the same one at another place.
@@ -181,7 +181,7 @@ impl Evidence {
     pub fn begin(&mut self, now: Instant) {
         if let Some(first) = self.observations.first() {
             let verdict = self.verdict(now);
-            self.earlier = Some(Earlier {
+            self.earlier = Some(EarlierResults {
                 local: first.local,
                 external: first.mapped.ip(),
                 mapping: verdict.mapping_at.map(|at| (verdict.mapping, at)),
@@ -266,7 +266,7 @@ impl Evidence {
 
     /// Whether the NAT is still that of `earlier`. True without observations: a NAT does not change because
     /// servers are down.
-    fn is_same_nat(&self, earlier: &Earlier) -> bool {
+    fn is_same_nat(&self, earlier: &EarlierResults) -> bool {
         self.observations
             .first()
             .is_none_or(|seen| seen.local == earlier.local && seen.mapped.ip() == earlier.external)

@@ -99,7 +99,7 @@ impl Examination {
             for _ in 0..limits::UPLINK_PROBES {
                 for (socket, is_quic, _) in &sockets {
                     if *is_quic {
-                        ask(socket);
+                        send_quic_probe(socket);
                     }
                 }
                 Delay::new(limits::UPLINK_PROBE_PACE).await;
@@ -144,7 +144,7 @@ pub(super) fn connect(interface: NonZeroU32, target: ProbeTarget) -> io::Result<
 
 /// Sends a QUIC packet with a reserved version. Every QUIC server responds with its own versions, and keeps
 /// no state (RFC 9000, sections 6.1 and 15).
-fn ask(socket: &Socket) {
+fn send_quic_probe(socket: &Socket) {
     let mut packet = [0; 1200];
     packet[..6].copy_from_slice(&[0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8]);
     // A packet that cannot be sent counts as lost.

@@ -89,19 +89,19 @@ struct Attempt {
 #[derive(Default)]
 struct Schedule {
     /// Remaining ticks for which this node's NAT is kept open.
-    open: u32,
+    open_ticks: u32,
     /// Ticks since [`Stage::Go`].
     go: Option<u32>,
     /// Whether this node went through [`Stage::Open`], which means that the peer reached `Go` first.
     is_caller: bool,
     /// Whether the peer is connected. The approach is kept for a while, so that a late `Go` does not start a
     /// new one.
-    is_met: bool,
+    is_connected: bool,
 }
 
 /// The actions that are due at one tick.
 #[derive(Default)]
-struct Steps {
+struct TickActions {
     /// Send openers.
     opens: bool,
     /// Dial the peer.
@@ -136,7 +136,7 @@ impl Traversal {
                 attempt.due = now + limits::APPROACH_TICK;
                 attempt.tick(&mut self.hole_punch.udp, now, metrics, actions);
             }
-            attempt.schedule.open > 0 || attempt.schedule.go.is_some()
+            attempt.schedule.open_ticks > 0 || attempt.schedule.go.is_some()
         });
     }
 }
@@ -155,19 +155,20 @@ impl Approaches {
         let Some(attempt) = self.0.iter_mut().find(|attempt| attempt.approach.peer == peer) else {
             return false;
         };
-        let is_there = |to: SocketAddr| scope::ip_of(addr) == Some(to.ip());
-        let is_punched = scope::is_quic(addr) && attempt.approach.targets().any(is_there);
+        let is_target = |to: SocketAddr| scope::ip_of(addr) == Some(to.ip());
+        let is_punched = scope::is_quic(addr) && attempt.approach.targets().any(is_target);
         // A guess records its own outcome in the metrics.
         let was_guessing = attempt.guess.take().is_some();
-        if !was_guessing && is_punched && !attempt.schedule.is_met {
+        if !was_guessing && is_punched && !attempt.schedule.is_connected {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
         }
-        attempt.schedule = Schedule { go: Some(limits::APPROACH_GO), is_met: true, ..Schedule::default() };
+        attempt.schedule =
+            Schedule { go: Some(limits::APPROACH_GO), is_connected: true, ..Schedule::default() };
         is_punched
     }
 
     pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
-        self.0.retain(|attempt| !(attempt.schedule.is_met && attempt.approach.peer == *peer));
+        self.0.retain(|attempt| !(attempt.schedule.is_connected && attempt.approach.peer == *peer));
     }
 
     /// Adds an approach, or updates the existing one for the same peer.
@@ -220,7 +221,7 @@ impl Approach {
     }
 
     /// Whether the peer's external IPv4 port is unknown.
-    fn is_hidden(&self) -> bool {
+    fn is_port_unknown(&self) -> bool {
         !matches!(self.other, Some(Nat::EndpointIndependent { .. }))
     }
 }
@@ -235,14 +236,14 @@ impl Attempt {
         actions: &mut Vec<Action>,
     ) {
         let Approach { peer, may_guess, .. } = self.approach;
-        let steps = self.schedule.tick(self.approach.is_hidden());
-        let goes_further = self.scout(&udp.uplinks);
+        let steps = self.schedule.tick(self.approach.is_port_unknown());
+        let has_raised_ttl = self.scout(&udp.uplinks);
         let mut addrs = Vec::new();
         for to in self.approach.targets() {
-            if steps.opens || goes_further {
+            if steps.opens || has_raised_ttl {
                 udp.send_opener(to, self.hops);
             }
-            if steps.dials && to.is_ipv4() && self.approach.is_hidden() {
+            if steps.dials && to.is_ipv4() && self.approach.is_port_unknown() {
                 // The port is unknown, so send an opener with a full TTL: a filter may be beyond the reach of
                 // the others.
                 udp.send_opener(to, u8::MAX);
@@ -308,17 +309,17 @@ impl Schedule {
     /// made.
     fn enter(&mut self, stage: Stage) {
         match stage {
-            _ if self.is_met => {}
+            _ if self.is_connected => {}
             // The remainder keeps the timing of the next opener, however often this stage is repeated.
             Stage::Open => {
-                self.open = limits::APPROACH_OPEN + self.open % limits::APPROACH_REOPEN;
+                self.open_ticks = limits::APPROACH_OPEN + self.open_ticks % limits::APPROACH_REOPEN;
                 self.is_caller = true;
             }
             Stage::Go if self.go.is_some_and(|ticks| ticks < limits::APPROACH_GO) => {}
             // Stop the openers when the dials stop. If the dials fail, only silence lets both gateways forget
             // an occupied port.
             Stage::Go => {
-                self.open = limits::APPROACH_GO;
+                self.open_ticks = limits::APPROACH_GO;
                 self.go = Some(0);
             }
         }
@@ -326,21 +327,21 @@ impl Schedule {
 
     /// Advances by one tick, and returns the actions that are due. If the peer's port is unknown, only the
     /// peer can dial.
-    fn tick(&mut self, is_hidden: bool) -> Steps {
-        let opens = self.open > 0 && self.open.is_multiple_of(limits::APPROACH_REOPEN);
-        self.open = self.open.saturating_sub(1);
-        let Some(ticks) = self.go else { return Steps { opens, ..Steps::default() } };
+    fn tick(&mut self, is_port_unknown: bool) -> TickActions {
+        let opens = self.open_ticks > 0 && self.open_ticks.is_multiple_of(limits::APPROACH_REOPEN);
+        self.open_ticks = self.open_ticks.saturating_sub(1);
+        let Some(ticks) = self.go else { return TickActions { opens, ..TickActions::default() } };
         self.go = (ticks < limits::APPROACH_END).then_some(ticks + 1);
-        let wait = if is_hidden && !self.is_caller {
+        let wait = if is_port_unknown && !self.is_caller {
             limits::APPROACH_CALLERS_DIAL
         } else {
             limits::APPROACH_OWN_DIAL
         };
-        Steps {
+        TickActions {
             opens,
             dials: ticks < limits::APPROACH_GO && ticks.is_multiple_of(limits::APPROACH_REDIAL),
             guesses: (wait..limits::APPROACH_GO).contains(&ticks),
-            has_missed: self.go.is_none() && !self.is_met,
+            has_missed: self.go.is_none() && !self.is_connected,
         }
     }
 }

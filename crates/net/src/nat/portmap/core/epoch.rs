@@ -12,7 +12,7 @@ pub(super) struct Epoch {
 impl Epoch {
     /// Whether `epoch` is consistent with the latest one and the time since (RFC 6887, section 8.5; RFC 6886,
     /// section 3.6, has a more tolerant rule).
-    pub(super) fn fits(&self, epoch: u32, now: Instant) -> bool {
+    pub(super) fn is_consistent(&self, epoch: u32, now: Instant) -> bool {
         let Some((then, at)) = self.last else { return true };
         // Packets may arrive out of order, by up to a second.
         if u64::from(epoch) + 1 < u64::from(then) {
@@ -25,9 +25,9 @@ impl Epoch {
 
     /// Stores `epoch`, and returns whether it was consistent with the previous one.
     pub(super) fn update(&mut self, epoch: u32, now: Instant) -> bool {
-        let fits = self.fits(epoch, now);
+        let is_consistent = self.is_consistent(epoch, now);
         self.last = Some((epoch, now));
-        fits
+        is_consistent
     }
 }
 
@@ -43,7 +43,7 @@ mod tests {
         let later = now + Duration::from_secs(1600);
         let mut epoch = Epoch::default();
         assert!(epoch.update(5000, now), "there is no earlier epoch");
-        for (remote, fits) in [
+        for (remote, is_consistent) in [
             (4998, false),
             (5000, false),
             (6497, false),
@@ -52,10 +52,10 @@ mod tests {
             (6708, true),
             (6710, false),
         ] {
-            assert_eq!(epoch.fits(remote, later), fits, "{remote}");
+            assert_eq!(epoch.is_consistent(remote, later), is_consistent, "{remote}");
         }
-        assert!(epoch.fits(4999, now), "datagrams may overtake each other");
+        assert!(epoch.is_consistent(4999, now), "datagrams may overtake each other");
         assert!(!epoch.update(3, later) && epoch.update(4, later), "the new clock counts from now on");
-        assert!(epoch.fits(u32::MAX, later + Duration::from_secs(u32::MAX.into())));
+        assert!(epoch.is_consistent(u32::MAX, later + Duration::from_secs(u32::MAX.into())));
     }
 }

@@ -15,12 +15,12 @@ use crate::nat::{
 impl GatewayCore {
     /// Handles a PCP response to a MAP request.
     pub(super) fn on_pcp(&mut self, response: &Mapped, now: Instant) {
-        let is_it = |mapping: &Mapping| {
+        let is_match = |mapping: &Mapping| {
             mapping.nonce == response.nonce
                 && mapping.requested.protocol.number() == response.protocol
                 && mapping.requested.internal == response.internal
         };
-        let Some(index) = self.mappings.iter().position(is_it) else { return };
+        let Some(index) = self.mappings.iter().position(is_match) else { return };
         if self.mappings[index].is_unwanted {
             if response.code == pcp::NOT_AUTHORIZED && self.own.is_ipv6() {
                 // miniupnpd 2.3.1 refuses to delete a pinhole that it has renewed, but shortens its lease.
@@ -120,7 +120,8 @@ impl GatewayCore {
             (_, Some(natpmp::Reply::Address { .. })) => Method::NatPmp,
             _ => return,
         };
-        let Some(at) = self.methods[..self.at.min(self.methods.len())].iter().position(|m| *m == method)
+        let Some(at) =
+            self.methods[..self.method_index.min(self.methods.len())].iter().position(|m| *m == method)
         else {
             return;
         };

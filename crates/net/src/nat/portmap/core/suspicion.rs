@@ -20,8 +20,8 @@ impl GatewayCore {
             _ => return,
         };
         let soon = 2 * limits::PORTMAP_ANNOUNCED;
-        let is_news = self.resume.is_some() || !self.epoch.fits(epoch, now);
-        if self.announced.is_some_and(|at| now < at + soon) || !is_news {
+        let suggests_restart = self.resume.is_some() || !self.epoch.is_consistent(epoch, now);
+        if self.announced.is_some_and(|at| now < at + soon) || !suggests_restart {
             return;
         }
         self.announced = Some(now);
@@ -33,32 +33,33 @@ impl GatewayCore {
     }
 
     /// Schedules a renewal of all mappings. Other hosts can cause suspicions, so these renewals back off.
-    pub(in super::super) fn handle_doubt(&mut self, doubt: Suspicion, now: Instant) {
-        match doubt {
+    pub(in super::super) fn handle_suspicion(&mut self, suspicion: Suspicion, now: Instant) {
+        match suspicion {
             Suspicion::Unreached(ip) if Some(ip) != self.report.external => return,
-            Suspicion::Unreached(_) => self.on_swept(),
+            Suspicion::Unreached(_) => self.on_lost_early(),
             Suspicion::Relayed | Suspicion::Restarted => {}
         }
         // Relayed peers are common, and must not delay the reaction to better evidence.
-        let spacing = if doubt == Suspicion::Relayed { &mut self.relayed } else { &mut self.restarts };
-        let at = spacing.reaction_to(now);
+        let spacing = if suspicion == Suspicion::Relayed { &mut self.relayed } else { &mut self.restarts };
+        let at = spacing.schedule(now);
         self.renew_all(at, None);
     }
 
     /// Shortens the renewal interval of all mappings, because the gateway has dropped one early and may do so
     /// again.
-    pub(super) fn on_swept(&mut self) {
+    pub(super) fn on_lost_early(&mut self) {
         self.report.ends_early = true;
         for mapping in &mut self.mappings {
-            mapping.trust = limits::PORTMAP_SWEPT;
+            mapping.renewal_limit = limits::PORTMAP_SWEPT;
         }
     }
 
     /// Returns the maximum time until a mapping's next renewal, and lengthens it by an eighth for the one
     /// after.
-    pub(super) fn extend_trust(&mut self, index: usize) -> Duration {
-        let trust = self.mappings[index].trust;
-        self.mappings[index].trust = (trust + trust / 8).min(limits::PORTMAP_LEASE_MAX);
-        trust
+    pub(super) fn next_renewal_limit(&mut self, index: usize) -> Duration {
+        let renewal_limit = self.mappings[index].renewal_limit;
+        self.mappings[index].renewal_limit =
+            (renewal_limit + renewal_limit / 8).min(limits::PORTMAP_LEASE_MAX);
+        renewal_limit
     }
 }

@@ -185,7 +185,7 @@ fn a_closed_port_leads_to_upnp_at_once() {
     assert!(harness.sent().is_empty());
     let (protocol, internal, external, lease) = (Protocol::Udp, 4001, 4001, HOUR);
     assert_eq!(harness.jobs, [upnp::Job::Map { protocol, internal, external, lease }]);
-    let done = upnp::Done::Mapped { external: EXTERNAL, lease, permanent: true, was_swept: false };
+    let done = upnp::Done::Mapped { external: EXTERNAL, lease, permanent: true, was_lost: false };
     harness.core.handle_job(Ok(done), harness.now);
     assert_eq!(harness.mapped(), Some((EXTERNAL, Method::Upnp)));
     assert!(harness.report().permanent);
@@ -211,9 +211,9 @@ fn a_closed_port_leads_to_upnp_at_once() {
 fn a_swept_mapping_is_renewed_often_until_the_gateway_is_trusted_again() {
     let (mut harness, _) = mapped();
     let (start, due) = (harness.now, harness.core.timeout());
-    harness.core.handle_doubt(Suspicion::Unreached(OWN.into()), start);
+    harness.core.handle_suspicion(Suspicion::Unreached(OWN.into()), start);
     assert_eq!(harness.core.timeout(), due, "not an address of this gateway");
-    harness.core.handle_doubt(Suspicion::Unreached(EXTERNAL.ip()), start);
+    harness.core.handle_suspicion(Suspicion::Unreached(EXTERNAL.ip()), start);
     let waits: [Duration; 45] = std::array::from_fn(|_| {
         let waited = harness.wait();
         let renewal = harness.sent_one();
@@ -230,7 +230,7 @@ fn a_relayed_peer_each_second_causes_few_renewals() {
     let mut renewals = 0;
     for second in 1..HOUR {
         harness.now += Duration::from_secs(1);
-        harness.core.handle_doubt(Suspicion::Relayed, harness.now);
+        harness.core.handle_suspicion(Suspicion::Relayed, harness.now);
         harness.core.handle_timeout(harness.now);
         for renewal in harness.sent() {
             harness.grants(&renewal, 1000 + second);
@@ -537,7 +537,7 @@ proptest! {
                 2 if request.len() == 60 => harness.receives(&pcp::response(&request, kind >> 4, number, number, EXTERNAL)),
                 3 => harness.core.handle_unreachable(harness.now),
                 4 => harness.core.handle_announcement(&bytes, harness.now),
-                5 => harness.core.handle_job(Ok(upnp::Done::Mapped { external: EXTERNAL, lease: number, permanent: false, was_swept: false }), harness.now),
+                5 => harness.core.handle_job(Ok(upnp::Done::Mapped { external: EXTERNAL, lease: number, permanent: false, was_lost: false }), harness.now),
                 6 => harness.core.set_wanted(if number % 2 == 0 { &[] } else { &[UDP] }, harness.now),
                 _ => if harness.core.timeout().is_some() { harness.wait(); },
             }

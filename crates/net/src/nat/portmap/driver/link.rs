@@ -30,7 +30,7 @@ pub(super) struct GatewayLink {
     gateway: IpAddr,
     /// The socket for the gateway's SSDP notifications, once UPnP has worked.
     notifications: Option<Receiver>,
-    presence: upnp::Presence,
+    last_notifications: upnp::LastNotifications,
     /// The network in which to search for UPnP.
     network: upnp::Network,
     /// The UPnP service that was found, while no job is using it.
@@ -69,7 +69,7 @@ impl GatewayLink {
             announcements,
             gateway: gateway.ip(),
             notifications: None,
-            presence: upnp::Presence::default(),
+            last_notifications: upnp::LastNotifications::default(),
             network,
             service: None,
             job: None,
@@ -127,8 +127,8 @@ impl GatewayLink {
             return Poll::Ready(());
         }
         if let Some(datagram) = receive(&mut self.notifications, cx, &mut buffer) {
-            if self.presence.is_news(datagram) {
-                self.core.handle_doubt(Suspicion::Restarted, Instant::now());
+            if self.last_notifications.suggests_restart(datagram) {
+                self.core.handle_suspicion(Suspicion::Restarted, Instant::now());
             }
             return Poll::Ready(());
         }

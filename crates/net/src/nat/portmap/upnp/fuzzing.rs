@@ -6,7 +6,7 @@ use super::{
     head,
     http::{self, Url},
     services_of,
-    ssdp::Presence,
+    ssdp::LastNotifications,
     xml,
 };
 use crate::nat::{
@@ -22,14 +22,14 @@ const GATEWAY: ([u8; 4], u16) = ([192, 168, 1, 1], 1900);
 /// If a description leads to too many services, or the same notification is news twice.
 pub fn answer(input: &[u8]) -> bool {
     let is_reply = pcp::decode(input).is_some() | natpmp::decode(input).is_some();
-    let mut presence = Presence::default();
-    let is_news = presence.is_news(input);
+    let mut last_notifications = LastNotifications::default();
+    let suggests_restart = last_notifications.suggests_restart(input);
     let is_goodbye = head::field(input, "NTS").is_none_or(|kind| kind != "ssdp:alive");
-    assert!(is_goodbye || !presence.is_news(input));
+    assert!(is_goodbye || !last_notifications.suggests_restart(input));
     let location = head::field(input, "Location").unwrap_or_else(|| "http://gateway/a/b.xml".into());
     let location = Url::on([192, 168, 1, 2].into(), SocketAddr::from(GATEWAY), &location);
     let (Some(location), Some((response, _))) = (location, http::parse(input)) else {
-        return is_reply || is_news;
+        return is_reply || suggests_restart;
     };
     let services = [false, true].map(|is_ipv6| services_of(&response.body, &location, is_ipv6).len());
     assert!(services.iter().all(|count| *count <= limits::UPNP_CONNECTIONS));

@@ -27,8 +27,8 @@ pub(super) fn status(head: &[u8]) -> Option<u16> {
 pub(super) fn field(head: &[u8], name: &str) -> Option<String> {
     lines(head).skip(1).find_map(|line| {
         let colon = line.iter().position(|byte| *byte == b':')?;
-        let is_it = line[..colon].trim_ascii().eq_ignore_ascii_case(name.as_bytes());
-        is_it.then(|| String::from_utf8_lossy(line[colon + 1..].trim_ascii()).into_owned())
+        let is_match = line[..colon].trim_ascii().eq_ignore_ascii_case(name.as_bytes());
+        is_match.then(|| String::from_utf8_lossy(line[colon + 1..].trim_ascii()).into_owned())
     })
 }
 

@@ -172,7 +172,7 @@ async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
 pub(super) enum Progress {
     Incomplete,
     /// The body has its announced length, but the XML document is incomplete.
-    Long,
+    LengthReached,
     Complete,
 }
 
@@ -188,15 +188,15 @@ pub(super) fn parse(mut bytes: &[u8]) -> Option<(Response, Progress)> {
         }
         let coding = head::field(head, "Transfer-Encoding").unwrap_or_default();
         let length = head::field(head, "Content-Length").and_then(|length| length.parse::<usize>().ok());
-        let (content, is_long) = if coding.to_ascii_lowercase().contains("chunked") {
+        let (content, is_length_reached) = if coding.to_ascii_lowercase().contains("chunked") {
             read_chunks(rest)
         } else {
             (rest.to_vec(), length.is_some_and(|length| rest.len() >= length))
         };
         let body = String::from_utf8_lossy(&content).into_owned();
-        let progress = match (xml::is_complete(&body), is_long) {
+        let progress = match (xml::is_complete(&body), is_length_reached) {
             (true, _) => Progress::Complete,
-            (false, true) => Progress::Long,
+            (false, true) => Progress::LengthReached,
             (false, false) => Progress::Incomplete,
         };
         return Some((Response { status, body }, progress));
@@ -293,20 +293,20 @@ mod tests {
 
     #[test]
     fn a_response_is_complete_when_its_document_is() {
-        use Progress::{Complete, Incomplete, Long};
+        use Progress::{Complete, Incomplete, LengthReached};
 
         let chunks = "Transfer-Encoding: Chunked\r\nContent-Length: 1\r\n\r\n";
         for (text, body, progress) in [
             ("Content-Length: 7\r\n\r\n<a></a>".into(), "<a></a>", Complete),
             ("Content-Length: 99\r\n\r\n<a></a>".into(), "<a></a>", Complete),
             ("\r\n<a></a>\r\n".into(), "<a></a>\r\n", Complete),
-            ("Content-Length: 3\r\n\r\n<a></".into(), "<a></", Long),
-            ("Content-Length: 0\r\n\r\n".into(), "", Long),
+            ("Content-Length: 3\r\n\r\n<a></".into(), "<a></", LengthReached),
+            ("Content-Length: 0\r\n\r\n".into(), "", LengthReached),
             ("Content-Length: -1\r\n\r\n<a>".into(), "<a>", Incomplete),
             (format!("{chunks}3;a=b\r\n<a>\r\n4\r\n</a>\r\n0\r\n\r\n"), "<a></a>", Complete),
             (format!("{chunks}3\n<a>\n4\n</a>"), "<a></a>", Complete),
             (format!("{chunks}3\r\n<a>\r\n9\r\n</a"), "<a></a", Incomplete),
-            (format!("{chunks}2\r\nhi\r\n0\r\n\r\n"), "hi", Long),
+            (format!("{chunks}2\r\nhi\r\n0\r\n\r\n"), "hi", LengthReached),
             (format!("{chunks}ffffffffffffffffffff\r\n"), "", Incomplete),
             (format!("{chunks}<a>\n</a>"), "<a>\n</a>", Complete),
         ] {

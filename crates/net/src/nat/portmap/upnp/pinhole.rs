@@ -46,5 +46,5 @@ pub(super) async fn execute(service: &mut Service, own: IpAddr, job: Job) -> Res
         }
         (Err(error), None) => return Err(error),
     }
-    Ok(Done::Mapped { external: (own, port).into(), lease, permanent: false, was_swept: false })
+    Ok(Done::Mapped { external: (own, port).into(), lease, permanent: false, was_lost: false })
 }

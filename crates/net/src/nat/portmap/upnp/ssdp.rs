@@ -157,12 +157,12 @@ impl Search {
 
 /// The location and the boot ID from the gateway's latest notification of each type (section 1.2).
 #[derive(Default)]
-pub(in super::super) struct Presence([[Option<String>; 2]; SPECIFIC]);
+pub(in super::super) struct LastNotifications([[Option<String>; 2]; SPECIFIC]);
 
-impl Presence {
+impl LastNotifications {
     /// Records a notification, and returns whether it suggests a restart: it is the first one, follows a
     /// goodbye, or differs from all known ones. A gateway may have a description for each version.
-    pub(in super::super) fn is_news(&mut self, datagram: &[u8]) -> bool {
+    pub(in super::super) fn suggests_restart(&mut self, datagram: &[u8]) -> bool {
         let Some(kind) = gateway_type(datagram, "NT") else { return false };
         let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
         // A goodbye has no location.
@@ -170,9 +170,9 @@ impl Presence {
             *self = Self::default();
             return false;
         }
-        let is_news = !self.0.contains(&latest);
+        let suggests_restart = !self.0.contains(&latest);
         self.0[kind] = latest;
-        is_news
+        suggests_restart
     }
 }
 
@@ -207,8 +207,8 @@ mod tests {
 
     #[test]
     fn only_a_changed_notification_of_a_gateway_is_news() {
-        let mut presence = Presence::default();
-        for (kind, fields, is_news) in [
+        let mut last_notifications = LastNotifications::default();
+        for (kind, fields, suggests_restart) in [
             (TARGETS[0], "LOCATION: a", true),
             (TARGETS[2], "LOCATION: a", false),
             ("urn:x:Print:1", "LOCATION: b", false),
@@ -221,7 +221,11 @@ mod tests {
             (TARGETS[1], "LOCATION: c", false),
         ] {
             let datagram = format!("NOTIFY * HTTP/1.1\r\nNT: {kind}\r\n{fields}\r\n\r\n");
-            assert_eq!(presence.is_news(datagram.as_bytes()), is_news, "{datagram}");
+            assert_eq!(
+                last_notifications.suggests_restart(datagram.as_bytes()),
+                suggests_restart,
+                "{datagram}"
+            );
         }
     }
 

@@ -129,7 +129,7 @@ fn gateway(kind: &str, add: Responses) -> FakeGateway {
 
 fn mapped(port: u16, permanent: bool) -> Result<Done, Failure> {
     let external = SocketAddr::from(([198, 51, 100, 7], port));
-    Ok(Done::Mapped { external, lease: 3600, permanent, was_swept: false })
+    Ok(Done::Mapped { external, lease: 3600, permanent, was_lost: false })
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_short_lease_is_replaced_only_after_a_renewal_without_effect() {
     let mut service = None;
     for deletions in [0, 1] {
         let (known, done) = smol::block_on(run(capping.network, service, MAP));
-        assert!(matches!(done, Ok(Done::Mapped { lease: 600, was_swept: false, .. })), "{done:?}");
+        assert!(matches!(done, Ok(Done::Mapped { lease: 600, was_lost: false, .. })), "{done:?}");
         assert_eq!(capping.requests("#DeletePortMapping"), deletions);
         service = known;
     }

@@ -46,9 +46,9 @@ pub(super) struct Findings {
     /// The latest survey of this NAT.
     survey: Option<Survey>,
     /// When the latest survey started, unless it succeeded. This delays a retry.
-    attempted: Option<Instant>,
+    survey_started: Option<Instant>,
     /// The running survey. The verdict is not reported until it finishes.
-    surveying: Option<BoxFuture<'static, Option<Survey>>>,
+    running_survey: Option<BoxFuture<'static, Option<Survey>>>,
     /// Selects the uplink for a survey's sockets.
     uplinks: UplinkTable,
 }
@@ -76,8 +76,8 @@ impl Findings {
             reported: None,
             withheld: None,
             survey: None,
-            attempted: None,
-            surveying: None,
+            survey_started: None,
+            running_survey: None,
             uplinks,
         }
     }
@@ -142,13 +142,13 @@ impl Findings {
         {
             verdict.allocation = Allocation::Block(block);
         }
-        if self.surveying.is_none()
-            && self.attempted.is_none_or(|at| at + limits::SURVEY_RETRY < now)
+        if self.running_survey.is_none()
+            && self.survey_started.is_none_or(|at| at + limits::SURVEY_RETRY < now)
             && self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now)
         {
-            self.surveying = survey::servers(verdict, self.withheld)
+            self.running_survey = survey::servers(verdict, self.withheld)
                 .map(|servers| survey::run(servers, self.uplinks.clone()).boxed());
-            self.attempted = self.surveying.is_some().then_some(now);
+            self.survey_started = self.running_survey.is_some().then_some(now);
         }
         outdated.is_some_and(|survey| survey.block.is_some())
     }
@@ -156,12 +156,12 @@ impl Findings {
     /// Drives the running survey. Ready when it has finished and its result is merged into the latest
     /// verdict.
     pub(super) fn poll_survey(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(surveying) = &mut self.surveying else { return Poll::Pending };
-        let found = std::task::ready!(surveying.poll_unpin(cx));
-        self.surveying = None;
+        let Some(running_survey) = &mut self.running_survey else { return Poll::Pending };
+        let found = std::task::ready!(running_survey.poll_unpin(cx));
+        self.running_survey = None;
         if let (Some(survey), Some(verdict)) = (found, &mut self.latest) {
             self.survey = found;
-            self.attempted = None;
+            self.survey_started = None;
             self.is_unreported = true;
             if self.withheld.is_some() {
                 self.evidence.observe(survey.last);
@@ -182,7 +182,7 @@ impl Findings {
     }
 
     /// Queues the latest verdict to be reported again, if it is still fresh.
-    pub(super) fn repeat(&mut self, now: Instant) {
+    pub(super) fn report_again(&mut self, now: Instant) {
         self.is_unreported |= self.latest.as_ref().is_some_and(|latest| latest.is_fresh(now));
     }
 
@@ -214,7 +214,7 @@ impl Findings {
             self.reported = Some(addr);
         }
         if self.is_unreported
-            && self.surveying.is_none()
+            && self.running_survey.is_none()
             && let Some(verdict) = &self.latest
         {
             events.try_send(Event::Verdict(Box::new(verdict.clone())))?;

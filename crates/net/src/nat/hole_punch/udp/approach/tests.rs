@@ -18,11 +18,11 @@ fn approach(own: Option<Nat>, other: Option<Nat>) -> Approach {
 }
 
 /// The ticks, of 200, at which a step is taken.
-fn ticks(stages: &[(u32, Stage)], is_hidden: bool, step: fn(Steps) -> bool) -> Vec<u32> {
+fn ticks(stages: &[(u32, Stage)], is_port_unknown: bool, step: fn(TickActions) -> bool) -> Vec<u32> {
     let mut schedule = Schedule::default();
     let is_taken = |tick: &u32| {
         stages.iter().filter(|(at, _)| at == tick).for_each(|(_, stage)| schedule.enter(*stage));
-        step(schedule.tick(is_hidden))
+        step(schedule.tick(is_port_unknown))
     };
     (0..200).filter(is_taken).collect()
 }
@@ -47,7 +47,7 @@ fn a_repeated_go_adds_no_dials_and_silence_follows() {
 
 #[test]
 fn a_guess_waits_for_the_dial_that_may_make_it_needless() {
-    let first = |stages, is_hidden| ticks(stages, is_hidden, |steps| steps.guesses)[0];
+    let first = |stages, is_port_unknown| ticks(stages, is_port_unknown, |steps| steps.guesses)[0];
     let (callee, caller) = ([(0, Stage::Go)], [(0, Stage::Open), (0, Stage::Go)]);
     assert_eq!([first(&callee, false), first(&caller, true), first(&callee, true)], [4, 4, 20]);
 }
