@@ -85,7 +85,7 @@ impl RendezvousPoint {
 
     /// Returns the number of unexpired registrations.
     pub fn registrations(&self, now: Instant) -> usize {
-        self.registrations.iter().filter(|one| now < one.until).count()
+        self.registrations.iter().filter(|entry| now < entry.until).count()
     }
 
     /// Returns how many registrations and how many discoveries were rejected by a limit.
@@ -96,7 +96,7 @@ impl RendezvousPoint {
     /// Handles a request, and returns the encoded response, which is empty if none is to be sent. `most` is
     /// the maximum total number of registrations.
     pub fn on_request(&mut self, caller: Caller, bytes: &[u8], most: usize, now: Instant) -> Vec<u8> {
-        self.registrations.retain(|one| now < one.until);
+        self.registrations.retain(|entry| now < entry.until);
         let kind = Fields(bytes).number(1).unwrap_or(REGISTER);
         let request = Fields(Fields(bytes).bytes(kind.saturating_add(2)));
         let mut response = Vec::new();
@@ -137,16 +137,16 @@ impl RendezvousPoint {
         if signer != caller.peer {
             return Err(Rejection::NotAuthorized);
         }
-        let others = || self.registrations.iter().filter(|one| !one.is_of(&caller.peer, namespace));
-        let own = others().filter(|one| one.caller.peer == caller.peer).count();
+        let others = || self.registrations.iter().filter(|entry| !entry.matches(&caller.peer, namespace));
+        let own = others().filter(|entry| entry.caller.peer == caller.peer).count();
         // A renewal from the same address always fits. One from another address needs a slot in that
         // network's share.
-        let has_place = self
+        let has_room = self
             .registrations
             .iter()
-            .any(|one| one.is_of(&caller.peer, namespace) && one.caller.origin == caller.origin)
-            || has_slot(caller.origin, most, others().map(|one| one.caller.origin));
-        if own >= limits::REGISTRATIONS_PER_PEER || !has_place {
+            .any(|entry| entry.matches(&caller.peer, namespace) && entry.caller.origin == caller.origin)
+            || has_slot(caller.origin, most, others().map(|entry| entry.caller.origin));
+        if own >= limits::REGISTRATIONS_PER_PEER || !has_room {
             return Err(Rejection::Unavailable);
         }
         self.remove(&caller.peer, namespace);
@@ -186,18 +186,18 @@ impl RendezvousPoint {
         let mut left = request.number(2).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
         // rust-libp2p rejects a whole response for one record of the other domain.
         let needs_legacy =
-            self.registrations.iter().any(|one| one.caller.peer == caller.peer && one.is_legacy);
-        for one in self.registrations.iter().filter(|one| one.is_legacy || !needs_legacy) {
+            self.registrations.iter().any(|entry| entry.caller.peer == caller.peer && entry.is_legacy);
+        for entry in self.registrations.iter().filter(|entry| entry.is_legacy || !needs_legacy) {
             if left == 0 || response.len() >= limits::DISCOVERY_BYTES {
                 break;
             }
-            if one.number >= next && (namespace.is_empty() || *one.namespace == *namespace) {
+            if entry.number >= next && (namespace.is_empty() || *entry.namespace == *namespace) {
                 write_bytes(
                     response,
                     1,
-                    &register(&one.namespace, &one.record, (one.until - now).as_secs().max(1)),
+                    &register(&entry.namespace, &entry.record, (entry.until - now).as_secs().max(1)),
                 );
-                next = one.number + 1;
+                next = entry.number + 1;
                 left -= 1;
             }
         }
@@ -220,12 +220,12 @@ impl RendezvousPoint {
     }
 
     fn remove(&mut self, peer: &PeerId, namespace: &[u8]) {
-        self.registrations.retain(|one| !one.is_of(peer, namespace));
+        self.registrations.retain(|entry| !entry.matches(peer, namespace));
     }
 }
 
 impl Registration {
-    fn is_of(&self, peer: &PeerId, namespace: &[u8]) -> bool {
+    fn matches(&self, peer: &PeerId, namespace: &[u8]) -> bool {
         self.caller.peer == *peer && *self.namespace == *namespace
     }
 }

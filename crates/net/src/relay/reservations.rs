@@ -153,7 +153,7 @@ impl Reservations {
     }
 
     /// Whether `relay` is a discovered relay for members while another such relay is already in use.
-    fn is_spare(&self, relay: &KnownRelay) -> bool {
+    fn is_redundant(&self, relay: &KnownRelay) -> bool {
         let is_member = |relay: &KnownRelay| relay.is_for_members && relay.named.is_none();
         features::MEMBER_RELAYS
             && is_member(relay)
@@ -209,7 +209,7 @@ impl Reservations {
         let due = self
             .known
             .iter()
-            .filter(|(_, relay)| used < self.wanted && is_due(relay) && !self.is_spare(relay));
+            .filter(|(_, relay)| used < self.wanted && is_due(relay) && !self.is_redundant(relay));
         let (peer, relay) = due.min_by_key(|&(peer, relay)| (relay.named.is_none(), relay.delay, peer))?;
         Some(ReservationAction::Reserve(*peer, relay.addr.clone()))
     }
@@ -239,7 +239,7 @@ impl Reservations {
     pub fn next_timeout(&self) -> Option<Instant> {
         let used = self.used();
         let due = |relay: &KnownRelay| match relay.state {
-            ReservationState::Idle(at) => (used < self.wanted && !self.is_spare(relay)).then_some(at),
+            ReservationState::Idle(at) => (used < self.wanted && !self.is_redundant(relay)).then_some(at),
             ReservationState::Requested(_) => None,
             ReservationState::Held { renew: Renew::At(at), expires, .. } => Some(at.min(expires)),
             ReservationState::Held { renew: Renew::Requested, expires, .. } => Some(expires),

@@ -187,7 +187,7 @@ impl Behaviour {
         self.unread = Some(budget);
     }
 
-    fn on_circuits(&self) {
+    fn update_unread_budget(&self) {
         if let Some(budget) = &self.unread {
             budget.set_circuits(self.quota.circuits());
         }
@@ -290,7 +290,7 @@ impl Behaviour {
     fn offer(&mut self, circuit: CircuitId, source: PeerId, stream: Stream) {
         let Some([_, (target, connection)]) = self.quota.ends(circuit) else { return };
         self.pending.insert(circuit, stream);
-        self.on_circuits();
+        self.update_unread_budget();
         self.notify_handler(target, connection, HandlerCommand::Offer(CircuitOffer { circuit, source }));
         self.report([source, target]);
     }
@@ -310,7 +310,7 @@ impl Behaviour {
     /// error.
     fn close(&mut self, circuit: CircuitId) {
         let Some([source, target]) = self.quota.close(circuit) else { return };
-        self.on_circuits();
+        self.update_unread_budget();
         if let Some(stream) = self.pending.remove(&circuit) {
             let bytes = message::refused(Status::CONNECTION_FAILED);
             self.notify_handler(source.0, source.1, HandlerCommand::Respond(stream, bytes));

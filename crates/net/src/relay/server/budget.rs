@@ -58,7 +58,7 @@ struct Budgets {
 type Account = (Prefix, Standing);
 
 /// Returns how many KiB of a peer are charged as one.
-fn part(standing: Standing) -> u32 {
+fn budget_factor(standing: Standing) -> u32 {
     if standing == Standing::Member { limits::RELAY_MEMBER_PART } else { 1 }
 }
 
@@ -69,7 +69,7 @@ impl Budgets {
 
     /// Takes `kib` from an account's budget. Returns `false`, and takes nothing, if too little is left.
     fn take(&mut self, account: Account, kib: u32, now: Instant) -> bool {
-        let kib = kib.div_ceil(part(account.1));
+        let kib = kib.div_ceil(budget_factor(account.1));
         let used = self.rate.take_many(self.used.get(&account).copied(), kib, now);
         if let Some(used) = used {
             rate_limit::store(&mut self.used, limits::RELAY_OWNERS, account, used);
@@ -164,7 +164,7 @@ impl Meter {
     fn count_at(&mut self, bytes: usize, now: Instant) {
         let Some(account) = self.account else { return };
         // Charge only whole units, and carry over the rest, so that small messages are not rounded up.
-        let unit = part(account.1) as usize * KIB;
+        let unit = budget_factor(account.1) as usize * KIB;
         let all = self.rest + bytes;
         self.rest = all % unit;
         let kib = ((all - self.rest) / KIB) as u32;
