@@ -8,13 +8,35 @@ use std::{
     net::IpAddr,
     sync::{Arc, atomic::AtomicBool},
     task::{Context, Poll, Waker},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libp2p::PeerId;
 use warren_base::{mutex::Mutex, task::wake};
 
 use super::{limits, waiting::wait};
+
+/// Minimum length of a period over which the counters of a connection are compared. It covers several round
+/// trips of any link.
+const GAUGE_PERIOD: Duration = Duration::from_secs(2);
+
+/// Minimum amount of data from which a path is judged, in bytes. Less than two full packets prove nothing.
+const GAUGE_BYTES: u32 = 2000;
+
+/// Number of slow periods in a row after which a trickle is reported. The peer's own probe of the path is
+/// shorter, and must not trigger another probe.
+const GAUGE_TRICKLE_PERIODS: u8 = 5;
+
+/// Longest gap between slow periods that still count as a row. A throttled sender pauses for seconds after
+/// its losses.
+const GAUGE_PAUSE: Duration = Duration::from_secs(8);
+
+/// Extra length of the first period. Handshakes and the MTU search look like symptoms, and the connections
+/// that a peer opens to compare paths close within this time.
+const GAUGE_WARM_UP: Duration = Duration::from_secs(6);
+
+/// Losing more than one byte in this many is a symptom. Bad Wi-Fi loses less.
+const GAUGE_LOSS_PART: u32 = 16;
 
 /// How a connection performs badly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,18 +99,12 @@ pub(super) struct Gauge {
 
 impl Gauge {
     pub(super) fn new(now: Instant) -> Self {
-        Gauge {
-            since: now + limits::GAUGE_WARM_UP,
-            before: [0; _],
-            slow_periods: 0,
-            slow_at: now,
-            is_inbound: false,
-        }
+        Gauge { since: now + GAUGE_WARM_UP, before: [0; _], slow_periods: 0, slow_at: now, is_inbound: false }
     }
 
     /// Whether the current period is long enough for [`Self::end_period`].
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        now >= self.since + limits::GAUGE_PERIOD
+        now >= self.since + GAUGE_PERIOD
     }
 
     /// Whether most of what was sent in this period so far has arrived.
@@ -111,7 +127,7 @@ impl Gauge {
         // numbers of datagrams, because the acknowledgements for the other direction can far outnumber the
         // large datagrams.
         let trickles = |bytes: u32, lost: u32, large: u32| {
-            bytes / seconds >= limits::GAUGE_BYTES
+            bytes / seconds >= GAUGE_BYTES
                 && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
                 && large > bytes / 2
         };
@@ -120,7 +136,7 @@ impl Gauge {
         // While this node sends fast, the many small acknowledgements that it receives hide an inbound
         // trickle.
         let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
-        let continues_row = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
+        let continues_row = (is_low || is_slow || is_hidden) && now <= self.slow_at + GAUGE_PAUSE;
         let slow_periods =
             u8::from(is_slow).saturating_add(if continues_row { self.slow_periods } else { 0 });
         self.since = now;
@@ -132,13 +148,13 @@ impl Gauge {
         }
         // Acknowledgements are not acknowledged, and they may be all that the receiver of a fast flow sends.
         let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;
-        if sent >= limits::GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
+        if sent >= GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
             return Some(Symptom::Void);
         }
-        if slow_periods > 1 && lost > limits::GAUGE_BYTES.max(sent / limits::GAUGE_LOSS_PART) {
+        if slow_periods > 1 && lost > GAUGE_BYTES.max(sent / GAUGE_LOSS_PART) {
             return Some(Symptom::Loss);
         }
-        (is_slow && slow_periods >= limits::GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
+        (is_slow && slow_periods >= GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
     }
 }
 
@@ -152,8 +168,7 @@ mod tests {
         let mut gauge = Gauge { since: start, before: [u32::MAX; _], ..Gauge::new(start) };
         std::array::from_fn(|at| {
             let n = at as u32 + 1;
-            gauge
-                .end_period(period.map(|count| (n * count).wrapping_sub(1)), start + n * limits::GAUGE_PERIOD)
+            gauge.end_period(period.map(|count| (n * count).wrapping_sub(1)), start + n * GAUGE_PERIOD)
         })
     }
 
@@ -200,7 +215,7 @@ mod tests {
         let burst = [139_000, 6500, 0, 138_000, 2900, 11];
         let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {
             counters = std::array::from_fn(|at| counters[at] + period[at]);
-            gauge.end_period(counters, gauge.since + limits::GAUGE_PERIOD)
+            gauge.end_period(counters, gauge.since + GAUGE_PERIOD)
         });
         assert!(matches!(symptoms, [.., None, Some(Symptom::Trickle)]), "{symptoms:?}");
     }
@@ -212,7 +227,7 @@ mod tests {
             let start = gauge.since;
             let read = |n: u32| {
                 let counters = [400, 16_000, 0, 0, 15_000, 0].map(|count| n / every * count);
-                gauge.end_period(counters, start + n * limits::GAUGE_PERIOD)
+                gauge.end_period(counters, start + n * GAUGE_PERIOD)
             };
             assert_eq!((1..60).find_map(read), is_noticed.then_some(Symptom::Trickle));
         }

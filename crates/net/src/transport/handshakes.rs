@@ -32,6 +32,10 @@ use crate::{
     shares::Origin,
 };
 
+/// Maximum number of peers that are remembered as accepting rare keep-alives. The dial that needs an entry
+/// follows within seconds.
+const PATIENT_PEERS: usize = 16;
+
 /// The rate limit for the inbound handshakes of all networks together.
 const TOTAL_RATE: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
 
@@ -97,7 +101,7 @@ impl Handshakes {
         let patient = &mut self.0.lock().patient;
         if let Some(at) = patient.iter().position(|other| *other == peer) {
             patient.remove(at);
-        } else if is_patient && patient.len() == limits::PATIENT_PEERS {
+        } else if is_patient && patient.len() == PATIENT_PEERS {
             patient.remove(0);
         }
         if is_patient {

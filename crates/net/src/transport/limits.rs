@@ -41,17 +41,9 @@ pub const UPLINK_SILENCE: Duration = Duration::from_secs(1);
 /// retransmissions come sooner on any path, and its keep-alive comes later.
 pub const UPLINK_REPEAT: Duration = Duration::from_secs(3);
 
-/// Bytes of queued QUIC datagrams that make a batch. The connection then reports that it is full until it has
-/// sent them all, which gives its streams a turn.
-pub(crate) const CARRIER_BATCH_BYTES: usize = 16 * 1024;
-
 /// Maximum bytes of QUIC datagrams that are queued for one connection to send, or for one tunnel to read. The
 /// oldest are dropped.
 pub(crate) const CARRIER_QUEUE_BYTES: usize = 256 * 1024;
-
-/// Size of quinn-proto's buffer for received datagrams, in bytes. It only has to hold the datagrams of one
-/// packet, because they are taken out at once.
-pub(crate) const CARRIER_PACKET_BYTES: usize = 8 * 1024;
 
 // ---- connections --------------------------------------------------------------------------------
 
@@ -118,10 +110,6 @@ pub const WEBTRANSPORT_REQUEST_BYTES: usize = 4096;
 /// section 6.2).
 pub const WEBTRANSPORT_UNI_STREAMS: u32 = 3;
 
-/// Maximum number of dropped streams in a session that wait for the browser to finish them. They count
-/// against the browser's stream limit.
-pub(crate) const WEBTRANSPORT_LINGERING: usize = 8;
-
 /// Size of the datagram frames that are accepted for WebTransport, in bytes. WebTransport requires support
 /// for them; they are discarded at once.
 pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
@@ -137,10 +125,6 @@ pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
 /// Number of days for which one WebTransport certificate is used. With a day of margin at each end, this
 /// makes the 14 days that browsers accept.
 pub const CERTIFICATE_DAYS: u64 = 12;
-
-/// Number of future certificates whose hashes a browser learns in the handshake, so that it can still connect
-/// after 48 days of absence.
-pub(crate) const CERTIFICATES_AHEAD: u64 = 4;
 
 const _: () = assert!(WEBSOCKET_WRITE_BYTES <= u16::MAX as usize);
 
@@ -200,16 +184,6 @@ pub const TCP_KEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// outage of 6 s, and one of 14 s while it is sending.
 pub const TCP_UNACKED: Duration = Duration::from_secs(14);
 
-/// Maximum number of dead TCP connections that wait to be reset. Beyond that, the oldest are closed in the
-/// orderly way.
-pub(crate) const TCP_GIVEN_UP: usize = 32;
-
-/// Maximum number of unsent bytes that the kernel accepts for a connection (`TCP_NOTSENT_LOWAT`).
-///
-/// The rest waits in the multiplexer, where streams take turns. So a ping waits for two frames rather than
-/// for a whole window, and writes to a slow peer progress as the peer acknowledges them.
-pub(crate) const TCP_UNSENT_BYTES: u32 = 2 * YAMUX_FRAME_BYTES as u32;
-
 /// Size of the buffer for one read from netlink, in bytes. The kernel makes its messages fit; netlink(7)
 /// recommends at least 8192.
 pub const NETLINK_BYTES: usize = 8192;
@@ -229,18 +203,6 @@ const _: () = assert!(TCP_DIAL_TIMEOUT.as_millis() < HANDSHAKE_TIMEOUT.as_millis
 
 // ---- streams ------------------------------------------------------------------------------------
 
-/// Minimum number of bytes that a QUIC bulk stream may write when its writer is woken. That is 13 ms at 10
-/// Mbit/s.
-pub(crate) const BULK_WRITE_BYTES: u64 = 16 * 1024;
-
-/// Writes of at most this many bytes do not wait for the writes of other bulk streams. This lets keystrokes
-/// pass a file transfer.
-pub(crate) const BULK_FEW_BYTES: usize = 1024;
-
-/// How long an ordinary stream that has filled its window loses its priority over bulk streams. It covers a
-/// few round trips through a busy router.
-pub(crate) const BULK_FLOOD: Duration = Duration::from_secs(3);
-
 /// Burst size of the rate limit for the streams that a peer opens on one connection.
 ///
 /// A relay opens one stream for each circuit, and a DHT or a topic that starts opens some tens. A peer that
@@ -251,14 +213,6 @@ pub const STREAM_BURST: u32 = 128;
 /// Interval between new streams once [`STREAM_BURST`] is spent. Honest peers need a few streams a second over
 /// long periods.
 pub const STREAM_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Noise messages of more bytes than this may have to wait for free memory. An envelope or a yamux frame is
-/// always smaller.
-pub(crate) const NOISE_LARGE_BYTES: usize = 2 * YAMUX_FRAME_BYTES;
-
-/// Maximum number of reads of 8 KiB that Noise makes before it yields to other tasks. It is twice as many as
-/// yamux makes, so that honest traffic seldom reaches this bound.
-pub(crate) const NOISE_READS: usize = 2 * YAMUX_READS;
 
 /// Receive window of a yamux stream while half of `UNREAD_BYTES` is used, in bytes.
 pub const YAMUX_WINDOW_CROWDED: u32 = 64 * 1024;
@@ -305,12 +259,6 @@ pub const DNS_SERVERS: usize = 3;
 /// A home router that asks its provider answers within a fraction of a second; two seconds leave room for a lost
 /// datagram on a mobile link, and a dead first server still costs little.
 pub const DNS_TRY_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long late answers are awaited after the last round, as a multiple of [`limits::DNS_TRY_TIMEOUT`]. It
-/// does not apply if `options timeout:N` is set.
-///
-/// A single server then has 8 s. musl gives it 5 s, and glibc 10 s.
-pub(crate) const DNS_LATE: u32 = 2;
 
 /// How often each server is asked, unless `options attempts:N` sets it. This is the default of glibc and
 /// musl.
@@ -411,13 +359,6 @@ pub const QUIC_STREAM_WINDOW: u32 = YAMUX_WINDOW;
 /// window has grown, and leaves some of that window for the other streams.
 pub(crate) const QUIC_BULK_STREAM_WINDOW: u32 = BULK_WINDOW as u32 - QUIC_STREAM_WINDOW;
 
-/// Number of streams that may stay unread without stalling the other streams of the connection. Gossip and a
-/// catch-up can both be waiting for the same disk.
-pub(crate) const QUIC_BACKLOG_STREAMS: usize = 2;
-
-/// Minimum step by which a connection's window grows for unread streams, in bytes. Each step costs a frame.
-pub(crate) const QUIC_BACKLOG_STEP: usize = 64 * 1024;
-
 /// Receive window of a connection without bulk streams, in bytes.
 ///
 /// This is how much a hostile peer can make one connection hold. `UNREAD_BYTES` limits all connections
@@ -457,63 +398,13 @@ pub const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(13);
 /// refresh its NAT mapping.
 pub const QUIC_KEEP_ALIVE_ACCEPTED: Duration = Duration::from_millis(14_500);
 
-/// The idle timeout that signals [`Rhythm::Punched`]. Peers compare the exact value, so it must never change.
-pub(crate) const QUIC_IDLE_PUNCHED: Duration = Duration::from_millis(120_001);
-
-/// The idle timeout that signals [`Rhythm::Metered`]. Peers compare the exact value, so it must never change.
-pub(crate) const QUIC_IDLE_METERED: Duration = Duration::from_millis(120_002);
-
-/// [`limits::QUIC_KEEP_ALIVE`] on a hole-punched path.
-pub(crate) const QUIC_KEEP_ALIVE_PUNCHED: Duration = Duration::from_secs(19);
-
-/// How long a keep-alive on a hole-punched path may stay unanswered. It is chosen so that a dead link is
-/// noticed as soon as with [`limits::QUIC_KEEP_ALIVE`].
-pub(crate) const QUIC_GRACE_PUNCHED: Duration =
-    QUIC_KEEP_ALIVE.saturating_add(QUIC_IDLE).saturating_sub(QUIC_KEEP_ALIVE_PUNCHED);
-
 /// Interval between repeated keep-alives on a hole-punched path, and between the first two knocks of a dial
 /// (see `quic/core/silent.rs`). QUIC's own retransmissions begin with the same pause.
 pub(crate) const QUIC_PING_AGAIN: Duration = Duration::from_secs(1);
 
-// A hole-punched path also survives an outage of half the idle timeout.
-const _: () =
-    assert!(QUIC_GRACE_PUNCHED.as_millis() - QUIC_PING_AGAIN.as_millis() > QUIC_IDLE.as_millis() / 2);
-
-/// Minimum number of round trips that the answer to a keep-alive may take. That is about three probe
-/// timeouts, as RFC 9000, section 10.1, requires.
-pub(crate) const QUIC_GRACE_ROUND_TRIPS: u32 = 6;
-
-/// [`limits::QUIC_KEEP_ALIVE`] on a metered link. A ping and its answer take 133 bytes.
-pub(crate) const QUIC_KEEP_ALIVE_METERED: Duration = Duration::from_secs(100);
-
-/// How long an end of a metered connection sends nothing before it sends a nudge.
-///
-/// The first value suits the many NATs that forget a mapping after 30 s; the fourth nudge would come just
-/// after the ping. The other values are for NATs that turn out to forget after 20, 15 and 10 s.
-pub(crate) const QUIC_NUDGES: [Duration; 4] =
-    [Duration::from_secs(26), Duration::from_secs(18), Duration::from_secs(13), Duration::from_secs(8)];
-
 /// Size of a nudge, the datagram that keeps a NAT mapping open on a metered link, in bytes. Some firewalls
 /// drop an empty datagram.
 pub(crate) const QUIC_NUDGE_BYTES: usize = 1;
-
-const _: () = assert!(QUIC_KEEP_ALIVE_METERED.as_secs() + QUIC_IDLE.as_secs() < QUIC_IDLE_PUNCHED.as_secs());
-
-/// Resolution of the time at which a peer was last heard, so that a fast flow does not update it for each
-/// packet.
-pub(crate) const QUIC_HEARD_STEP: Duration = Duration::from_millis(20);
-
-/// A packet that is sent later than this after the peer's latest packet is assumed to need an answer. A mere
-/// acknowledgement is sent within 25 ms.
-pub(crate) const QUIC_ACKNOWLEDGED: Duration = Duration::from_millis(200);
-
-/// Maximum number of peers that are remembered as accepting rare keep-alives. The dial that needs an entry
-/// follows within seconds.
-pub(crate) const PATIENT_PEERS: usize = 16;
-
-/// Maximum number of addresses of closed connections and unanswered dials that a socket remembers, at 48
-/// bytes each.
-pub(crate) const QUIC_SILENT_ADDRESSES: usize = 32;
 
 /// Number of unanswered dials in a row after which an address counts as silent. They take a minute or more.
 pub(crate) const QUIC_SILENT_DIALS: u32 = 6;
@@ -525,10 +416,6 @@ pub(crate) const QUIC_KNOCKING_DIALS: u32 = 16;
 /// Size of a knock (see `quic/core/silent.rs`), in bytes. The stateless reset that answers it has to be
 /// shorter, and has at least 21 (RFC 9000, section 10.3).
 pub(crate) const QUIC_KNOCK_BYTES: usize = 24;
-
-/// Interval between searches for a larger MTU. On a link with a small MTU, each search loses several full
-/// datagrams.
-pub(crate) const QUIC_MTU_SEARCH: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// Timeout for a QUIC handshake, dialled or accepted. It equals the timeout of a TCP dial.
 pub const QUIC_HANDSHAKE_TIMEOUT: Duration = TCP_DIAL_TIMEOUT;
@@ -552,10 +439,6 @@ pub const QUIC_REPLIES: usize = 32;
 /// With GRO each has room for 64 KiB, which is address space rather than memory: untouched pages cost nothing.
 pub const QUIC_RECEIVE_BUFFERS: usize = 8;
 
-/// Number of receiving system calls for which a new socket has only one buffer. Most sockets are closed
-/// sooner: those of AutoNAT's dials and of hole punches.
-pub(crate) const QUIC_CALLS_OF_ONE_BUFFER: u32 = 100;
-
 /// Maximum number of receiving system calls before the driver does other work.
 ///
 /// Without GRO, four full calls return 32 datagrams, which take a router about a millisecond to decrypt.
@@ -565,30 +448,10 @@ pub const QUIC_RECEIVE_CALLS: usize = 4;
 /// [`QUIC_SEGMENTS`] datagrams.
 pub const QUIC_SEND_CALLS: usize = 16;
 
-/// A system call that moves at least this many bytes indicates a transfer. It is more than a handshake or a
-/// usual message.
-pub(crate) const QUIC_BUSY_BYTES: usize = 4096;
-
-/// Number of driver turns without a call of [`QUIC_BUSY_BYTES`] after which a transfer counts as over. Some
-/// turns of a transfer handle only an acknowledgement.
-pub(crate) const QUIC_BUSY_TURNS: u8 = 8;
-
-/// Number of packets for which a slow machine asks for one acknowledgement, instead of the usual two. It
-/// equals the smallest burst of pacing.
-pub(crate) const QUIC_ACK_PACKETS: u32 = 10;
-
-/// How long a slow machine lets its peer delay the acknowledgement of fewer packets. It is half of the
-/// shortest queueing delay that congestion control aims at.
-pub(crate) const QUIC_ACK_DELAY: Duration = Duration::from_millis(2);
-
 /// Maximum number of datagrams of one connection in one sending system call.
 ///
 /// This many fit the 64 KiB that the kernel accepts. Pacing allows such a burst only above 200 Mbit/s.
 pub const QUIC_SEGMENTS: usize = 44;
-
-/// Size of the kernel's receive buffer for a socket, in bytes. With the usual 208 kB, a node that is busy for
-/// 10 ms loses packets at 100 Mbit/s.
-pub(crate) const QUIC_SOCKET_BYTES: usize = 1024 * 1024;
 
 /// Number of receive errors in a row after which a socket pauses.
 ///
@@ -634,43 +497,11 @@ const _: () = assert!(QUIC_RETRY_ABOVE < QUIC_HALF_OPEN && QUIC_HALF_OPEN <= PEN
 
 const _: () = assert!(PUNCH_TIMEOUT.as_millis() < QUIC_HANDSHAKE_TIMEOUT.as_millis());
 
-// ---- judging paths, and the proxy ---------------------------------------------------------------
+// ---- judging paths ------------------------------------------------------------------------------
 
 /// Rate below which a path may be worth replacing, in bytes per second (256 kbit/s).
 pub const SLOW_RATE: u32 = 32_000;
 
-/// Minimum length of a period over which the counters of a connection are compared. It covers several round
-/// trips of any link.
-pub(crate) const GAUGE_PERIOD: Duration = Duration::from_secs(2);
-
-/// Minimum amount of data from which a path is judged, in bytes. Less than two full packets prove nothing.
-pub(crate) const GAUGE_BYTES: u32 = 2000;
-
-/// Datagrams of at least this many bytes show that data is waiting, since a sender with a backlog fills them
-/// to within a few bytes of its MTU. Acknowledgements, chat messages and keystrokes make smaller datagrams.
-pub(crate) const LARGE_DATAGRAM_BYTES: usize = 1100;
-
 /// Size of a full datagram at QUIC's minimum MTU (RFC 9000, section 14), in bytes. A path that drops such
 /// datagrams is of no use.
 pub(crate) const FULL_DATAGRAM_BYTES: usize = 1200;
-
-/// Number of slow periods in a row after which a trickle is reported. The peer's own probe of the path is
-/// shorter, and must not trigger another probe.
-pub(crate) const GAUGE_TRICKLE_PERIODS: u8 = 5;
-
-/// Longest gap between slow periods that still count as a row. A throttled sender pauses for seconds after
-/// its losses.
-pub(crate) const GAUGE_PAUSE: Duration = Duration::from_secs(8);
-
-/// Extra length of the first period. Handshakes and the MTU search look like symptoms, and the connections
-/// that a peer opens to compare paths close within this time.
-pub(crate) const GAUGE_WARM_UP: Duration = Duration::from_secs(6);
-
-/// Losing more than one byte in this many is a symptom. Bad Wi-Fi loses less.
-pub(crate) const GAUGE_LOSS_PART: u32 = 16;
-
-/// Timeout for connecting to one address of a proxy. It allows three SYN packets.
-pub(crate) const PROXY_CONNECT: Duration = Duration::from_secs(4);
-
-/// Maximum size of the header of a proxy's response, in bytes. Web servers have the same limit.
-pub(crate) const PROXY_HEAD_BYTES: usize = 8 * 1024;

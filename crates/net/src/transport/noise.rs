@@ -25,6 +25,10 @@ use libp2p::{
 use self::growth::Growth;
 use super::{Unsecured, limits};
 
+/// Maximum number of reads of 8 KiB that Noise makes before it yields to other tasks. It is twice as many as
+/// yamux makes, so that honest traffic seldom reaches this bound.
+const NOISE_READS: usize = 2 * limits::YAMUX_READS;
+
 pub(super) const PROTOCOL: &str = "/noise";
 
 /// Authenticates the peer, and returns it with the encrypted stream.
@@ -62,7 +66,7 @@ struct Yielding {
 impl AsyncRead for Yielding {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         std::task::ready!(self.growth.poll_allowed(cx));
-        let read = if self.reads < limits::NOISE_READS {
+        let read = if self.reads < NOISE_READS {
             Pin::new(&mut self.io).poll_read(cx, buf)
         } else {
             cx.waker().wake_by_ref();

@@ -8,6 +8,7 @@ use std::{
     fmt, io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::{AsyncReadExt, AsyncWriteExt};
@@ -17,12 +18,18 @@ use warren_base::{
     spelling::{self, decode_percent},
 };
 
-use super::{Unsecured, dns, egress::UplinkTable, limits, tcp};
+use super::{Unsecured, dns, egress::UplinkTable, tcp};
 use crate::{
     features,
     scope::{self, Prefix},
     server_name::ServerName,
 };
+
+/// Timeout for connecting to one address of a proxy. It allows three SYN packets.
+const PROXY_CONNECT: Duration = Duration::from_secs(4);
+
+/// Maximum size of the header of a proxy's response, in bytes. Web servers have the same limit.
+const PROXY_HEAD_BYTES: usize = 8 * 1024;
 
 /// Whether this build can use a proxy. The smallest builds, which lack QUIC, have no room for it.
 pub(crate) const IS_BUILT: bool = features::QUIC;
@@ -97,8 +104,7 @@ impl Proxy {
         };
         let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
         for ip in ips {
-            stream =
-                tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT, &uplinks).await;
+            stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), PROXY_CONNECT, &uplinks).await;
             if stream.is_ok() {
                 break;
             }
@@ -118,11 +124,11 @@ impl Proxy {
 pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
     let mut head = Vec::new();
     let mut byte = [0];
-    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < limits::PROXY_HEAD_BYTES {
+    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < PROXY_HEAD_BYTES {
         stream.read_exact(&mut byte).await?;
         head.push(byte[0]);
     }
-    let is_http = head.starts_with(b"HTTP/1.") && head.len() < limits::PROXY_HEAD_BYTES;
+    let is_http = head.starts_with(b"HTTP/1.") && head.len() < PROXY_HEAD_BYTES;
     let status: Option<u16> = if is_http {
         head.get(9..12).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok())
     } else {

@@ -31,6 +31,12 @@ use crate::{
     transport::{limits, readiness::Polled, tcp},
 };
 
+/// How long late answers are awaited after the last round, as a multiple of [`limits::DNS_TRY_TIMEOUT`]. It
+/// does not apply if `options timeout:N` is set.
+///
+/// A single server then has 8 s. musl gives it 5 s, and glibc 10 s.
+const DNS_LATE: u32 = 2;
+
 /// The IP family of the requested addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Family {
@@ -155,7 +161,7 @@ impl Resolver {
             Query::new(random_id(), name, kind).ok_or_else(|| LookupError::BadName { name: owned() })?;
         let limit = conf.timeout.unwrap_or(self.config.try_timeout);
         let count = conf.servers.len();
-        let late = if conf.timeout.is_some() { Duration::ZERO } else { limit * limits::DNS_LATE };
+        let late = if conf.timeout.is_some() { Duration::ZERO } else { limit * DNS_LATE };
         let left = |end: Instant| end.min(until).saturating_duration_since(Instant::now());
         let mut failure = LookupError::TimedOut { name: owned() };
         let mut exchanges: [Option<Exchange>; limits::DNS_SERVERS] = Default::default();

@@ -10,7 +10,7 @@ use super::{
     socket::dump,
 };
 
-/// What an interface is used for. The variants are sorted by importance, the most important first.
+/// The use of an interface. The variants are sorted by importance, the most important first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LinkUse {
     /// The interface leads to a gateway, such as a home's router.

@@ -14,7 +14,11 @@ use warren_base::{
     memory::{self, Usage, limits::RETRY},
 };
 
-use crate::transport::limits::NOISE_LARGE_BYTES;
+use crate::transport::limits;
+
+/// Noise messages of more bytes than this may have to wait for free memory. An envelope or a yamux frame is
+/// always smaller.
+const NOISE_LARGE_BYTES: usize = 2 * limits::YAMUX_FRAME_BYTES;
 
 /// Parses the two-byte lengths in front of the received messages, to notice when Noise's buffer is about to
 /// grow.

@@ -62,13 +62,13 @@ fn a_peer_with_another_prologue_is_refused() {
 #[test]
 fn a_peer_that_never_pauses_lets_other_tasks_run() {
     let mut stream = Yielding {
-        io: Unsecured::new(Cursor::new(vec![0; 3 * limits::NOISE_READS])),
+        io: Unsecured::new(Cursor::new(vec![0; 3 * NOISE_READS])),
         reads: 0,
         growth: Default::default(),
     };
     for _ in 0..2 {
         let reads = std::iter::from_fn(|| stream.read(&mut [0]).now_or_never());
-        assert_eq!(reads.take(2 * limits::NOISE_READS).count(), limits::NOISE_READS);
+        assert_eq!(reads.take(2 * NOISE_READS).count(), NOISE_READS);
     }
 }
 

@@ -28,6 +28,22 @@ use crate::{
     unread::Budget,
 };
 
+/// Size of quinn-proto's buffer for received datagrams, in bytes. It only has to hold the datagrams of one
+/// packet, because they are taken out at once.
+const CARRIER_PACKET_BYTES: usize = 8 * 1024;
+
+/// Interval between searches for a larger MTU. On a link with a small MTU, each search loses several full
+/// datagrams.
+const QUIC_MTU_SEARCH: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// Number of packets for which a slow machine asks for one acknowledgement, instead of the usual two. It
+/// equals the smallest burst of pacing.
+const QUIC_ACK_PACKETS: u32 = 10;
+
+/// How long a slow machine lets its peer delay the acknowledgement of fewer packets. It is half of the
+/// shortest queueing delay that congestion control aims at.
+const QUIC_ACK_DELAY: Duration = Duration::from_millis(2);
+
 /// Number of round trips after which a packet counts as lost if later packets have arrived, however many
 /// those are.
 ///
@@ -125,12 +141,12 @@ impl fmt::Debug for Setup {
 pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast: bool) -> TransportConfig {
     let mut config = TransportConfig::default();
     let mut mtu_search = MtuDiscoveryConfig::default();
-    mtu_search.interval(limits::QUIC_MTU_SEARCH);
+    mtu_search.interval(QUIC_MTU_SEARCH);
     config
         .max_concurrent_bidi_streams(limits::QUIC_STREAMS.into())
         // libp2p uses no unidirectional streams. Datagrams are for forwarded UDP ports.
         .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .datagram_receive_buffer_size(features::DATAGRAMS.then_some(limits::CARRIER_PACKET_BYTES))
+        .datagram_receive_buffer_size(features::DATAGRAMS.then_some(CARRIER_PACKET_BYTES))
         .datagram_send_buffer_size(limits::CARRIER_QUEUE_BYTES)
         .stream_receive_window(stream_window().into())
         .receive_window(limits::QUIC_WINDOW.into())
@@ -161,9 +177,7 @@ pub(super) fn stream_window() -> u32 {
 /// packets that it acknowledges.
 fn few_acknowledgements() -> AckFrequencyConfig {
     let mut config = AckFrequencyConfig::default();
-    config
-        .ack_eliciting_threshold((limits::QUIC_ACK_PACKETS - 1).into())
-        .max_ack_delay(Some(limits::QUIC_ACK_DELAY));
+    config.ack_eliciting_threshold((QUIC_ACK_PACKETS - 1).into()).max_ack_delay(Some(QUIC_ACK_DELAY));
     config
 }
 
@@ -184,7 +198,7 @@ fn server_config(
         transport
             .max_concurrent_uni_streams(limits::WEBTRANSPORT_UNI_STREAMS.into())
             .datagram_receive_buffer_size(Some(
-                limits::WEBTRANSPORT_DATAGRAM_BYTES.max(limits::CARRIER_PACKET_BYTES),
+                limits::WEBTRANSPORT_DATAGRAM_BYTES.max(CARRIER_PACKET_BYTES),
             ));
     }
     let time_source: Arc<TokenClock> = Arc::clone(&keys.token_clock);

@@ -20,6 +20,14 @@ use super::{
 };
 use crate::{features, transport::limits};
 
+/// A system call that moves at least this many bytes indicates a transfer. It is more than a handshake or a
+/// usual message.
+const QUIC_BUSY_BYTES: usize = 4096;
+
+/// Number of driver turns without a call of [`QUIC_BUSY_BYTES`] after which a transfer counts as over. Some
+/// turns of a transfer handle only an acknowledgement.
+const QUIC_BUSY_TURNS: u8 = 8;
+
 /// The future that does all I/O of a QUIC transport.
 ///
 /// It has to run as a task beside the swarm for as long as the transport is used. It completes when the
@@ -110,8 +118,8 @@ impl EndpointDriver {
                     None => state.core.handle_datagram(now, meta, bytes),
                 }
             });
-            if size >= limits::QUIC_BUSY_BYTES {
-                self.busy_turns = limits::QUIC_BUSY_TURNS;
+            if size >= QUIC_BUSY_BYTES {
+                self.busy_turns = QUIC_BUSY_TURNS;
             }
             match polled {
                 Poll::Pending => return false,
@@ -146,8 +154,8 @@ impl EndpointDriver {
             if socket.poll_send(cx, transmit, &self.sending).is_pending() {
                 return false;
             }
-            if transmit.size >= limits::QUIC_BUSY_BYTES {
-                self.busy_turns = limits::QUIC_BUSY_TURNS;
+            if transmit.size >= QUIC_BUSY_BYTES {
+                self.busy_turns = QUIC_BUSY_TURNS;
             }
             self.unsent = None;
         }

@@ -15,6 +15,50 @@ use std::time::{Duration, Instant};
 
 use crate::{features, transport::limits};
 
+/// The idle timeout that signals [`Rhythm::Punched`]. Peers compare the exact value, so it must never change.
+const QUIC_IDLE_PUNCHED: Duration = Duration::from_millis(120_001);
+
+/// The idle timeout that signals [`Rhythm::Metered`]. Peers compare the exact value, so it must never change.
+const QUIC_IDLE_METERED: Duration = Duration::from_millis(120_002);
+
+/// [`limits::QUIC_KEEP_ALIVE`] on a hole-punched path.
+pub(super) const QUIC_KEEP_ALIVE_PUNCHED: Duration = Duration::from_secs(19);
+
+/// How long a keep-alive on a hole-punched path may stay unanswered. It is chosen so that a dead link is
+/// noticed as soon as with [`limits::QUIC_KEEP_ALIVE`].
+const QUIC_GRACE_PUNCHED: Duration =
+    limits::QUIC_KEEP_ALIVE.saturating_add(limits::QUIC_IDLE).saturating_sub(QUIC_KEEP_ALIVE_PUNCHED);
+
+// A hole-punched path also survives an outage of half the idle timeout.
+const _: () = assert!(
+    QUIC_GRACE_PUNCHED.as_millis() - limits::QUIC_PING_AGAIN.as_millis() > limits::QUIC_IDLE.as_millis() / 2
+);
+
+/// Minimum number of round trips that the answer to a keep-alive may take. That is about three probe
+/// timeouts, as RFC 9000, section 10.1, requires.
+const QUIC_GRACE_ROUND_TRIPS: u32 = 6;
+
+/// [`limits::QUIC_KEEP_ALIVE`] on a metered link. A ping and its answer take 133 bytes.
+const QUIC_KEEP_ALIVE_METERED: Duration = Duration::from_secs(100);
+
+/// How long an end of a metered connection sends nothing before it sends a nudge.
+///
+/// The first value suits the many NATs that forget a mapping after 30 s; the fourth nudge would come just
+/// after the ping. The other values are for NATs that turn out to forget after 20, 15 and 10 s.
+const QUIC_NUDGES: [Duration; 4] =
+    [Duration::from_secs(26), Duration::from_secs(18), Duration::from_secs(13), Duration::from_secs(8)];
+
+const _: () =
+    assert!(QUIC_KEEP_ALIVE_METERED.as_secs() + limits::QUIC_IDLE.as_secs() < QUIC_IDLE_PUNCHED.as_secs());
+
+/// Resolution of the time at which a peer was last heard, so that a fast flow does not update it for each
+/// packet.
+const QUIC_HEARD_STEP: Duration = Duration::from_millis(20);
+
+/// A packet that is sent later than this after the peer's latest packet is assumed to need an answer. A mere
+/// acknowledgement is sent within 25 ms.
+const QUIC_ACKNOWLEDGED: Duration = Duration::from_millis(200);
+
 /// A keep-alive schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rhythm {
@@ -33,8 +77,8 @@ impl Rhythm {
     pub(super) const fn offer(self) -> Duration {
         match self {
             Rhythm::Usual => limits::QUIC_IDLE,
-            Rhythm::Punched => limits::QUIC_IDLE_PUNCHED,
-            Rhythm::Metered => limits::QUIC_IDLE_METERED,
+            Rhythm::Punched => QUIC_IDLE_PUNCHED,
+            Rhythm::Metered => QUIC_IDLE_METERED,
         }
     }
 
@@ -103,10 +147,8 @@ impl KeepAlive {
         let patience = if may_be_browser { limits::WEBTRANSPORT_IDLE } else { limits::QUIC_IDLE };
         let (mut interval, grace, repeat) = match rhythm {
             Rhythm::Usual => (limits::QUIC_KEEP_ALIVE, patience, patience),
-            Rhythm::Punched => {
-                (limits::QUIC_KEEP_ALIVE_PUNCHED, limits::QUIC_GRACE_PUNCHED, limits::QUIC_PING_AGAIN)
-            }
-            Rhythm::Metered => (limits::QUIC_KEEP_ALIVE_METERED, patience, patience),
+            Rhythm::Punched => (QUIC_KEEP_ALIVE_PUNCHED, QUIC_GRACE_PUNCHED, limits::QUIC_PING_AGAIN),
+            Rhythm::Metered => (QUIC_KEEP_ALIVE_METERED, patience, patience),
         };
         if !is_dialler {
             interval += const { limits::QUIC_KEEP_ALIVE_ACCEPTED.saturating_sub(limits::QUIC_KEEP_ALIVE) };
@@ -117,7 +159,7 @@ impl KeepAlive {
             grace,
             patience,
             repeat,
-            nudges: if has_nat && rhythm == Rhythm::Metered { &limits::QUIC_NUDGES } else { &[] },
+            nudges: if has_nat && rhythm == Rhythm::Metered { &QUIC_NUDGES } else { &[] },
             trial: if is_dialler { Trial::Due } else { Trial::Impossible },
             heard: now,
             sent: now,
@@ -128,7 +170,7 @@ impl KeepAlive {
 
     /// Whether a packet that arrives now is worth a call of [`Self::on_heard`].
     pub(super) fn is_update_due(&self, now: Instant) -> bool {
-        now >= self.heard + limits::QUIC_HEARD_STEP
+        now >= self.heard + QUIC_HEARD_STEP
     }
 
     /// Restarts the timers because an authentic packet has arrived.
@@ -153,7 +195,7 @@ impl KeepAlive {
     /// moves closer.
     pub(super) fn on_sent(&mut self, now: Instant) {
         self.sent = now;
-        if now >= self.heard + limits::QUIC_ACKNOWLEDGED && now + self.patience < self.end {
+        if now >= self.heard + QUIC_ACKNOWLEDGED && now + self.patience < self.end {
             self.end = now + self.patience;
             // On a busy machine the packet may be a late acknowledgement after all, which gets no answer. So
             // a ping is sent before the deadline.
@@ -187,6 +229,6 @@ impl KeepAlive {
 
     /// Returns when the connection counts as lost. That is later on a link whose round trips take seconds.
     fn end(&self, rtt: Duration) -> Instant {
-        self.end + (limits::QUIC_GRACE_ROUND_TRIPS * rtt).saturating_sub(self.grace)
+        self.end + (QUIC_GRACE_ROUND_TRIPS * rtt).saturating_sub(self.grace)
     }
 }

@@ -25,6 +25,14 @@ use crate::transport::{
     readiness::Polled,
 };
 
+/// Number of receiving system calls for which a new socket has only one buffer. Most sockets are closed
+/// sooner: those of AutoNAT's dials and of hole punches.
+const QUIC_CALLS_OF_ONE_BUFFER: u32 = 100;
+
+/// Size of the kernel's receive buffer for a socket, in bytes. With the usual 208 kB, a node that is busy for
+/// 10 ms loses packets at 100 Mbit/s.
+const QUIC_SOCKET_BYTES: usize = 1024 * 1024;
+
 /// Size of a receive buffer without GRO, in bytes. No datagram in an Ethernet frame is larger.
 const DATAGRAM_BYTES: usize = 1500;
 
@@ -77,9 +85,8 @@ impl Socket {
         }
         // The kernel grants at most `net.core.rmem_max`. An error is ignored, since a smaller buffer only
         // loses more packets.
-        let _ = socket.set_recv_buffer_size(
-            limits::QUIC_SOCKET_BYTES.min(memory::budget() / memory::limits::BUFFER_PART),
-        );
+        let _ = socket
+            .set_recv_buffer_size(QUIC_SOCKET_BYTES.min(memory::budget() / memory::limits::BUFFER_PART));
         socket.bind(&addr.into())?;
         Self::from_udp(socket.into(), uplinks)
     }
@@ -236,7 +243,7 @@ impl Receiver {
         let each = if socket.state.gro_segments() > 1 { MERGED_BYTES } else { DATAGRAM_BYTES };
         Receiver {
             buffers: vec![0; each].into(),
-            calls_until_all_buffers: limits::QUIC_CALLS_OF_ONE_BUFFER,
+            calls_until_all_buffers: QUIC_CALLS_OF_ONE_BUFFER,
             each,
             metas: [RecvMeta::default(); limits::QUIC_RECEIVE_BUFFERS],
         }

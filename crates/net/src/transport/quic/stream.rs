@@ -15,7 +15,11 @@ use quinn_proto::StreamId;
 use warren_base::mutex::Mutex;
 
 use super::{Error, core::ConnectionState, endpoint::ConnectionRef};
-use crate::{features, transport::limits, unread::bulk};
+use crate::{features, unread::bulk};
+
+/// Maximum number of dropped streams in a session that wait for the browser to finish them. They count
+/// against the browser's stream limit.
+const WEBTRANSPORT_LINGERING: usize = 8;
 
 /// A stream of a QUIC connection.
 ///
@@ -170,7 +174,7 @@ impl Lingering {
         streams.push(stream);
         let cx = &mut Context::from_waker(Waker::noop());
         streams.retain_mut(|stream| Pin::new(stream).poll_read(cx, &mut [0]).is_pending());
-        if streams.len() > limits::WEBTRANSPORT_LINGERING {
+        if streams.len() > WEBTRANSPORT_LINGERING {
             streams.remove(0);
         }
     }

@@ -23,6 +23,10 @@ use warren_base::{hash::sha256, mutex::Mutex};
 use super::tls;
 use crate::transport::{handshakes::Handshakes, limits, noise};
 
+/// Number of future certificates whose hashes a browser learns in the handshake, so that it can still connect
+/// after 48 days of absence.
+const CERTIFICATES_AHEAD: u64 = 4;
+
 pub(super) const ALPN: &[u8] = b"h3";
 
 /// The multihash code of SHA-256.
@@ -94,7 +98,7 @@ impl WebTransport {
             .with(Protocol::Certhash(present))
             .with(Protocol::Certhash(next));
         let mut confirmed = HashSet::from([before, present, next]);
-        for ahead in 2..=limits::CERTIFICATES_AHEAD {
+        for ahead in 2..=CERTIFICATES_AHEAD {
             confirmed.insert(self.certificate(number + ahead)?.1);
         }
         let noise = noise::Config::new(&self.key).ok()?.with_webtransport_certhashes(confirmed);

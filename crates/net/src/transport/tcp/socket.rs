@@ -17,6 +17,12 @@ use crate::{
     unspecified,
 };
 
+/// Maximum number of unsent bytes that the kernel accepts for a connection (`TCP_NOTSENT_LOWAT`).
+///
+/// The rest waits in the multiplexer, where streams take turns. So a ping waits for two frames rather than
+/// for a whole window, and writes to a slow peer progress as the peer acknowledges them.
+const TCP_UNSENT_BYTES: u32 = 2 * limits::YAMUX_FRAME_BYTES as u32;
+
 /// Opens a non-blocking listening socket.
 ///
 /// `shared` means that another listener of this transport has the port already. Otherwise the port must be
@@ -86,7 +92,7 @@ fn new(addr: SocketAddr) -> io::Result<Socket> {
     // The multiplexer writes whole frames; delaying them has no benefit.
     socket.set_tcp_nodelay(true)?;
     // A kernel without this option only buffers more.
-    let _ = socket.set_tcp_notsent_lowat(limits::TCP_UNSENT_BYTES);
+    let _ = socket.set_tcp_notsent_lowat(TCP_UNSENT_BYTES);
     // These options detect dead links. With `TCP_USER_TIMEOUT`, the kernel goes by time and not by the number
     // of unanswered keep-alives.
     let keepalive =

@@ -28,6 +28,10 @@ use crate::{
     },
 };
 
+/// Maximum number of dead TCP connections that wait to be reset. Beyond that, the oldest are closed in the
+/// orderly way.
+const TCP_GIVEN_UP: usize = 32;
+
 /// A shared list of the remote addresses of connections that a node considers dead and has not dropped yet,
 /// the oldest first.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +46,7 @@ impl GivenUp {
     pub fn add(&self, addr: &Multiaddr) {
         let mut given_up = self.0.lock();
         if !scope::is_circuit(addr) && !scope::is_quic(addr) {
-            if given_up.len() == limits::TCP_GIVEN_UP {
+            if given_up.len() == TCP_GIVEN_UP {
                 given_up.remove(0);
             }
             given_up.push(addr.clone());

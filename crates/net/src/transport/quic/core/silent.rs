@@ -13,6 +13,10 @@ use std::{net::SocketAddr, time::Instant};
 use super::filter::ID_BYTES;
 use crate::transport::limits;
 
+/// Maximum number of addresses of closed connections and unanswered dials that a socket remembers, at 48
+/// bytes each.
+const QUIC_SILENT_ADDRESSES: usize = 32;
+
 /// The start of a knock: a short packet header, up to the end of the connection ID.
 pub(super) type KnockHeader = [u8; 1 + ID_BYTES];
 
@@ -28,7 +32,7 @@ struct Address {
     misses: u32,
 }
 
-/// What a dial may send until the address answers.
+/// A limit on what a dial may send until the address answers.
 #[derive(Clone, Copy)]
 pub(super) enum Restraint {
     /// The first datagram of the handshake, without retransmissions.
@@ -58,7 +62,7 @@ impl SilentAddresses {
         let mut address = known.unwrap_or(Address { remote, knock_header, misses: 0 });
         address.knock_header = knock_header.or(address.knock_header);
         address.misses = address.misses.wrapping_add(is_unanswered.into());
-        if self.0.len() == limits::QUIC_SILENT_ADDRESSES {
+        if self.0.len() == QUIC_SILENT_ADDRESSES {
             self.0.remove(0);
         }
         self.0.push(address);

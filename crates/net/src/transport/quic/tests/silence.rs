@@ -5,7 +5,7 @@ use std::time::Duration;
 use quinn_proto::ConnectionError;
 
 use super::{
-    super::core::Id,
+    super::{core::Id, rhythm::QUIC_KEEP_ALIVE_PUNCHED},
     pair::{CLEAN, DELAY, Datagram, Pair},
 };
 use crate::{tests::DEAD_LINK, transport::limits};
@@ -121,7 +121,7 @@ fn a_metered_sender_notices_a_dead_link_as_soon_as_any() {
 
 #[test]
 fn a_punched_path_survives_an_outage_whenever_that_begins() {
-    for step in 0..2 * limits::QUIC_KEEP_ALIVE_PUNCHED.as_secs() as u32 {
+    for step in 0..2 * QUIC_KEEP_ALIVE_PUNCHED.as_secs() as u32 {
         let (mut pair, client, server) = connected(punched);
         pair.pass(step * SECOND / 2);
         pair.filter = |_| false;

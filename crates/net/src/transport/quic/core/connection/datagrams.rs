@@ -12,6 +12,10 @@ use std::{
 use super::ConnectionState;
 use crate::transport::limits;
 
+/// Bytes of queued QUIC datagrams that make a batch. The connection then reports that it is full until it has
+/// sent them all, which gives its streams a turn.
+const CARRIER_BATCH_BYTES: usize = 16 * 1024;
+
 type Receiver = Box<dyn Fn(&[u8]) + Send>;
 
 /// The datagram state of a connection.
@@ -48,7 +52,7 @@ impl ConnectionState {
 
     /// Whether a full batch waits to be sent. If so, the task is woken when the batch is sent.
     pub(in crate::transport::quic) fn is_full_of_datagrams(&mut self, cx: &Context<'_>) -> bool {
-        let is_full = !self.unreliable.senders.is_empty() || self.queued() >= limits::CARRIER_BATCH_BYTES;
+        let is_full = !self.unreliable.senders.is_empty() || self.queued() >= CARRIER_BATCH_BYTES;
         if is_full && !self.unreliable.senders.iter().any(|waker| waker.will_wake(cx.waker())) {
             self.unreliable.senders.push(cx.waker().clone());
         }

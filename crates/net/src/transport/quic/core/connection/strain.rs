@@ -17,9 +17,13 @@ use quinn_proto::{ConnectionError, Transmit};
 use super::ConnectionState;
 use crate::transport::{
     gauge::{Gauge, Strain, Strains, Symptom},
-    limits::{FULL_DATAGRAM_BYTES, LARGE_DATAGRAM_BYTES},
+    limits::FULL_DATAGRAM_BYTES,
     quic::congestion::Congestion,
 };
+
+/// Datagrams of at least this many bytes show that data is waiting, since a sender with a backlog fills them
+/// to within a few bytes of its MTU. Acknowledgements, chat messages and keystrokes make smaller datagrams.
+const LARGE_DATAGRAM_BYTES: usize = 1100;
 
 /// The gauge of one connection, with the counters that quinn-proto does not keep.
 pub(super) struct PathMonitor {

@@ -8,7 +8,7 @@
 //! and stall all other streams. So that window grows by such a *backlog*, until the stream's own window stops
 //! the sender.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quinn_proto::{Side, StreamId, VarInt, WriteError};
 use warren_base::{
@@ -22,6 +22,25 @@ use crate::{
     transport::{limits, quic::config::stream_window},
     unread::{Share, bulk::Demand},
 };
+
+/// Minimum number of bytes that a QUIC bulk stream may write when its writer is woken. That is 13 ms at 10
+/// Mbit/s.
+const BULK_WRITE_BYTES: u64 = 16 * 1024;
+
+/// Writes of at most this many bytes do not wait for the writes of other bulk streams. This lets keystrokes
+/// pass a file transfer.
+const BULK_FEW_BYTES: usize = 1024;
+
+/// How long an ordinary stream that has filled its window loses its priority over bulk streams. It covers a
+/// few round trips through a busy router.
+const BULK_FLOOD: Duration = Duration::from_secs(3);
+
+/// Number of streams that may stay unread without stalling the other streams of the connection. Gossip and a
+/// catch-up can both be waiting for the same disk.
+const QUIC_BACKLOG_STREAMS: usize = 2;
+
+/// Minimum step by which a connection's window grows for unread streams, in bytes. Each step costs a frame.
+const QUIC_BACKLOG_STEP: usize = 64 * 1024;
 
 /// The state for sizing the windows of one connection.
 #[derive(Default)]
@@ -94,7 +113,7 @@ impl ConnectionState {
     /// Enlarges the receive window by the backlog after data has arrived, so that other streams still have
     /// room.
     pub(super) fn on_readable(&mut self) {
-        let least = self.bulk.backlog + limits::QUIC_BACKLOG_STEP;
+        let least = self.bulk.backlog + QUIC_BACKLOG_STEP;
         let has_room = || self.share.as_ref().is_some_and(|share| !share.budget().is_crowded());
         if self.unread.sum() > least
             && has_room()
@@ -118,7 +137,7 @@ impl ConnectionState {
         }
         let others = self.unread.iter().filter(|(stream, _)| !self.bulk.streams.contains(stream));
         let sum: usize = others.map(|(_, bytes)| bytes.min(window as usize)).sum();
-        sum.min(limits::QUIC_BACKLOG_STREAMS * window as usize)
+        sum.min(QUIC_BACKLOG_STREAMS * window as usize)
     }
 
     /// Shrinks the backlog by at most `count` bytes that were read or discarded. It cannot shrink faster,
@@ -198,12 +217,12 @@ impl ConnectionState {
         let Bulk { streams, flooding, .. } = &mut self.bulk;
         let now = self.received;
         let is_other = !streams.is_empty() && !streams.contains(&stream);
-        if is_other && written == Err(WriteError::Blocked) && bytes.len() > limits::BULK_FEW_BYTES {
+        if is_other && written == Err(WriteError::Blocked) && bytes.len() > BULK_FEW_BYTES {
             flooding.insert(stream, now);
         }
         flooding.retain(|stream, waited| {
             let is_bulk = streams.contains(stream);
-            let floods = !is_bulk && now < *waited + limits::BULK_FLOOD;
+            let floods = !is_bulk && now < *waited + BULK_FLOOD;
             // Sets the priority of each stream, and keeps those that are still open and flooding.
             let priority = if floods || is_bulk { -1 } else { 0 };
             let is_open = self.quic.send_stream(*stream).set_priority(priority).is_ok();
@@ -238,9 +257,9 @@ impl ConnectionState {
             return self.quic.send_stream(stream).write(bytes);
         }
         let count = (streams.len() + flooding.len()) as u64;
-        let piece = limits::BULK_WRITE_BYTES.max(*send_window / 8 / count);
+        let piece = BULK_WRITE_BYTES.max(*send_window / 8 / count);
         let is_bulk = streams.contains(&stream) || flooding.contains_key(&stream);
-        let is_large_write = is_bulk && bytes.len() > limits::BULK_FEW_BYTES;
+        let is_large_write = is_bulk && bytes.len() > BULK_FEW_BYTES;
         let more = match (is_bulk, is_large_write) {
             (false, _) => count * piece + usual,
             (true, false) => (count + 2) * piece,
