@@ -334,10 +334,6 @@ pub const PORTMAP_DATAGRAM_BYTES: usize = 1500;
 /// (`MX: 1`) of either.
 pub const UPNP_SEARCH: Duration = Duration::from_millis(2500);
 
-/// Extra wait for a search without responses, if an earlier search had none either. Devices that ignore `MX`
-/// may wait up to 5 s.
-pub(crate) const UPNP_SEARCH_LATE: Duration = Duration::from_secs(5);
-
 /// Delay before the search is sent again, because datagrams get lost on Wi-Fi.
 pub const UPNP_SEARCH_AGAIN: Duration = Duration::from_millis(1000);
 

@@ -27,6 +27,10 @@ use crate::{
 /// Backoff between rounds with the same result.
 const ROUND_BACKOFF: Backoff = Backoff { first: limits::AUTONAT_REST, most: limits::AUTONAT_REST_MOST };
 
+/// Interval between tests of an address that is unreachable as expected: no test has ever succeeded, and no
+/// port was opened.
+const AUTONAT_REST_CLOSED: Duration = Duration::from_secs(6 * 60 * 60);
+
 /// Backoff between requests to a server that is busy or fails.
 const SERVER_BACKOFF: Backoff =
     Backoff { first: limits::AUTONAT_SERVER_RETRY, most: limits::AUTONAT_REST_MOST };
@@ -308,7 +312,7 @@ impl Client {
             self.expects_closed = false;
         }
         if self.expects_closed && before == Some(false) && candidate.confirmations > 0 {
-            candidate.due = now + backoff::shorten(limits::AUTONAT_REST_CLOSED, 0.25, jitter);
+            candidate.due = now + backoff::shorten(AUTONAT_REST_CLOSED, 0.25, jitter);
         }
         if candidate.reachable != before {
             let found = if candidate.reachable == Some(true) { "can" } else { "cannot" };

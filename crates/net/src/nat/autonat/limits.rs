@@ -32,10 +32,6 @@ pub const AUTONAT_REST: Duration = Duration::from_secs(10 * 60);
 /// result is confirmed.
 pub const AUTONAT_REST_MOST: Duration = Duration::from_secs(60 * 60);
 
-/// Interval between tests of an address that is unreachable as expected: no test has ever succeeded, and no
-/// port was opened.
-pub(crate) const AUTONAT_REST_CLOSED: Duration = Duration::from_secs(6 * 60 * 60);
-
 /// Delay of the next round after one that contradicts the result, or that had fewer votes than there are
 /// servers.
 pub const AUTONAT_AGAIN: Duration = Duration::from_secs(15);
@@ -82,10 +78,6 @@ pub const AUTONAT_MESSAGE_BYTES: usize = 8192;
 
 /// Maximum number of addresses that the server reads from a request.
 pub const AUTONAT_ADDRESSES: usize = 64;
-
-/// Maximum number of addresses from a request that are dialled, all at once: two transports in two IP
-/// families.
-pub(crate) const AUTONAT_V1_DIALS: usize = 4;
 
 /// Maximum number of inbound dial-back streams. Each lasts at most [`AUTONAT_HANDOVER`].
 pub const AUTONAT_DIAL_BACKS: usize = 4;

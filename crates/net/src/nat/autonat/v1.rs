@@ -17,6 +17,10 @@ use crate::scope;
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/autonat/1.0.0");
 
+/// Maximum number of addresses from a request that are dialled, all at once: two transports in two IP
+/// families.
+const AUTONAT_V1_DIALS: usize = 4;
+
 /// The statuses other than OK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DialBackError {
@@ -51,7 +55,7 @@ pub fn targets(
             }
         }
     }
-    targets.truncate(limits::AUTONAT_V1_DIALS);
+    targets.truncate(AUTONAT_V1_DIALS);
     targets.extend(target(seen.as_ref(), true, policy).filter(|seen| !targets.contains(seen)));
     if targets.is_empty() { Err(DialBackError::Unreached) } else { Ok(targets) }
 }

@@ -4,63 +4,6 @@ use std::time::Duration;
 
 use crate::limits::ADDRESS_BYTES;
 
-// ---- punching without a relay -------------------------------------------------------------------
-
-/// Maximum number of simultaneous approaches. Each holds a socket for a second. A further one evicts the
-/// oldest.
-pub(crate) const APPROACHES: usize = 16;
-
-/// Duration of a tick, the unit of an approach's schedule. Longer than a round trip to a gateway within
-/// [`APPROACH_HOPS`].
-pub(crate) const APPROACH_TICK: Duration = Duration::from_millis(500);
-
-/// Maximum TTL of an opener. Enough to pass the NATs of a container, a home and a carrier.
-pub(crate) const APPROACH_HOPS: u8 = 4;
-
-/// Number of ticks for which the NAT is kept open for a peer that has not responded yet.
-pub(crate) const APPROACH_OPEN: u32 = 120;
-
-/// Number of ticks between openers. Some NATs keep an unanswered mapping for only 10 s.
-pub(crate) const APPROACH_REOPEN: u32 = 10;
-
-/// Number of ticks during which a peer is dialled, and a guess may start, once the peer's NAT is open.
-pub(crate) const APPROACH_GO: u32 = 40;
-
-/// Number of ticks between dials. QUIC retransmits its packets for this long.
-pub(crate) const APPROACH_REDIAL: u32 = 20;
-
-/// Number of ticks for which a guess waits for this node's own dial, which would make the guess unnecessary.
-pub(crate) const APPROACH_OWN_DIAL: u32 = 4;
-
-/// Number of ticks for which a guess waits for the caller's dial. The caller has yet to learn that it may
-/// dial.
-pub(crate) const APPROACH_CALLERS_DIAL: u32 = 20;
-
-/// Number of ticks after the first dial at which an approach is abandoned.
-pub(crate) const APPROACH_END: u32 = 100;
-
-/// Interval between the rounds of a guess. Longer than the peer's guess may lag behind, and shorter than the
-/// lifetime of NAT mappings.
-pub(crate) const GUESS_ROUND: Duration = Duration::from_secs(12);
-
-/// Timeout of a guess. Enough for two rounds of probes, and three rounds from the opened sockets.
-pub(crate) const GUESS_PATIENCE: Duration = Duration::from_secs(30);
-
-/// Time limit of a guess while another peer waits for one. The second round is over by then, and the other
-/// guess can still start. Peers repeat their calls in step, so a guess that always misses would otherwise
-/// starve the others.
-pub(crate) const GUESS_TURN: Duration = Duration::from_secs(14);
-
-const _: () = assert!(
-    GUESS_ROUND.as_millis() + PUNCH_PROBING.as_millis() < GUESS_TURN.as_millis()
-        && GUESS_TURN.as_millis() < (APPROACH_GO - APPROACH_OWN_DIAL) as u128 * APPROACH_TICK.as_millis()
-);
-
-const _: () = assert!(
-    GUESS_PATIENCE.as_millis() <= (APPROACH_END - APPROACH_GO) as u128 * APPROACH_TICK.as_millis()
-        && (APPROACH_GO as u128) * APPROACH_TICK.as_millis() < PUNCH_BACKOFF.as_millis()
-);
-
 // ---- DCUtR --------------------------------------------------------------------------------------
 
 /// Timeout of a DCUtR exchange, which is four messages through a relay.
@@ -137,9 +80,6 @@ pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
 /// TTL of an *opener*: a packet that opens this node's NAT, but must not reach the peer's. It passes one NAT,
 /// and expires at the next router.
 pub(crate) const OPENER_HOPS: u8 = 2;
-
-/// Time that the other peer needs to send [`PUNCH_PROBES`] probes.
-pub(crate) const PUNCH_PROBING: Duration = Duration::from_secs(1);
 
 const _: () = assert!(PUNCH_PREDICTIONS * 4 <= PUNCH_PROBES && PUNCH_SWEEP * 2 <= PUNCH_PROBES);
 

@@ -59,6 +59,9 @@ pub const IS_BUILT: bool = true;
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/punch/1.0.0");
 
+/// Time that the other peer needs to send [`limits::PUNCH_PROBES`] probes.
+const PUNCH_PROBING: Duration = Duration::from_secs(1);
+
 /// Identifies a punch. Only the two peers know it.
 pub type PunchToken = [u8; 16];
 
@@ -196,8 +199,7 @@ pub async fn execute(
             Part::Open { sockets, to } => {
                 let sockets = sockets.min(*spare).max(1);
                 *spare = spare.saturating_sub(sockets);
-                let early =
-                    (plan.kind == PlanKind::Birthday).then_some((limits::OPENER_HOPS, limits::PUNCH_PROBING));
+                let early = (plan.kind == PlanKind::Birthday).then_some((limits::OPENER_HOPS, PUNCH_PROBING));
                 open(sockets, to, token, early, datagrams.uplinks()).await
             }
             Part::Search { ip, ports, is_dialer } => {

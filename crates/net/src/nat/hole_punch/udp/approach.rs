@@ -23,7 +23,7 @@ mod tests;
 
 use std::{
     net::{SocketAddr, UdpSocket},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libp2p::{
@@ -39,6 +39,39 @@ use crate::{
     scope,
     transport::egress::UplinkTable,
 };
+
+/// Maximum number of simultaneous approaches. Each holds a socket for a second. A further one evicts the
+/// oldest.
+const APPROACHES: usize = 16;
+
+/// Duration of a tick, the unit of an approach's schedule. Longer than a round trip to a gateway within
+/// [`APPROACH_HOPS`].
+const APPROACH_TICK: Duration = Duration::from_millis(500);
+
+/// Maximum TTL of an opener. Enough to pass the NATs of a container, a home and a carrier.
+const APPROACH_HOPS: u8 = 4;
+
+/// Number of ticks for which the NAT is kept open for a peer that has not responded yet.
+const APPROACH_OPEN: u32 = 120;
+
+/// Number of ticks between openers. Some NATs keep an unanswered mapping for only 10 s.
+const APPROACH_REOPEN: u32 = 10;
+
+/// Number of ticks during which a peer is dialled, and a guess may start, once the peer's NAT is open.
+const APPROACH_GO: u32 = 40;
+
+/// Number of ticks between dials. QUIC retransmits its packets for this long.
+const APPROACH_REDIAL: u32 = 20;
+
+/// Number of ticks for which a guess waits for this node's own dial, which would make the guess unnecessary.
+const APPROACH_OWN_DIAL: u32 = 4;
+
+/// Number of ticks for which a guess waits for the caller's dial. The caller has yet to learn that it may
+/// dial.
+const APPROACH_CALLERS_DIAL: u32 = 20;
+
+/// Number of ticks after the first dial at which an approach is abandoned.
+const APPROACH_END: u32 = 100;
 
 /// A request to punch a path to a peer. The caller must have checked that the addresses are credible and may
 /// be dialled.
@@ -133,7 +166,7 @@ impl Traversal {
     ) {
         self.approaches.0.retain_mut(|attempt| {
             if attempt.due <= now {
-                attempt.due = now + limits::APPROACH_TICK;
+                attempt.due = now + APPROACH_TICK;
                 attempt.tick(&mut self.hole_punch.udp, now, metrics, actions);
             }
             attempt.schedule.open_ticks > 0 || attempt.schedule.go.is_some()
@@ -162,8 +195,7 @@ impl Approaches {
         if !was_guessing && is_punched && !attempt.schedule.is_connected {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
         }
-        attempt.schedule =
-            Schedule { go: Some(limits::APPROACH_GO), is_connected: true, ..Schedule::default() };
+        attempt.schedule = Schedule { go: Some(APPROACH_GO), is_connected: true, ..Schedule::default() };
         is_punched
     }
 
@@ -197,7 +229,7 @@ impl Approaches {
         if approach.targets().next().is_none() {
             return;
         }
-        if self.0.len() >= limits::APPROACHES {
+        if self.0.len() >= APPROACHES {
             self.0.remove(0);
         }
         let mut schedule = Schedule::default();
@@ -284,7 +316,7 @@ impl Attempt {
         }
         // Send the scout twice, since a lost one would wrongly suggest that the TTL is safe.
         if let Some(scout) = &self.scout {
-            let is_sent = self.hops < limits::APPROACH_HOPS
+            let is_sent = self.hops < APPROACH_HOPS
                 && scout.set_ttl(u32::from(self.hops) + 1).is_ok()
                 && (0..2).all(|_| scout.send(&[0]).is_ok());
             if !is_sent {
@@ -312,14 +344,14 @@ impl Schedule {
             _ if self.is_connected => {}
             // The remainder keeps the timing of the next opener, however often this stage is repeated.
             Stage::Open => {
-                self.open_ticks = limits::APPROACH_OPEN + self.open_ticks % limits::APPROACH_REOPEN;
+                self.open_ticks = APPROACH_OPEN + self.open_ticks % APPROACH_REOPEN;
                 self.is_caller = true;
             }
-            Stage::Go if self.go.is_some_and(|ticks| ticks < limits::APPROACH_GO) => {}
+            Stage::Go if self.go.is_some_and(|ticks| ticks < APPROACH_GO) => {}
             // Stop the openers when the dials stop. If the dials fail, only silence lets both gateways forget
             // an occupied port.
             Stage::Go => {
-                self.open_ticks = limits::APPROACH_GO;
+                self.open_ticks = APPROACH_GO;
                 self.go = Some(0);
             }
         }
@@ -328,19 +360,15 @@ impl Schedule {
     /// Advances by one tick, and returns the actions that are due. If the peer's port is unknown, only the
     /// peer can dial.
     fn tick(&mut self, is_port_unknown: bool) -> TickActions {
-        let opens = self.open_ticks > 0 && self.open_ticks.is_multiple_of(limits::APPROACH_REOPEN);
+        let opens = self.open_ticks > 0 && self.open_ticks.is_multiple_of(APPROACH_REOPEN);
         self.open_ticks = self.open_ticks.saturating_sub(1);
         let Some(ticks) = self.go else { return TickActions { opens, ..TickActions::default() } };
-        self.go = (ticks < limits::APPROACH_END).then_some(ticks + 1);
-        let wait = if is_port_unknown && !self.is_caller {
-            limits::APPROACH_CALLERS_DIAL
-        } else {
-            limits::APPROACH_OWN_DIAL
-        };
+        self.go = (ticks < APPROACH_END).then_some(ticks + 1);
+        let wait = if is_port_unknown && !self.is_caller { APPROACH_CALLERS_DIAL } else { APPROACH_OWN_DIAL };
         TickActions {
             opens,
-            dials: ticks < limits::APPROACH_GO && ticks.is_multiple_of(limits::APPROACH_REDIAL),
-            guesses: (wait..limits::APPROACH_GO).contains(&ticks),
+            dials: ticks < APPROACH_GO && ticks.is_multiple_of(APPROACH_REDIAL),
+            guesses: (wait..APPROACH_GO).contains(&ticks),
             has_missed: self.go.is_none() && !self.is_connected,
         }
     }

@@ -5,7 +5,7 @@ use std::{
     collections::VecDeque,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_io::Async;
@@ -33,6 +33,10 @@ const TARGETS: [&str; 7] = [
 /// Number of leading [`TARGETS`] that only gateways have. The first search uses just these, since all devices
 /// respond to the others.
 const SPECIFIC: usize = 5;
+
+/// Extra wait for a search without responses, if an earlier search had none either. Devices that ignore `MX`
+/// may wait up to 5 s.
+const UPNP_SEARCH_LATE: Duration = Duration::from_secs(5);
 
 /// A search in progress. It yields the URLs of the gateway's descriptions. Most of them have no service that
 /// maps ports: the gateway may be a print server, too.
@@ -86,7 +90,7 @@ impl Search {
             let (targets, wait) = match self.sent {
                 0 => (&TARGETS[..SPECIFIC], limits::UPNP_SEARCH_AGAIN),
                 1 => (&TARGETS[..], limits::UPNP_SEARCH - limits::UPNP_SEARCH_AGAIN),
-                2 if self.network.is_slow && self.found.is_empty() => (&[][..], limits::UPNP_SEARCH_LATE),
+                2 if self.network.is_slow && self.found.is_empty() => (&[][..], UPNP_SEARCH_LATE),
                 _ => return Ok(None),
             };
             self.send(targets).await;

@@ -5,17 +5,39 @@
 //! in later rounds. The other peer probes in two rounds, with different ports each time. Whichever peer sends
 //! second hits the mappings of the first.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use smol::future;
 use warren_base::{logs, timeout::timeout};
 
-use super::Approach;
+use super::{APPROACH_END, APPROACH_GO, APPROACH_OWN_DIAL, APPROACH_TICK, Approach};
 use crate::nat::hole_punch::{
     limits,
-    udp::{Error, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
+    udp::{Error, PUNCH_PROBING, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
 };
+
+/// Interval between the rounds of a guess. Longer than the peer's guess may lag behind, and shorter than the
+/// lifetime of NAT mappings.
+pub(super) const GUESS_ROUND: Duration = Duration::from_secs(12);
+
+/// Timeout of a guess. Enough for two rounds of probes, and three rounds from the opened sockets.
+const GUESS_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Time limit of a guess while another peer waits for one. The second round is over by then, and the other
+/// guess can still start. Peers repeat their calls in step, so a guess that always misses would otherwise
+/// starve the others.
+pub(super) const GUESS_TURN: Duration = Duration::from_secs(14);
+
+const _: () = assert!(
+    GUESS_ROUND.as_millis() + PUNCH_PROBING.as_millis() < GUESS_TURN.as_millis()
+        && GUESS_TURN.as_millis() < (APPROACH_GO - APPROACH_OWN_DIAL) as u128 * APPROACH_TICK.as_millis()
+);
+
+const _: () = assert!(
+    GUESS_PATIENCE.as_millis() <= (APPROACH_END - APPROACH_GO) as u128 * APPROACH_TICK.as_millis()
+        && (APPROACH_GO as u128) * APPROACH_TICK.as_millis() < limits::PUNCH_BACKOFF.as_millis()
+);
 
 impl UdpPunch {
     /// Starts a guess, if there is a plan for the two NATs and the budgets allow it now. The guess is
@@ -48,17 +70,16 @@ impl UdpPunch {
             _ => 0,
         };
         let (stop, stopped) = async_channel::bounded::<()>(1);
-        self.turn = Some((now + limits::GUESS_TURN, stopped.clone()));
+        self.turn = Some((now + GUESS_TURN, stopped.clone()));
         logs::debug!("punching a path to {peer}");
         self.protocol.spawn(async move {
             let guess = async {
                 if let Part::Open { to, .. } = part {
-                    return open(mappings, to, token, Some((hops, limits::GUESS_ROUND)), datagrams.uplinks())
-                        .await;
+                    return open(mappings, to, token, Some((hops, GUESS_ROUND)), datagrams.uplinks()).await;
                 }
                 // Discard packets left over from an earlier guess, which may have the same token.
                 while datagrams.recv().now_or_never().flatten().is_some() {}
-                for patience in [limits::GUESS_ROUND, limits::GUESS_PATIENCE] {
+                for patience in [GUESS_ROUND, GUESS_PATIENCE] {
                     if let Some(Plan { part: Part::Probe { ip, ports }, .. }) = draw()
                         && let Some(path) = timeout(patience, probe(ip, &ports, token, &datagrams)).await
                     {
@@ -67,7 +88,7 @@ impl UdpPunch {
                 }
                 Err(Error::Missed)
             };
-            let stopped = timeout(limits::GUESS_PATIENCE, stopped.recv()).map(|_| Err(Error::Missed));
+            let stopped = timeout(GUESS_PATIENCE, stopped.recv()).map(|_| Err(Error::Missed));
             let path = future::or(guess, stopped).await;
             Punched { peer, kind: Some(kind), path, mappings, searched: None, datagrams }
         });

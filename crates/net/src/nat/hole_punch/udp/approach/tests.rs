@@ -67,10 +67,10 @@ fn two_nats_with_changing_ports_are_approached_by_ipv6_only() {
 #[test]
 fn approaches_are_bounded_and_follow_a_peer_that_moves() {
     let (mut approaches, now) = (Approaches::default(), Instant::now());
-    let all: Vec<_> = (0..=limits::APPROACHES).map(|_| approach(None, independent(HOME, 7))).collect();
+    let all: Vec<_> = (0..=APPROACHES).map(|_| approach(None, independent(HOME, 7))).collect();
     all.iter().for_each(|one| approaches.add(Approach { stage: Stage::Go, ..*one }, now));
     approaches.add(Approach { other: independent(HOME, 8), ..all[1] }, now);
-    assert_eq!(approaches.0.len(), limits::APPROACHES);
+    assert_eq!(approaches.0.len(), APPROACHES);
     assert!(approaches.0.iter().all(|attempt| attempt.approach.peer != all[0].peer));
     let moved = approaches.0.last().expect("an attempt");
     assert_eq!((moved.approach.peer, moved.schedule.go), (all[1].peer, None));
@@ -98,7 +98,7 @@ fn a_guess_gives_way_to_another_peer_after_its_turn() {
         [7, 8].map(|port| approach(Some(Nat::Random { ip: HOME }), independent(Ipv4Addr::LOCALHOST, port)));
     let now = Instant::now();
     let running = udp.guess(&first, limits::OPENER_HOPS, now).expect("a guess");
-    let (round, turn) = (limits::GUESS_ROUND, limits::GUESS_TURN);
+    let (round, turn) = (guess::GUESS_ROUND, guess::GUESS_TURN);
     for (asking, later, has_ended) in [(second, round, false), (first, turn, false), (second, turn, true)] {
         assert!(udp.guess(&asking, limits::OPENER_HOPS, now + later).is_none());
         assert_eq!(running.is_closed(), has_ended);
@@ -112,7 +112,7 @@ fn a_direct_connection_ends_an_approach_until_it_is_lost() {
     let go = Approach { stage: Stage::Go, ..approach(None, independent(HOME, 7)) };
     let dials = |approaches: &mut Approaches| {
         approaches.add(go, now);
-        (0..limits::APPROACH_REDIAL).any(|_| approaches.0[0].schedule.tick(false).dials)
+        (0..APPROACH_REDIAL).any(|_| approaches.0[0].schedule.tick(false).dials)
     };
     let mut is_punched = |approaches: &mut Approaches, addr: &str| {
         approaches.on_connected(go.peer, &addr.parse().expect("a multiaddr"), &mut metrics)
@@ -137,7 +137,7 @@ fn openers_stop_short_of_a_host_that_refuses_the_scout() {
         while approaches.0[0].scout(&UplinkTable::default()) {}
         approaches.0[0].hops
     };
-    assert_eq!(hops(), limits::APPROACH_HOPS);
+    assert_eq!(hops(), APPROACH_HOPS);
     // From now on, the port is closed to everybody else.
     silent.connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
     assert_eq!(hops(), limits::OPENER_HOPS);
