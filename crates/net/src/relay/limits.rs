@@ -4,8 +4,6 @@
 
 use std::time::Duration;
 
-use warren_base::rate_limit::Rate;
-
 use crate::limits::{ADDRESS_BYTES, ADDRESSES, YAMUX_STREAMS};
 
 /// Maximum number of established connections, inbound and outbound together. At about 80 kB each, they take
@@ -78,10 +76,6 @@ pub const RELAY_RETRY_MOST: Duration = Duration::from_secs(15 * 60);
 // These limits of `warren relay` suit a machine with 64 MB of RAM. `warren-bench relay-load` measures what each of
 // them costs: docs/results/performance.md has the figures.
 
-/// The memory budget for which a relay gets [`limits::RELAY_RESERVATIONS`] and [`limits::RELAY_CIRCUITS`]:
-/// that of a machine with 64 MB of RAM. Larger budgets get multiples.
-pub(crate) const RELAY_BUDGET_BYTES: usize = warren_base::memory::limits::LEAST_BYTES;
-
 /// Default number of reservations that `warren relay` grants. Each needs a connection.
 pub const RELAY_RESERVATIONS: u64 = 256;
 
@@ -137,21 +131,6 @@ pub const RELAY_NETWORK_MIB_MOST: u64 = 1 << 20;
 /// [`Standing`](super::server::Standing).
 pub const RELAY_MEMBER_PART: u32 = 4;
 
-/// Number of reservations that a relay for members grants. Enough for a family.
-pub(crate) const MEMBER_RESERVATIONS: usize = 16;
-
-/// Number of circuits through a relay for members. With two [`limits::RELAY_BUFFER`]s each, they take half a
-/// megabyte.
-///
-/// Data that their ends do not read counts against `UNREAD_BYTES`, which is not raised for them.
-pub(crate) const MEMBER_CIRCUITS: usize = 16;
-
-/// Number of circuits from one member, and also to one member, at a relay for members.
-pub(crate) const MEMBER_CIRCUITS_PER_PEER: usize = 8;
-
-/// Hourly budget in MiB for one network at a relay for members. Enough for chat, ssh and some photos.
-pub(crate) const MEMBER_NETWORK_MIB: u64 = 64;
-
 /// Burst in KiB that a throttled circuit may carry: one chat message of the maximum length.
 pub const RELAY_SLOW_BURST: u32 = 18;
 
@@ -194,41 +173,10 @@ pub const RELAY_STALL: Duration = Duration::from_secs(30);
 /// bytes.
 pub const REGISTRATIONS_PER_RESERVATION: usize = 4;
 
-/// Maximum number of namespaces in which one peer is registered. A program uses one for each of its topics.
-pub(crate) const REGISTRATIONS_PER_PEER: usize = 32;
-
-/// Default lifetime of a registration in seconds, as the specification recommends.
-pub(crate) const REGISTRATION_SECONDS: u64 = 2 * 60 * 60;
-
-/// Maximum lifetime of a registration in seconds, as the specification recommends.
-pub(crate) const REGISTRATION_SECONDS_MOST: u64 = 72 * 60 * 60;
-
-/// Maximum length of a namespace in bytes, as the specification recommends.
-pub(crate) const NAMESPACE_BYTES: usize = 255;
-
-/// Maximum size of a signed peer record in bytes: enough for an RSA key and two dozen relayed addresses.
-pub(crate) const PEER_RECORD_BYTES: usize = 4096;
-
-/// Size in bytes at which a response gets no further record. It holds about a hundred; the cookie leads to
-/// the rest.
-pub(crate) const DISCOVERY_BYTES: usize = 32 * 1024;
-
-/// Rate limit for one peer's requests: a burst for all its registrations and a discovery for each, then one a
-/// second.
-pub(crate) const RENDEZVOUS_PEER: Rate =
-    Rate { burst: 2 * REGISTRATIONS_PER_PEER as u32, interval: Duration::from_secs(1) };
-
-/// Rate limit for the requests of an IPv4 /24 or IPv6 /48. Full responses at this rate make 2.6 Mbit/s.
-pub(crate) const RENDEZVOUS_OWNER: Rate =
-    Rate { burst: 2 * RELAY_BURST_PER_OWNER, interval: Duration::from_millis(100) };
-
 const _: () =
     assert!(RELAY_CIRCUITS_PER_PEER < RELAY_CIRCUITS && RELAY_BURST_PER_PEER < RELAY_BURST_PER_OWNER);
 
 const _: () = assert!(RELAY_CIRCUITS_PER_PEER <= RELAY_CIRCUITS_PER_PEER_MOST);
-
-// Connections of served peers are never pruned, so they must leave room for others.
-const _: () = assert!(MEMBER_RESERVATIONS + MEMBER_CIRCUITS <= CONNECTIONS as usize / 3);
 
 const _: () = assert!(RELAY_NETWORK_MIB_MOST * 1024 <= u32::MAX as u64);
 

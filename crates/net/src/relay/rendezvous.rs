@@ -27,7 +27,7 @@ use libp2p::{
 use warren_base::{
     flat::FlatMap,
     protobuf::{Fields, write_bytes, write_number},
-    rate_limit::Bucket,
+    rate_limit::{Bucket, Rate},
 };
 
 use super::limits;
@@ -39,6 +39,34 @@ pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/rendezvous/1.0.0");
 pub(super) const REGISTER: u64 = 0;
 pub(super) const UNREGISTER: u64 = 2;
 pub(super) const DISCOVER: u64 = 3;
+
+/// Maximum number of namespaces in which one peer is registered. A program uses one for each of its topics.
+const REGISTRATIONS_PER_PEER: usize = 32;
+
+/// Default lifetime of a registration in seconds, as the specification recommends.
+const REGISTRATION_SECONDS: u64 = 2 * 60 * 60;
+
+/// Maximum lifetime of a registration in seconds, as the specification recommends.
+const REGISTRATION_SECONDS_MOST: u64 = 72 * 60 * 60;
+
+/// Maximum length of a namespace in bytes, as the specification recommends.
+const NAMESPACE_BYTES: usize = 255;
+
+/// Maximum size of a signed peer record in bytes: enough for an RSA key and two dozen relayed addresses.
+const PEER_RECORD_BYTES: usize = 4096;
+
+/// Size in bytes at which a response gets no further record. It holds about a hundred; the cookie leads to
+/// the rest.
+const DISCOVERY_BYTES: usize = 32 * 1024;
+
+/// Rate limit for one peer's requests: a burst for all its registrations and a discovery for each, then one a
+/// second.
+const RENDEZVOUS_PEER: Rate =
+    Rate { burst: 2 * REGISTRATIONS_PER_PEER as u32, interval: Duration::from_secs(1) };
+
+/// Rate limit for the requests of an IPv4 /24 or IPv6 /48. Full responses at this rate make 2.6 Mbit/s.
+const RENDEZVOUS_OWNER: Rate =
+    Rate { burst: 2 * limits::RELAY_BURST_PER_OWNER, interval: Duration::from_millis(100) };
 
 /// The registrations and rate limits of a rendezvous point.
 #[derive(Default)]
@@ -129,8 +157,8 @@ impl RendezvousPoint {
         let record = request.bytes(2);
         let ttl = match request.number(3).unwrap_or(0) {
             _ if namespace.is_empty() => return Err(Rejection::Namespace),
-            0 => limits::REGISTRATION_SECONDS,
-            ttl @ ..=limits::REGISTRATION_SECONDS_MOST => ttl,
+            0 => REGISTRATION_SECONDS,
+            ttl @ ..=REGISTRATION_SECONDS_MOST => ttl,
             _ => return Err(Rejection::Ttl),
         };
         let (signer, is_legacy) = verify(record).ok_or(Rejection::Record)?;
@@ -146,7 +174,7 @@ impl RendezvousPoint {
             .iter()
             .any(|entry| entry.matches(&caller.peer, namespace) && entry.caller.origin == caller.origin)
             || has_slot(caller.origin, most, others().map(|entry| entry.caller.origin));
-        if own >= limits::REGISTRATIONS_PER_PEER || !has_room {
+        if own >= REGISTRATIONS_PER_PEER || !has_room {
             return Err(Rejection::Unavailable);
         }
         self.remove(&caller.peer, namespace);
@@ -188,7 +216,7 @@ impl RendezvousPoint {
         let needs_legacy =
             self.registrations.iter().any(|entry| entry.caller.peer == caller.peer && entry.is_legacy);
         for entry in self.registrations.iter().filter(|entry| entry.is_legacy || !needs_legacy) {
-            if left == 0 || response.len() >= limits::DISCOVERY_BYTES {
+            if left == 0 || response.len() >= DISCOVERY_BYTES {
                 break;
             }
             if entry.number >= next && (namespace.is_empty() || *entry.namespace == *namespace) {
@@ -207,14 +235,9 @@ impl RendezvousPoint {
 
     /// Counts a request against the rate limits of its peer and of its network.
     fn admit(&mut self, Caller { peer, origin }: Caller, now: Instant) -> Result<(), Rejection> {
-        let is_admitted = limits::RENDEZVOUS_PEER.admit_key(&mut self.peers, limits::RELAY_OWNERS, peer, now)
+        let is_admitted = RENDEZVOUS_PEER.admit_key(&mut self.peers, limits::RELAY_OWNERS, peer, now)
             && origin.is_none_or(|ip| {
-                limits::RENDEZVOUS_OWNER.admit_key(
-                    &mut self.owners,
-                    limits::RELAY_OWNERS,
-                    Prefix::of_owner(ip),
-                    now,
-                )
+                RENDEZVOUS_OWNER.admit_key(&mut self.owners, limits::RELAY_OWNERS, Prefix::of_owner(ip), now)
             });
         if is_admitted { Ok(()) } else { Err(Rejection::Unavailable) }
     }
@@ -250,7 +273,7 @@ pub(super) fn register(namespace: &[u8], record: &[u8], ttl: u64) -> Vec<u8> {
 /// Returns the validated namespace of a request.
 fn namespace(request: Fields<'_>) -> Result<&[u8], Rejection> {
     let name = request.bytes(1);
-    if name.len() <= limits::NAMESPACE_BYTES && str::from_utf8(name).is_ok() {
+    if name.len() <= NAMESPACE_BYTES && str::from_utf8(name).is_ok() {
         Ok(name)
     } else {
         Err(Rejection::Namespace)
@@ -259,7 +282,7 @@ fn namespace(request: Fields<'_>) -> Result<&[u8], Rejection> {
 
 /// Verifies a signed peer record. Returns the signer, and whether the record uses the legacy domain.
 fn verify(record: &[u8]) -> Option<(PeerId, bool)> {
-    if record.len() > limits::PEER_RECORD_BYTES {
+    if record.len() > PEER_RECORD_BYTES {
         return None;
     }
     let readers = [PeerRecord::from_signed_envelope, PeerRecord::from_signed_envelope_interop];

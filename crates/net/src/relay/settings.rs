@@ -7,6 +7,28 @@ use std::time::Duration;
 
 use super::limits;
 
+/// The memory budget for which a relay gets [`limits::RELAY_RESERVATIONS`] and [`limits::RELAY_CIRCUITS`]:
+/// that of a machine with 64 MB of RAM. Larger budgets get multiples.
+const RELAY_BUDGET_BYTES: usize = warren_base::memory::limits::LEAST_BYTES;
+
+/// Number of reservations that a relay for members grants. Enough for a family.
+const MEMBER_RESERVATIONS: usize = 16;
+
+/// Number of circuits through a relay for members. With two [`limits::RELAY_BUFFER`]s each, they take half a
+/// megabyte.
+///
+/// Data that their ends do not read counts against `UNREAD_BYTES`, which is not raised for them.
+const MEMBER_CIRCUITS: usize = 16;
+
+/// Number of circuits from one member, and also to one member, at a relay for members.
+const MEMBER_CIRCUITS_PER_PEER: usize = 8;
+
+/// Hourly budget in MiB for one network at a relay for members. Enough for chat, ssh and some photos.
+const MEMBER_NETWORK_MIB: u64 = 64;
+
+// Connections of served peers are never pruned, so they must leave room for others.
+const _: () = assert!(MEMBER_RESERVATIONS + MEMBER_CIRCUITS <= limits::CONNECTIONS as usize / 3);
+
 /// Limits on the reservations and circuits that a relay grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayLimits {
@@ -41,24 +63,24 @@ impl Default for RelayLimits {
 impl RelayLimits {
     /// The limits of a relay for members.
     pub(crate) const FOR_MEMBERS: Self = Self {
-        reservations: limits::MEMBER_RESERVATIONS,
-        circuits: limits::MEMBER_CIRCUITS,
-        circuits_per_peer: limits::MEMBER_CIRCUITS_PER_PEER,
+        reservations: MEMBER_RESERVATIONS,
+        circuits: MEMBER_CIRCUITS,
+        circuits_per_peer: MEMBER_CIRCUITS_PER_PEER,
         circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES * 60),
         circuit_bytes: limits::RELAY_CIRCUIT_MIB << 20,
         // All peers of such a relay are members, whose budget is multiplied by this factor.
-        network_bytes: (limits::MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
+        network_bytes: (MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
     };
 
     /// Returns the default limits, scaled to a memory `budget` in bytes. `most_peers` is the number of peers
     /// for which the process has file descriptors.
     pub fn within(budget: usize, most_peers: usize) -> Self {
         let least = Self::default();
-        let times = (budget / limits::RELAY_BUDGET_BYTES)
+        let times = (budget / RELAY_BUDGET_BYTES)
             .clamp(1, limits::RELAY_RESERVATIONS_MOST as usize / least.reservations);
         let unit = least.reservations + least.circuits;
         // Even a relay with hardly any descriptors serves some peers, since QUIC needs none.
-        let peers = (times * unit).min(most_peers.max(limits::MEMBER_RESERVATIONS + limits::MEMBER_CIRCUITS));
+        let peers = (times * unit).min(most_peers.max(MEMBER_RESERVATIONS + MEMBER_CIRCUITS));
         Self {
             reservations: peers * least.reservations / unit,
             circuits: peers * least.circuits / unit,

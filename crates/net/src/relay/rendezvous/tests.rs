@@ -82,7 +82,7 @@ fn peers_and_networks_have_shares_and_rates() {
     assert_eq!([fill(1, 1), fill(2, 1), fill(3, 3), fill(2, 1)], [32, 8, 27, 8]);
     assert_eq!(
         (0..100).position(|_| point.discover("", &mut Vec::new()) == Err(400)),
-        Some(limits::RENDEZVOUS_PEER.burst as usize)
+        Some(RENDEZVOUS_PEER.burst as usize)
     );
     assert_eq!(point.0.refused(), [4, 1]);
     let moved = Caller { origin: caller(1).origin, ..caller(3) };
