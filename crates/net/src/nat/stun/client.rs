@@ -49,7 +49,7 @@ pub struct Target {
 pub enum Depth {
     /// Only the external addresses.
     Light,
-    /// Also the mapping and filtering, if a server supports behaviour discovery.
+    /// The external addresses, and the mapping and filtering if a server supports behaviour discovery.
     Full,
 }
 
