@@ -1,8 +1,8 @@
-//! Exchanges signed messages between `warren_gossip::Behaviour` and rust-libp2p's own gossipsub, over the memory
-//! transport. Fails unless a message arrives in each direction.
+//! Exchanges signed messages between `warren_gossip::Behaviour` and rust-libp2p's own gossipsub, over the
+//! memory transport. Fails unless a message arrives in each direction.
 //!
-//! Besides `warren-gossip`, it needs `futures`, `smol`, and `libp2p` with the features `ed25519`, `gossipsub`,
-//! `noise` and `yamux`.
+//! Besides `warren-gossip`, it needs `futures`, `smol`, and `libp2p` with the features `ed25519`,
+//! `gossipsub`, `noise` and `yamux`.
 
 use std::time::{Duration, Instant};
 
@@ -98,7 +98,8 @@ fn new_swarm<B: NetworkBehaviour>(key: &Keypair, behaviour: B) -> Result<Swarm<B
     Ok(Swarm::new(transport, behaviour, key.public().to_peer_id(), config))
 }
 
-/// Signs and publishes a message. `seqno` has to increase with each message of this key, also across restarts.
+/// Signs and publishes a message. `seqno` has to increase with each message of this key, also across
+/// restarts.
 fn publish_signed(
     gossip: &mut Behaviour,
     topic: TopicId,

@@ -1,4 +1,7 @@
-//! The router in libp2p's swarm.
+//! The libp2p behaviour, which connects a [`Router`] to a swarm.
+//!
+//! It passes the events of the swarm and of each connection's [`Handler`] to the router, turns the router's
+//! actions into commands for the handlers, and supplies the clock and the timer.
 
 use std::{
     net::IpAddr,
@@ -29,20 +32,24 @@ use super::{
 ///
 /// It dereferences to the router, so call [`subscribe`](Router::subscribe), [`publish`](Router::publish),
 /// [`next_received`](Router::next_received) and [`accept`](Router::accept) on the behaviour, with
-/// [`Instant::now`] as the time. The behaviour itself polls the router and reports connections and streams to it.
-/// Of the router's `on_*` methods, only the optional [`on_program`](Router::on_program) is left to you.
+/// [`Instant::now`] as the time. The behaviour itself polls the router and reports connections and streams to
+/// it. Of the router's `on_*` methods, only the optional [`on_program`](Router::on_program) is left to you.
 ///
-/// The behaviour dials nobody. It works with any executor, because its timers run on the thread of `async-io`.
+/// The behaviour dials nobody. It works with any executor, because its timers run on the thread of
+/// `async-io`.
 pub struct Behaviour {
     router: Router,
     timer: Delay,
-    /// Peers that this node may not hear. With a connection: its stream cannot be read. Without: the peer had several
-    /// connections a moment ago, and has one now.
+    /// Peers whose inbound stream needs attention. With a connection: its stream is unreadable, so it has to
+    /// be closed. Without: the peer has just gone down to one connection, and is expected to have a stream on
+    /// that one.
     unheard: Vec<(PeerId, Option<ConnectionId>)>,
-    /// This node and its abridgers. `None`: connections carry ordinary gossipsub only.
+    /// This node's peer ID and its abridgers (see `link.rs`). With `None`, connections carry only ordinary
+    /// gossipsub.
     abridging: Option<(PeerId, Abridgers)>,
-    /// Peers that are yet to be asked for a sign of life, and those that have given none since [`Self::ask`].
+    /// Peers whose handler is yet to be told to ask for a sign of life.
     unasked: Vec<PeerId>,
+    /// Peers that have sent nothing since [`Self::ask`].
     silent: Vec<PeerId>,
 }
 
@@ -76,8 +83,8 @@ impl Behaviour {
         self.abridging = link::IS_BUILT.then_some((local, abridgers));
     }
 
-    /// Asks a peer for a sign of life. The question is sent after the messages that wait for the peer. A peer that
-    /// does not read records gets no question, but anything that it sends still counts as an answer.
+    /// Asks a peer for a sign of life. The question is sent after the messages that wait for the peer. A peer
+    /// that does not read records gets no question, but anything that it sends still counts as an answer.
     #[doc(hidden)]
     pub fn ask(&mut self, peer: PeerId) {
         self.unasked.push(peer);

@@ -1,44 +1,55 @@
-//! What the trees need of one peer: see `router/tree.rs`.
+//! The state that the broadcast trees keep for one peer.
+//!
+//! `router/tree.rs` explains the trees. In short, a peer *chokes* an author to get only announcements of its
+//! messages, and *notes* are the control messages that announce, request, choke and unchoke.
 
 use std::time::Instant;
 
 use super::{seen::Latest, topics::TopicId, wire::Note};
 
+/// A peer's chokes and announcements, and the notes that wait for it.
 #[derive(Default)]
 pub(super) struct Branch {
-    /// The peer has shown that it knows notes.
+    /// Whether the peer has shown that it supports notes.
     pub(super) is_known: bool,
-    /// It pays for its bytes, and so is no spare parent.
+    /// Whether the peer pays for its traffic, and so must not be used as a spare parent.
     pub(super) is_metered: bool,
-    /// The authors whose messages it gets from another peer, each with its topic.
+    /// The keys (topic and author) that the peer has choked, because it gets those messages from another
+    /// peer.
     pub(super) choked: Latest,
-    /// They ride along with the next bytes for the peer.
+    /// Notes that wait to be sent with the next bytes for the peer, each with a short message ID or an
+    /// author's tag.
     pub(super) notes: Vec<(Note, TopicId, u64)>,
-    /// Of the messages that they are about.
+    /// The total weight of `notes`, which is usually the size of the messages that they refer to.
     pub(super) noted_bytes: usize,
-    /// Until when the notes may wait, if all of them announce periodic messages: see `router/cadence.rs`.
+    /// The deadline of `notes`, if all of them announce periodic messages. See `router/cadence.rs`.
     pub(super) deferred: Option<Instant>,
-    /// When the peer last asked for an announced message.
+    /// When the peer last requested an announced message.
     pub(super) asked: Option<Instant>,
-    /// When it was last sent anything.
+    /// When the peer was last sent anything.
     pub(super) written: Option<Instant>,
-    /// Messages that it has announced and this node lacks, the oldest first.
+    /// Messages that the peer has announced and that this node lacks, the oldest first.
     pub(super) awaited: Vec<Awaited>,
-    /// Messages that this node has from a history, and that the peer has not sent or announced since: see `Router::on_recovered`.
+    /// The keys of messages that this node has fetched from a history, and that the peer has not sent or
+    /// announced since. See `Router::on_recovered`.
     pub(super) unconfirmed: Vec<(TopicId, u64)>,
 }
 
+/// An announced message that has not arrived yet.
 pub(super) struct Awaited {
     pub(super) topic: TopicId,
+    /// The message's short ID.
     pub(super) id: u64,
-    /// When to ask for it.
+    /// When to request the message.
     pub(super) due: Instant,
-    /// Another peer had its chance to answer.
+    /// Whether the request has been due before. It is postponed at most once, to let another peer answer
+    /// first.
     pub(super) is_postponed: bool,
 }
 
 impl Branch {
-    /// This node has left a topic, whose number the next one may get.
+    /// Drops the notes and announcements of a topic that this node has left, because the next topic may get
+    /// its number.
     pub(super) fn give_up(&mut self, topic: TopicId) {
         self.notes.retain(|(_, other, _)| *other != topic);
         self.awaited.retain(|awaited| awaited.topic != topic);

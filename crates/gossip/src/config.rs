@@ -4,12 +4,12 @@ use std::{ops::RangeInclusive, time::Instant};
 
 use crate::{Behaviour, Router, limits};
 
-/// Allowed maximum sizes of an RPC. The smallest leaves room for the router's own control RPCs, and the largest
-/// is what go-libp2p accepts.
+/// Allowed maximum sizes of an RPC. The smallest leaves room for the router's own control RPCs, and the
+/// largest is what go-libp2p accepts.
 const RPC_BYTES: RangeInclusive<usize> = 32 * 1024..=1024 * 1024;
 
-/// Allowed values of D_high. A mesh grows until it has its dialled peers and its sources, so with a lower value
-/// it could be pruned and refilled for ever.
+/// Allowed values of D_high. A mesh grows until it has its dialled peers and its sources, so with a lower
+/// value it could be pruned and refilled for ever.
 const MESH_HIGH: RangeInclusive<usize> = limits::MESH_SOURCES + limits::MESH_DIALLED..=64;
 
 /// Maximum size of the message cache. Each lookup is a linear search.
@@ -55,7 +55,8 @@ pub struct ConfigError {
 /// The limits of one router that depend on its [`Config`].
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds {
-    /// Number of topics that a peer is assumed to have at most. It limits the peer's changes of subscriptions.
+    /// Number of topics that a peer is assumed to have at most. It limits the peer's changes of
+    /// subscriptions.
     pub(crate) peer_topics: usize,
     /// Number of a peer's subscriptions that are remembered for topics that this node has not joined.
     pub(crate) other_topics: usize,
@@ -87,40 +88,42 @@ impl Config {
         Config { max_topics, ..self }
     }
 
-    /// Sets the sizes of each topic's mesh, which gossipsub calls D_low, D and D_high. The defaults are 4, 5 and 8.
+    /// Sets the sizes of each topic's mesh, which gossipsub calls D_low, D and D_high. The defaults are 4, 5
+    /// and 8.
     ///
     /// A mesh with fewer than `low` peers is filled up to `target`, and a mesh with more than `high` peers is
-    /// pruned to `target`. The values must satisfy `1 <= low <= target <= high`. Also, `target` must be at least 2,
-    /// and `high` from 5 to 64.
+    /// pruned to `target`. The values must satisfy `1 <= low <= target <= high`. Also, `target` must be at
+    /// least 2, and `high` from 5 to 64.
     pub fn mesh_sizes(self, low: usize, target: usize, high: usize) -> Self {
         Config { mesh_sizes: [target, low, high], ..self }
     }
 
     /// Sets whether messages have an author and a signature. The default is `false`.
     ///
-    /// `true` is the pubsub policy *StrictSign*. The router neither makes nor verifies signatures: the caller does,
-    /// as described at [`RawMessage`](crate::RawMessage). `false` is *StrictNoSign*: the router drops a message that
-    /// has any field besides data and topic, and penalises the peer that sent it. All peers need the same policy.
+    /// `true` is the pubsub policy *StrictSign*. The router neither makes nor verifies signatures: the caller
+    /// does, as described at [`RawMessage`](crate::RawMessage). `false` is *StrictNoSign*: the router drops a
+    /// message that has any field besides data and topic, and penalises the peer that sent it. All peers need
+    /// the same policy.
     pub fn signed(self, is_signed: bool) -> Self {
         Config { is_signed, ..self }
     }
 
     /// Sets the size of the largest RPC that is accepted, from 32 KiB to 1 MiB. The default is 64 KiB.
     ///
-    /// This limits the size of a received message: its fields, and up to 24 bytes of framing. A larger message is
-    /// dropped, so all peers need the same value. [`Router::publish`] does not check the size.
+    /// This limits the size of a received message: its fields, and up to 24 bytes of framing. A larger
+    /// message is dropped, so all peers need the same value. [`Router::publish`] does not check the size.
     ///
-    /// A value above 256 KiB also needs a larger [cache](Self::cache_bytes). The memory that a slow peer's queue may
-    /// take grows in proportion to the value.
+    /// A value above 256 KiB also needs a larger [cache](Self::cache_bytes). The memory that a slow peer's
+    /// queue may take grows in proportion to the value.
     pub fn max_rpc_bytes(self, max_rpc_bytes: usize) -> Self {
         Config { max_rpc_bytes, ..self }
     }
 
-    /// Sets the size of the message cache, from four times the [largest RPC](Self::max_rpc_bytes) to 16 MiB. The
-    /// default is 1 MiB.
+    /// Sets the size of the message cache, from four times the [largest RPC](Self::max_rpc_bytes) to 16 MiB.
+    /// The default is 1 MiB.
     ///
-    /// The cache holds the latest messages of all topics for about two minutes, for peers that have missed one. Each
-    /// message counts 128 bytes more than its encoding.
+    /// The cache holds the latest messages of all topics for about two minutes, for peers that have missed
+    /// one. Each message counts 128 bytes more than its encoding.
     pub fn cache_bytes(self, cache_bytes: usize) -> Self {
         Config { cache_bytes, ..self }
     }
@@ -158,7 +161,8 @@ impl Config {
         })
     }
 
-    /// Computes the limits that depend on the settings. Those that are derived never fall below their defaults.
+    /// Computes the limits that depend on the settings. Those that are derived never fall below their
+    /// defaults.
     pub(crate) fn bounds(&self) -> Bounds {
         let peer_topics = self.max_topics.max(limits::TOPICS);
         let large_bytes = LARGE_MESSAGES * self.max_rpc_bytes;

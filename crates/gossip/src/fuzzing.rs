@@ -1,4 +1,4 @@
-//! What `tests/fuzz` sends to gossipsub: RPCs in any order, of several peers, while time passes.
+//! The fuzz target for the router, used by warren's `tests/fuzz`: RPCs of several peers in any order, while time passes.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,8 @@
-//! The handler of a connection: one stream for each direction, and bytes that the router reads and writes.
+//! The libp2p connection handler, which moves bytes between the router and the streams of one connection.
+//!
+//! Gossipsub uses one stream for each direction. The handler opens the outbound stream when it has bytes to
+//! send, and cuts the inbound stream into whole RPCs. If it has a [`Link`], both directions pass through
+//! that. The `Behaviour` sends it commands and receives its events.
 
 use std::{
     collections::VecDeque,
@@ -27,31 +31,33 @@ use super::{
     wire::Splitter,
 };
 
-/// The versions of gossipsub, the latest first.
+/// The supported versions of gossipsub, the newest first.
 const VERSIONS: [StreamProtocol; 3] = [
     StreamProtocol::new("/meshsub/1.2.0"),
     StreamProtocol::new("/meshsub/1.1.0"),
     StreamProtocol::new("/meshsub/1.0.0"),
 ];
 
+/// The gossipsub streams of one connection.
 pub struct Handler {
     link: Option<Link>,
     inbound: Option<Stream>,
-    /// What was read of the inbound stream and is not reported yet.
+    /// Bytes of the inbound stream that do not make a whole RPC yet.
     received: Splitter,
-    /// The inbound stream was reset, and the peer has to open another one by the time of `expected`.
+    /// Whether the inbound stream was reset. The peer then has to open another one before `expected` expires.
     is_reset: bool,
     is_reading: bool,
     outbound: Outbound,
-    /// Bytes for the outbound stream, each with the number of the router's bytes that they still stand for.
+    /// Buffers for the outbound stream, each with the number of the router's bytes that it has yet to account
+    /// for. Abridging makes that number differ from the buffer's length.
     pending: VecDeque<(Vec<u8>, usize)>,
-    /// How many bytes of the first of them are sent.
+    /// Number of bytes of the first pending buffer that are already written.
     offset: usize,
-    /// Bytes of the router that were sent and are not reported yet.
+    /// Number of the router's bytes that are written and not yet reported.
     sent: usize,
-    /// Outbound streams that failed soon after they were opened, in a row.
+    /// Number of consecutive outbound streams that failed to open, or failed soon afterwards.
     failures: u8,
-    /// When the peer should have a stream here, see [`HandlerCommand::ExpectStream`].
+    /// The deadline for the peer to open a stream. See [`HandlerCommand::ExpectStream`] and `is_reset`.
     expected: Option<Delay>,
     events: VecDeque<HandlerEvent>,
 }
@@ -59,38 +65,41 @@ pub struct Handler {
 enum Outbound {
     Closed,
     Opening,
+    /// The stream, and when it was opened.
     Open(Stream, Instant),
 }
 
-/// What the behaviour wants.
+/// A command from the behaviour to a handler.
 #[derive(Debug)]
 pub enum HandlerCommand {
+    /// Write these length-prefixed RPCs.
     Send(Vec<u8>),
-    /// Read from the peer's stream, or stop reading.
+    /// Resume (`true`) or pause reading from the inbound stream.
     Read(bool),
-    /// The peer has lost its other connections. If it opens no stream on this one, replace the outbound stream: js-libp2p opens
-    /// one only in answer to a new stream or connection, and would stay silent.
+    /// The peer has lost its other connections. If it opens no stream on this one soon, replace the outbound
+    /// stream. js-libp2p opens a stream only in response to a new stream or connection, and would otherwise
+    /// stay silent.
     ExpectStream,
-    /// Ask the peer for a sign of life, if it reads records.
+    /// Ask the peer for a sign of life, if it reads the records of `link.rs`.
     Ask,
 }
 
-/// What the handler reports.
+/// An event from a handler to the behaviour.
 #[derive(Debug)]
 pub enum HandlerEvent {
-    /// Whole RPCs, each behind its length.
+    /// Whole RPCs have arrived, each with its length prefix.
     Received(Vec<u8>),
-    /// The stream has taken so many bytes.
+    /// The outbound stream has accepted this many of the router's bytes.
     Sent(usize),
     /// The outbound stream is open.
     Open { knows_idontwant: bool },
     /// The peer has opened a stream.
     Accepted,
-    /// The outbound stream has ended, and what was to be sent is dropped.
+    /// The outbound stream has ended, and the pending bytes were dropped.
     Lost,
-    /// The connection has no gossipsub, or the peer keeps closing its streams.
+    /// The connection does not support gossipsub, or the peer keeps closing its streams.
     Unsupported,
-    /// Nothing more can be read from the peer, which may not know that. The connection has to be closed.
+    /// Nothing more can be read from the peer, which may be unaware of that. The connection has to be closed.
     Deaf,
 }
 
@@ -112,17 +121,22 @@ impl Handler {
         }
     }
 
+    /// Returns the link. The test of the constant lets the compiler drop its code from builds without
+    /// abridging.
     fn link(&mut self) -> Option<&mut Link> {
         self.link.as_mut().filter(|_| link::IS_BUILT)
     }
 
-    /// Sends bytes of which the router knows nothing. They are not worth opening a stream.
+    /// Sends bytes that do not come from the router, if the outbound stream is open. They are not worth
+    /// opening one.
     fn signal(&mut self, bytes: &[u8]) {
         if matches!(self.outbound, Outbound::Open(..)) {
             self.pending.push_back((bytes.to_vec(), 0));
         }
     }
 
+    /// Handles the failure of the outbound stream. After too many in a row, the connection counts as
+    /// unsupported.
     fn on_lost(&mut self) {
         if let Outbound::Open(_, opened) = self.outbound
             && opened.elapsed() > limits::PROMISE
@@ -143,7 +157,8 @@ impl Handler {
         self.events.push_back(why);
     }
 
-    /// Writes what the stream takes, and reports it if more is waiting or it is enough for another write.
+    /// Writes as much as the stream accepts. Reports the progress if bytes are left, or if it amounts to half
+    /// a write.
     fn write(&mut self, cx: &mut Context<'_>) {
         let before = self.sent;
         let mut result = Ok(());
@@ -154,7 +169,7 @@ impl Handler {
                 Poll::Ready(Ok(0)) => result = Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(Ok(count)) => {
                     self.offset += count;
-                    // The last of the router's bytes count only when the last of these are sent.
+                    // The router's last bytes count as sent only when the end of this buffer is written.
                     let left = (bytes.len() - self.offset).min(*owed);
                     self.sent += std::mem::replace(owed, left) - left;
                     if self.offset == bytes.len() {
@@ -183,7 +198,8 @@ impl Handler {
         }
     }
 
-    /// Reads what is there, up to about [`limits::STREAM_WRITE`], and reports whole RPCs.
+    /// Reads the available bytes, up to about [`limits::STREAM_WRITE`], and reports the whole RPCs among
+    /// them.
     fn read(&mut self, cx: &mut Context<'_>) {
         let mut chunk = [0; 4096];
         let mut rpcs = Vec::new();
@@ -194,7 +210,7 @@ impl Handler {
             && let Poll::Ready(read) = Pin::new(stream).poll_read(cx, &mut chunk)
         {
             match read {
-                // The peer has ended it, and may open another one.
+                // The peer has closed the stream, and may open another one.
                 Ok(0) => {}
                 Ok(count) if self.received.push(&chunk[..count], &mut rpcs).is_ok() => continue,
                 Ok(_) => is_readable = false,
@@ -210,7 +226,7 @@ impl Handler {
         if !rpcs.is_empty() {
             if let Some(link) = self.link() {
                 rpcs = link.restore(rpcs);
-                // Any bytes that wait are an answer, too.
+                // Pending bytes are a sign of life, too, so they make an answer unnecessary.
                 if std::mem::take(&mut link.is_asked) && self.pending.is_empty() {
                     self.signal(link::ANSWER);
                 }
@@ -263,7 +279,8 @@ impl ConnectionHandler for Handler {
         Poll::Pending
     }
 
-    /// The swarm polls a handler after each event, so a wake-up would only poll the whole connection twice.
+    /// Wakes no task. The swarm polls a handler after each event, so a wake-up would poll the whole
+    /// connection twice.
     fn on_behaviour_event(&mut self, command: HandlerCommand) {
         match command {
             HandlerCommand::Send(mut bytes) => {
@@ -285,7 +302,7 @@ impl ConnectionHandler for Handler {
 
     fn on_connection_event(&mut self, event: ConnectionEvent<Meshsub, Meshsub>) {
         match event {
-            // A peer that lost its stream opens another one, and the older one is of no use.
+            // A peer opens another stream when it has lost its previous one, so that one is dropped.
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, _), ..
             }) => {
@@ -312,7 +329,7 @@ impl ConnectionHandler for Handler {
     }
 }
 
-/// Negotiates a version of gossipsub.
+/// The stream upgrade that negotiates a version of gossipsub.
 #[derive(Clone, Copy, Debug)]
 pub struct Meshsub;
 

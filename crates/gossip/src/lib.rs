@@ -1,3 +1,5 @@
+// Start reading at `router.rs`, which has the protocol. `behaviour.rs` and `handler.rs` connect it to libp2p.
+
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

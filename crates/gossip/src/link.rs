@@ -1,10 +1,13 @@
-//! Between two warrens, a stream does not repeat what it has carried before. Pure.
+//! Abridging: between two warren nodes, a stream does not repeat what it has carried before.
 //!
-//! A [`Link`] sits between the router and the two streams of a connection. It replaces short RPCs by *records*, and the other
-//! end restores the RPCs byte for byte. So routers, message IDs and signatures know nothing of records. Only bytes that have
-//! left the router's queues are abridged, and a new stream begins without memory, so both ends always remember the same.
+//! A [`Link`] sits between the router and the two streams of a connection, and does no I/O. It replaces short
+//! RPCs by *records*, from which the other end restores the RPCs byte for byte. So routers, message IDs and
+//! signatures are unaware of records. Only bytes that have left the router's queues are abridged, and each
+//! stream starts with empty state, so both ends always remember the same. With all slots and offers in use, a
+//! link takes 24 kB of memory.
 //!
-//! `docs/design/gossip.md` has the format.
+//! A peer gets records only in the topics for which it has sent an *offer* with a valid [`Proof`]. The caller
+//! supplies an [`Abridger`] for each topic. warren's `docs/design/gossip.md` specifies the format.
 
 mod abridger;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -28,38 +31,42 @@ use super::{
 };
 use crate::limits::TOPICS;
 
-/// The smallest build has no room for records, and never offers to read them.
+/// Whether this build can abridge. The smallest build has no room for the code, and never offers to read
+/// records.
 pub const IS_BUILT: bool = cfg!(feature = "abridging");
 
-/// The field of an RPC that offers to read records: one for each subscription in that RPC, with a [`Proof`] or empty.
+/// The tag of the RPC field that offers to read records. It occurs once for each subscription in the RPC, and
+/// holds a [`Proof`] or is empty.
 const OFFER: u64 = 0x77_7280;
 
-/// The first bytes of RPCs that have only a message, or only control entries.
+/// The first byte of an RPC that has only a message.
 const PUBLISH: u8 = 0x12;
+/// The first byte of an RPC that has only control entries.
 const CONTROL: u8 = 0x1a;
 
-/// The first bytes of records. No protobuf begins with them, since there is no wire type 6.
+// The first bytes of records. No protobuf begins with one of them, since there is no wire type 6.
 const MESSAGE_RECORD: u8 = 0x06;
 const CONTROL_RECORD: u8 = 0x0e;
 const QUESTION_RECORD: u8 = 0x16;
 
-/// Asks the peer for a sign of life.
+/// The record that asks the peer for a sign of life, with its length prefix.
 pub(super) const QUESTION: &[u8] = &[1, QUESTION_RECORD];
 /// The shortest sign of life: an empty RPC.
 pub(super) const ANSWER: &[u8] = &[0];
 
-/// One end of a connection.
+/// The abridging state at one end of a connection.
 pub(super) struct Link {
     local: PeerId,
     peer: PeerId,
     abridgers: Abridgers,
-    /// Hashes of the topics in which the peer reads records. The proofs are checked at each use: the key may come later.
+    /// The peer's offers: the hash of a topic's name, and a proof. A proof is checked at each use, because
+    /// this node may get the topic's key only later.
     offers: Vec<(u64, Proof)>,
     outbound: Slots,
     inbound: Slots,
-    /// See [`limits::ABRIDGED`].
+    /// The state of the rate limit [`limits::ABRIDGED`].
     bucket: Option<Bucket>,
-    /// The peer waits for a sign of life.
+    /// Whether the peer waits for a sign of life.
     pub(super) is_asked: bool,
 }
 
@@ -74,7 +81,7 @@ impl Link {
         !self.offers.is_empty()
     }
 
-    /// The outbound stream has ended, perhaps before it had carried all that [`Self::abridge`] has returned.
+    /// Resets the outbound state after the stream has ended, perhaps without delivering all abridged bytes.
     pub(super) fn restart_outbound(&mut self) {
         self.outbound = Slots::default();
     }
@@ -83,7 +90,8 @@ impl Link {
         self.inbound = Slots::default();
     }
 
-    /// The bytes to write for whole RPCs of the router. They have to reach the peer in the order of the calls.
+    /// Converts whole RPCs of the router into the bytes to write. They must reach the peer in the order of
+    /// the calls.
     pub(super) fn abridge(&mut self, rpcs: Vec<u8>, now: Instant) -> Vec<u8> {
         rewrite(rpcs, &mut |rpc| match *rpc.first()? {
             PUBLISH | CONTROL if !self.may_abridge(rpc, now) => None,
@@ -93,8 +101,8 @@ impl Link {
         })
     }
 
-    /// The bytes for the router, of whole RPCs and records. A record that cannot be restored stays as it is, so the router
-    /// counts it as useless and slows its sender down.
+    /// Converts whole RPCs and records from the peer into RPCs for the router. A record that cannot be
+    /// restored is passed on unchanged, so the router counts it as useless and slows its sender down.
     pub(super) fn restore(&mut self, rpcs: Vec<u8>) -> Vec<u8> {
         rewrite(rpcs, &mut |rpc| {
             match rpc.split_first()? {
@@ -107,6 +115,7 @@ impl Link {
         })
     }
 
+    /// Appends an offer for each subscription in an RPC. Returns `None` if there is nothing to offer.
     fn add_offers(&self, rpc: &[u8]) -> Option<Vec<u8>> {
         let mut longer = rpc.to_vec();
         let mut has_offer = false;
@@ -119,7 +128,7 @@ impl Link {
         has_offer.then_some(longer)
     }
 
-    /// Each mention of a topic replaces the earlier offer.
+    /// Records the offers in an RPC. Each subscription to a topic, or its end, replaces the earlier offer.
     fn note_offers(&mut self, rpc: Fields<'_>) {
         let mut offers = rpc.filter(|(tag, _)| *tag == OFFER);
         for (_, topic) in wire::subscriptions(rpc) {
@@ -145,11 +154,12 @@ impl Link {
         self.write_record(MESSAGE_RECORD, rpc, topic, &|abridger| abridger.split(data))
     }
 
-    /// Leaves out the topic of the first entry, such as a note or an acknowledgement.
+    /// Abridges control entries, such as notes or an acknowledgement, by leaving out the topic of the first
+    /// one.
     fn abridge_control(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
         let mut rest = rpc;
         let mut length = 0;
-        // The keys and lengths of the control message, of the entry and of the topic.
+        // Read the key and the length of the control message, of its first entry, and of that entry's topic.
         for _ in 0..6 {
             length = varint(&mut rest)?;
         }
@@ -159,7 +169,8 @@ impl Link {
         self.write_record(CONTROL_RECORD, rpc, topic, &|_| Some(parts()))
     }
 
-    /// `None`: the peer may not have the record, or would not restore this very RPC from it.
+    /// Builds the record for an RPC. Returns `None` if the peer has made no valid offer for the topic, or
+    /// could not restore exactly this RPC.
     fn write_record(
         &mut self,
         kind: u8,
@@ -182,8 +193,9 @@ impl Link {
         Some(record)
     }
 
+    /// Restores the RPC from a record, which is given without its first byte.
     fn read_record(&mut self, kind: u8, mut record: &[u8]) -> Option<Vec<u8>> {
-        // This comes first: the slots must follow the stream even in a topic that this node has left.
+        // Do this first: the slots must follow the stream even in a topic that this node has left.
         let (label, counters) = self.inbound.read(&mut record)?;
         let (proof, label) = label.split_first_chunk()?;
         let (length, label) = label.split_first()?;
@@ -195,13 +207,14 @@ impl Link {
         join(kind, topic, &*abridger, &Parts { names: names.to_vec(), counters, rest: record.to_vec() })
     }
 
-    /// Compares hashes, so that its time says nothing about the right proof.
+    /// Checks the peer's proof. It compares hashes, so that the timing reveals nothing about the correct
+    /// proof.
     fn is_proved(&self, abridger: &dyn Abridger, proof: &Proof) -> bool {
         abridger.proof(&self.peer, &self.local).is_some_and(|right| message_id(&right) == message_id(proof))
     }
 }
 
-/// The RPC that a record stands for.
+/// Builds the RPC that the parts of a record stand for.
 fn join(kind: u8, topic: &[u8], abridger: &dyn Abridger, parts: &Parts) -> Option<Vec<u8>> {
     if kind == CONTROL_RECORD {
         return Some([&parts.counters, topic, &parts.rest].concat());
@@ -213,10 +226,12 @@ fn join(kind: u8, topic: &[u8], abridger: &dyn Abridger, parts: &Parts) -> Optio
     Some(rpc)
 }
 
-/// Gives an RPC's replacement, both without their lengths. `None`: the RPC stays.
+/// A function that returns the replacement for an RPC, or `None` to keep the RPC. Neither has a length
+/// prefix.
 type Replace<'a> = &'a mut dyn FnMut(&[u8]) -> Option<Vec<u8>>;
 
-/// Replaces some of whole RPCs. If none is replaced, as in a bulk stream, nothing is copied.
+/// Applies `replace` to each of a sequence of whole RPCs. If none is replaced, as in a bulk stream, nothing
+/// is copied.
 fn rewrite(rpcs: Vec<u8>, replace: Replace<'_>) -> Vec<u8> {
     let mut rewritten = Vec::new();
     let mut rest = &rpcs[..];

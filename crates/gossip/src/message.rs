@@ -1,4 +1,7 @@
-//! A message: stored once, and shared by everything that needs it.
+//! Messages and their IDs.
+//!
+//! A message is encoded once, as the bytes that are written to each peer. The cache and all queues share that
+//! copy.
 
 use std::ops::Range;
 
@@ -13,9 +16,9 @@ pub type MessageId = [u8; 32];
 #[derive(Debug)]
 pub struct Message {
     id: MessageId,
-    /// An RPC with only this message, behind its length.
+    /// A length-prefixed RPC that contains only this message.
     frame: Box<[u8]>,
-    /// Where the frame has the data.
+    /// The position of the message's data in `frame`.
     data: Range<usize>,
 }
 
@@ -44,7 +47,7 @@ impl Message {
         &self.frame
     }
 
-    /// Bytes of memory: the frame, and about what surrounds it.
+    /// Returns the memory that the message takes: its frame, and an estimate of the overhead.
     pub(super) fn size(&self) -> usize {
         self.frame.len() + 128
     }
@@ -55,7 +58,8 @@ pub fn message_id(data: &[u8]) -> MessageId {
     sha256(data)
 }
 
-/// The first bytes of an ID, which tables use: two of a million messages share them once in 37 million cases.
+/// Returns the *short ID*, the first 8 bytes of an ID, which tables and notes use. Among a million messages,
+/// the odds of a collision are one in 37 million.
 pub(super) fn short(id: &MessageId) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = *id;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])

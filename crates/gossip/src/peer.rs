@@ -1,4 +1,8 @@
-//! What the router knows of a connected peer, and what it is about to send to it.
+//! The router's state for one peer: connections, subscriptions, budgets, and the bytes that wait to be sent.
+//!
+//! Messages wait in a [`Queue`], and subscriptions and control messages in an [`Outbox`]. The submodules of
+//! `router` add further methods to [`Peer`]. To *greet* a peer is to send it all subscriptions and GRAFTs
+//! again. Receipts and stalled peers are explained in `router/pace.rs`, and notes in `router/tree.rs`.
 
 use std::time::Instant;
 
@@ -18,113 +22,126 @@ use super::{
     wire,
 };
 
+/// A connected or recently disconnected peer.
 pub(super) struct Peer {
-    /// Distinguishes the peers of a router, also of those that reconnected.
+    /// A compact name for the peer within this router, counted from 1. It survives a quick reconnection.
     pub(super) number: u32,
-    /// In the order in which they were established.
+    /// The peer's connections, the oldest first.
     pub(super) connections: Vec<Connection>,
+    /// Whether this node has dialled any of the peer's present or past connections.
     pub(super) is_outbound: bool,
-    /// Where its latest connection comes from, if that is known: its own address, or that of its relay.
+    /// The IP network of the newest connection, if known. For a relayed connection, it is the relay's.
     pub(super) network: Option<Prefix>,
     pub(super) branch: Branch,
-    /// It offers version 1.2, and so understands IDONTWANT.
+    /// Whether the peer speaks gossipsub 1.2, and so understands IDONTWANT.
     pub(super) knows_idontwant: bool,
-    /// Topics of this node that the peer is subscribed to.
+    /// The joined topics that the peer is subscribed to.
     pub(super) subscribed: TopicSet,
-    /// Those of them that it named since the latest connection was established.
+    /// The subscriptions that the peer has sent or repeated since its newest connection was established.
     pub(super) confirmed: TopicSet,
-    /// Those that it was subscribed to before it restarted: it is about to name them again.
+    /// The peer's subscriptions before it restarted. It will probably repeat them soon.
     pub(super) before: TopicSet,
-    /// Hashes of the names of its other topics, in case this node joins one.
+    /// Hashes of the names of the peer's other topics, in case this node joins one of them.
     pub(super) elsewhere: Latest,
-    /// Hashes of the names of the topics in which it only sends, whether this node is in them or not.
+    /// Hashes of the names of the topics in which the peer only sends, whether this node has joined them or
+    /// not.
     pub(super) sends_only: Vec<u64>,
-    /// It acknowledges the lines of a neighbour that only sends.
+    /// Whether the peer acknowledges the messages of a neighbour that only sends.
     pub(super) acknowledges: bool,
-    /// Topics whose messages go to the peer at once.
+    /// The topics whose mesh includes the peer.
     pub(super) mesh: TopicSet,
-    /// Until when not to graft it.
+    /// For each topic with a backoff, the time until which the peer must not be grafted.
     pub(super) backoff: Vec<(TopicId, Instant)>,
     pub(super) score: Score,
-    /// Messages that the peer has: it sent or offered them, or said that it does not want them.
+    /// The messages that the peer has or will have: it sent, offered or refused them, or they were written to
+    /// it. An entry is a key, or a short ID if the topic is unknown.
     pub(super) has: Latest,
     pub(super) budget: HeartbeatBudget,
     pub(super) queue: Queue,
     pub(super) outbox: Outbox,
-    /// The state of both ends is to be compared: subscriptions and the mesh.
+    /// Whether the peer is up to date on subscriptions and meshes. If not, the next write greets it.
     pub(super) is_greeted: bool,
-    /// Rounds of greetings that leave it out.
+    /// Number of periodic rounds of greetings that will skip the peer.
     pub(super) ungreeted: u8,
-    /// It has opened a stream since it is connected.
+    /// Whether the peer has opened a stream since it connected.
     pub(super) has_opened: bool,
-    /// It may lack the messages since then, which it gets offered.
+    /// The time since which the peer may have missed messages. They are offered before the next write.
     pub(super) lacks_since: Option<Instant>,
-    /// It may lack any, if it is still the program that it was.
+    /// Whether the peer has reconnected, and is to be offered recent messages if it turns out not to have
+    /// restarted.
     pub(super) is_back: bool,
-    /// It has sent something since the latest message of this node.
+    /// Whether the peer has sent anything since this node last published.
     pub(super) is_heard: bool,
-    /// A hash of what the program says of itself, see [`super::Router::on_program`].
+    /// A hash that identifies the peer's process. See [`super::Router::on_program`].
     pub(super) program: Option<u64>,
-    /// When the program, as far as that is known, connected first. Older messages are not for it.
+    /// When the peer's current process first connected, as far as that is known. Older messages are not
+    /// offered again.
     pub(super) since: Instant,
-    /// When the latest connection was established.
+    /// When the newest connection was established.
     pub(super) latest: Instant,
-    /// Bytes that the connection handler has and the stream has not taken yet.
+    /// Bytes that were handed to the connection, and that its stream has not accepted yet.
     pub(super) in_flight: usize,
-    /// Those of them up to the end of the last write that has a message of this node.
+    /// The part of `in_flight` up to the end of the last write that contains one of this node's own messages.
     pub(super) own_in_flight: usize,
-    /// When the peer last showed that it takes data, and how many bytes its stream took since, up to [`limits::STALLED_BYTES`].
+    /// When the peer last showed that it is reading.
     pub(super) progress: Instant,
+    /// Bytes that the stream has accepted towards the next update of `progress`, which takes
+    /// [`limits::STALLED_BYTES`].
     pub(super) taken: usize,
-    /// Bytes that it has taken ahead of [`limits::LEAST_RATE`].
+    /// Bytes by which the peer is ahead of [`limits::LEAST_RATE`]. At 0, it has stalled.
     pub(super) credit: usize,
-    /// Bytes that it has taken since the last heartbeat, and the heartbeats that count for [`limits::SLOW_HEARTBEATS`].
+    /// Bytes that the stream has accepted since the last heartbeat.
     pub(super) moved: usize,
+    /// Number of heartbeats since `lags_since` at which the peer was alive. Enough of them make it slow.
     pub(super) slow: u8,
-    /// The first of the heartbeats in a row at which it was waited for and had taken less than a window.
+    /// The first of the consecutive heartbeats at which the stream was full and had accepted less than a
+    /// window.
     pub(super) lags_since: Option<Instant>,
-    /// Heartbeats at which it is still told that this node takes its data.
+    /// Number of coming heartbeats at which the peer gets a receipt.
     pub(super) receipts: u8,
-    /// Heartbeats that it was waited for since the latest message of this node entered its queue.
+    /// Number of heartbeats at which the stream was full, since this node last queued a message of its own.
     pub(super) waited: u8,
-    /// It takes next to nothing, and is in no mesh until its stream has room again.
+    /// Whether the peer has stalled. It then counts as outside all meshes until its stream has room again.
     pub(super) is_stalled: bool,
-    /// Its messages wait in the queue of a slower peer.
+    /// Whether the peer is not read because too many of its messages wait in the queue of a slower peer.
     pub(super) is_congesting: bool,
-    /// It sent much that is of no use, and is not read until then.
+    /// The time until which the peer is not read, because it has sent too many useless bytes.
     pub(super) paused: Option<Instant>,
-    /// Whether its streams are read now.
+    /// Whether the peer's streams are being read.
     pub(super) is_read: bool,
-    /// When it was asked for messages, of which none has come yet.
+    /// When messages were requested from the peer, if it has sent none since.
     pub(super) promise: Option<Instant>,
 }
 
 /// A connection to a peer.
 pub(super) struct Connection {
     pub(super) id: ConnectionId,
-    /// It has carried no message from before, and so takes none of them along when it ends.
+    /// The earliest time of the messages that may be lost if this connection fails.
     pub(super) since: Instant,
-    /// Its end does not speak gossipsub: some connections serve one purpose.
+    /// Whether the peer does not speak gossipsub on this connection. Some connections serve a single other
+    /// protocol.
     pub(super) is_unsupported: bool,
-    /// That is not known yet. It gets the subscriptions, which open its stream, and messages wait.
+    /// Whether support for gossipsub is still unknown. Subscriptions are sent, which opens the stream, but
+    /// messages wait.
     pub(super) is_on_trial: bool,
 }
 
-/// What a peer may have this node do within a heartbeat.
+/// Counters that limit the work which a peer can cause within one heartbeat interval.
 #[derive(Clone, Copy)]
 pub(super) struct HeartbeatBudget {
+    /// When the interval began.
     pub(super) since: Instant,
-    /// IDs that it offered or asked for.
+    /// Number of IDs in the peer's control messages, and of duplicates that were looked up for it.
     pub(super) ids: usize,
-    /// Messages that it was asked for.
+    /// Number of messages that were requested from the peer.
     pub(super) wanted: usize,
-    /// Topics of this node that it left.
+    /// Number of times that the peer left a joined topic.
     pub(super) left: usize,
-    /// How often it began or ceased to only send in one.
+    /// Number of times that the peer switched between sender and receiver.
     pub(super) roles: usize,
-    /// Bytes that served no topic of this node.
+    /// Received bytes that served no joined topic.
     pub(super) useless: usize,
-    /// Bytes that served one.
+    /// Received bytes that served a joined topic.
     pub(super) read: usize,
 }
 
@@ -134,12 +151,13 @@ impl HeartbeatBudget {
     }
 }
 
-/// Subscriptions and control messages for a peer, encoded.
+/// The encoded subscriptions and control messages that wait for a peer.
 pub(super) struct Outbox {
-    /// With receipts, which are fields of an RPC, too.
+    /// The top-level fields of the unfinished RPC: subscriptions and receipts.
     subscriptions: Vec<u8>,
+    /// The entries of the unfinished RPC's control message.
     control: Vec<u8>,
-    /// Whole RPCs.
+    /// Finished RPCs, each with its length prefix.
     rpcs: Vec<u8>,
     /// Size of `rpcs` at which further control messages are dropped.
     max_bytes: usize,
@@ -194,7 +212,8 @@ impl Peer {
         }
     }
 
-    /// Another stream is used from now on. What an older one has taken since a time may be lost.
+    /// Resets the sending state for a new stream. The messages since `lacks_since` may have been lost with
+    /// the old one.
     pub(super) fn restart(&mut self, lacks_since: Option<Instant>) {
         self.is_greeted = false;
         self.is_stalled = false;
@@ -205,7 +224,8 @@ impl Peer {
         self.ungreeted = 0;
     }
 
-    /// No connection is left. Subscriptions, mesh and score are kept in case that the peer comes back.
+    /// Frees what is useless without a connection. Subscriptions, meshes and the score stay, in case the peer
+    /// returns.
     pub(super) fn disconnect(&mut self) {
         self.queue.clear();
         self.outbox.clear();
@@ -217,8 +237,8 @@ impl Peer {
         self.has_opened = false;
     }
 
-    /// The peer has a message, and needs no copy. `id`: the beginning of its ID, with the topic if that is known. Returns
-    /// whether that is news.
+    /// Records that the peer has a message, and drops the message from its queue. `id` is the message's key,
+    /// or its short ID if the topic is unknown. Returns whether this is new information.
     pub(super) fn on_has(&mut self, id: u64) -> bool {
         self.branch.unconfirmed.retain(|(_, key)| *key != id);
         let is_new = self.has.insert(id);
@@ -228,9 +248,11 @@ impl Peer {
         is_new
     }
 
-    /// Queues a message that the peer has requested, unless `max_bytes` of answers wait. Returns whether it was queued.
+    /// Queues a message that the peer has requested, unless `max_bytes` of answers wait. Returns whether it
+    /// was queued.
     ///
-    /// A message that was already sent is not sent again: a request costs the peer little, and this node much.
+    /// A message that was already sent is not sent again: a request costs the peer little, and this node
+    /// much.
     pub(super) fn answer(&mut self, entry: &StoredMessage, max_bytes: usize) -> bool {
         let is_answered =
             self.queue.bytes(Origin::Answer) < max_bytes && self.lacks(entry.topic, &entry.message);
@@ -240,12 +262,14 @@ impl Peer {
         is_answered
     }
 
-    /// Whether the peer may be offered the messages of a topic at a heartbeat. One that knows notes learns of each by a note.
+    /// Whether the peer is a candidate for IHAVE at a heartbeat. A peer that supports notes gets
+    /// announcements instead.
     pub(super) fn is_offered(&self, topic: TopicId) -> bool {
         self.subscribed.contains(topic) && !self.is_in_mesh(topic) && !self.branch.is_known
     }
 
-    /// The peer leaves a mesh. Should it come back, it may have lost its parents meanwhile.
+    /// Removes the peer from a mesh, and drops all its chokes: if it returns, it may have lost its parents
+    /// meanwhile.
     pub(super) fn leave_mesh(&mut self, topic: TopicId) {
         if self.mesh.remove(topic) {
             self.branch.choked = Latest::default();
@@ -258,17 +282,18 @@ impl Peer {
         !self.has.contains(topic.key(short)) && !self.has.contains(short)
     }
 
-    /// Whether a stream can carry messages to the peer, and does.
+    /// Whether the peer has a connection with gossipsub, and has not stalled.
     pub(super) fn takes_messages(&self) -> bool {
         !self.is_stalled && self.connection().is_some()
     }
 
-    /// Whether messages of the topic go to the peer at once.
+    /// Whether the peer is in the topic's mesh and can be sent messages.
     pub(super) fn is_in_mesh(&self, topic: TopicId) -> bool {
         self.mesh.contains(topic) && self.takes_messages()
     }
 
-    /// Whether the peer may be grafted: it is subscribed, takes messages, and behaves.
+    /// Whether the peer may be grafted: it is a usable subscriber outside the mesh, with no backoff and no
+    /// penalty.
     pub(super) fn is_candidate(&mut self, topic: TopicId, now: Instant) -> bool {
         self.subscribed.contains(topic)
             && !self.mesh.contains(topic)
@@ -277,7 +302,7 @@ impl Peer {
             && self.score.value(now) >= 0.0
     }
 
-    /// Until when the peer must not be grafted.
+    /// Returns the end of the peer's backoff in a topic, if that is still in the future.
     pub(super) fn backoff_of(&self, topic: TopicId, now: Instant) -> Option<Instant> {
         self.backoff.iter().find(|(other, until)| *other == topic && *until > now).map(|(_, until)| *until)
     }
@@ -287,7 +312,7 @@ impl Peer {
         self.backoff.push((topic, until));
     }
 
-    /// The budget of the current heartbeat.
+    /// Returns the budget of the current heartbeat interval, starting a new one if necessary.
     pub(super) fn budget(&mut self, now: Instant) -> &mut HeartbeatBudget {
         if now >= self.budget.since + limits::GOSSIP_HEARTBEAT {
             self.budget = HeartbeatBudget::new(now);
@@ -295,19 +320,20 @@ impl Peer {
         &mut self.budget
     }
 
+    /// Whether the peer's stream is full, so that nothing more is handed to it.
     pub(super) fn is_blocked(&self) -> bool {
         self.in_flight >= limits::STREAM_WINDOW
     }
 
-    /// The next bytes for the stream: control messages, then messages, until they are enough for one write. Empty if
-    /// there is nothing to send.
+    /// Takes the bytes of the next write: the whole outbox, and then messages until the write is large
+    /// enough. The result is empty if there is nothing to send.
     pub(super) fn next_bytes(&mut self) -> Vec<u8> {
         let mut bytes = self.outbox.take();
         while bytes.len() < limits::STREAM_WRITE
             && !self.is_on_trial()
             && let Some((topic, message)) = self.queue.pop()
         {
-            // It may have got the message from another peer in the meantime.
+            // The peer may have got the message elsewhere in the meantime.
             if self.lacks(topic, &message) {
                 self.has.insert(topic.key(short(message.id())));
                 bytes.extend_from_slice(message.frame());
@@ -316,7 +342,8 @@ impl Peer {
         bytes
     }
 
-    /// The connection to use: the latest one. It worked a moment ago, and an older one may have died without a word.
+    /// Returns the connection to send on: the newest one that may support gossipsub. An older one may have
+    /// died unnoticed.
     pub(super) fn used(&self) -> Option<&Connection> {
         self.connections.iter().rev().find(|connection| !connection.is_unsupported)
     }
@@ -353,7 +380,7 @@ impl Outbox {
         self.split();
     }
 
-    /// Repeats the subscription to a topic, with what this node is there now.
+    /// Repeats the subscription to a topic, including whether this node only sends there.
     pub(super) fn resubscribe(&mut self, topic: &Topic) {
         if !topic.sends_only {
             return self.subscribe(true, &topic.name);
@@ -363,23 +390,25 @@ impl Outbox {
         self.split();
     }
 
-    /// Anything else that waits tells the peer as well that this node is alive.
+    /// Adds a receipt, unless a subscription or receipt is waiting already, which also shows that this node
+    /// is alive.
     pub(super) fn receipt(&mut self, count: u8) {
         if self.subscriptions.is_empty() {
             wire::write_receipt(&mut self.subscriptions, count);
         }
     }
 
-    /// `write` encodes one entry of a control message.
+    /// Adds one entry to the control message. `write` encodes the entry.
     pub(super) fn control(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
-        // A peer that reads nothing, and provokes responses, gets no more of them.
+        // A peer that provokes responses without reading them gets no further ones.
         if self.rpcs.len() < self.max_bytes {
             write(&mut self.control);
             self.split();
         }
     }
 
-    /// Other implementations refuse RPCs with more than 16 KiB of control messages.
+    /// Finishes the current RPC if it is large. Other implementations reject more than 16 KiB of control
+    /// messages in one.
     fn split(&mut self) {
         if self.subscriptions.len() + self.control.len() >= limits::CONTROL_RPC_BYTES {
             self.close_rpc();

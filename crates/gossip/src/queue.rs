@@ -1,35 +1,40 @@
-//! The messages that wait for one peer. They share memory with all other queues, and no peer's flood delays the others:
-//! the sources take turns, and so do the authors within a source.
+//! The queue of messages that wait to be sent to one peer.
+//!
+//! The queue is fair, so that one peer's flood does not delay the messages of others: origins take turns, and
+//! so do the authors within an origin. The messages of one author keep their order. All queues share the
+//! messages' memory.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{Message, limits, message::short, topics::TopicId};
 
-/// Where a message comes from: another peer, by its number, or this node.
+/// The reason why a message is in a queue. Each origin has its own byte limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// This node publishes it.
+    /// This node has published the message.
     Own,
-    /// The peer asked for it.
+    /// The queue's peer has requested the message, or may have lost it with a connection.
     Answer,
+    /// The message is forwarded from the peer with this number.
     Peer(u32),
 }
 
 #[derive(Default)]
 pub(super) struct Queue {
+    /// The lanes, none of which is empty.
     lanes: Vec<Lane>,
-    /// The lane whose turn it is.
+    /// The index of the lane whose turn it is.
     turn: usize,
-    /// Bytes that wait, by source.
+    /// The queued bytes of each origin.
     bytes: Vec<(Origin, usize)>,
 }
 
-/// The messages of one source, in the order of arrival. An author whose messages wait in another lane stays there, so that
-/// they keep their order.
+/// The messages of one origin, in the order of arrival. If an author already has messages in another lane,
+/// its next message joins that lane instead, so that they keep their order.
 struct Lane {
     source: Origin,
     messages: VecDeque<Item>,
-    /// The author of the last message taken.
+    /// The author of the message that was last taken from this lane.
     last: Author,
 }
 
@@ -40,10 +45,10 @@ struct Item {
     message: Arc<Message>,
 }
 
-/// A short hash of an author. 0: no author, whose messages need no order.
+/// A short hash of an author. 0 means that the author is unknown, and that the order does not matter.
 pub(super) type Author = u32;
 
-/// How many messages of one author another one can overtake.
+/// Number of messages at the front of a lane that are searched for one of another author.
 const OVERTAKEN: usize = 64;
 
 impl Queue {
@@ -51,12 +56,12 @@ impl Queue {
         self.lanes.is_empty()
     }
 
-    /// Bytes that wait of one source.
+    /// Returns the number of queued bytes of one origin.
     pub(super) fn bytes(&self, source: Origin) -> usize {
         self.bytes.iter().find(|(other, _)| *other == source).map_or(0, |(_, bytes)| *bytes)
     }
 
-    /// The numbers of the peers that are not read until some of their messages have left this queue.
+    /// Returns the numbers of the peers that are not read until some of their messages have left this queue.
     pub(super) fn full_sources(&self) -> Vec<u32> {
         let mut numbers = Vec::new();
         for (source, bytes) in &self.bytes {
@@ -89,7 +94,7 @@ impl Queue {
         self.lanes[lane].messages.push_back(Item { source, author, topic, message });
     }
 
-    /// Takes the next message. Those of one author keep their order.
+    /// Takes the next message, from the lane whose turn it is.
     pub(super) fn pop(&mut self) -> Option<(TopicId, Arc<Message>)> {
         if self.turn >= self.lanes.len() {
             self.turn = 0;
@@ -105,7 +110,7 @@ impl Queue {
         Some((item.topic, item.message))
     }
 
-    /// Drops a message that the peer has. `id`: the beginning of its ID, with or without the topic.
+    /// Drops a message that the peer already has. `id` is the message's key or its short ID.
     pub(super) fn remove(&mut self, id: u64) {
         let is_meant = |item: &Item| {
             let short = short(item.message.id());
@@ -120,6 +125,7 @@ impl Queue {
         self.lanes.retain(|lane| !lane.messages.is_empty());
     }
 
+    /// Subtracts a removed message from the bytes of its origin.
     fn forget(&mut self, item: &Item) {
         if let Some((_, bytes)) = self.bytes.iter_mut().find(|(source, _)| *source == item.source) {
             *bytes -= item.message.size();
@@ -127,7 +133,7 @@ impl Queue {
         self.bytes.retain(|(_, bytes)| *bytes > 0);
     }
 
-    /// Drops everything. Returns the number of messages.
+    /// Drops all messages, and returns their number.
     pub(super) fn clear(&mut self) -> usize {
         let lanes = std::mem::take(self).lanes;
         lanes.iter().map(|lane| lane.messages.len()).sum()
@@ -135,6 +141,7 @@ impl Queue {
 }
 
 impl Lane {
+    /// Takes the first message of another author than last time, or else the first message.
     fn pop(&mut self) -> Option<Item> {
         let other = self.messages.iter().take(OVERTAKEN).position(|item| item.author != self.last);
         let item = self.messages.remove(other.unwrap_or(0))?;

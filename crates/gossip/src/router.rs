@@ -1,8 +1,20 @@
-//! The router: decides which peer gets which message. Pure: bytes go in and out, and `now` is an argument.
+//! The router, which decides which peer gets which message. It does no I/O and takes the time as an argument.
 //!
-//! What a caller does: [`Router::on_connected`], [`Router::on_bytes`], [`Router::on_sent`] and [`Router::on_disconnected`]
-//! report what connections do; [`Router::poll`] returns what to do next, until it returns `None`, and again at
-//! [`Router::next_timeout`] and after each call that changes something.
+//! This file has the router's state and the path of a message: publishing, receiving, forwarding and sending.
+//! The submodules add the rest to the same type:
+//!
+//! - `connections`, `control` and `heartbeat` implement ordinary gossipsub.
+//! - `pace` tells slow peers, which are waited for, from stalled ones.
+//! - `tree`, `spares` and `cadence` reduce duplicates with *notes*, an extension of the protocol. A node gets
+//!   each author's messages from one *parent*, and *chokes* its other peers, which then only announce the
+//!   messages.
+//! - `senders` handles subscribers that only send, and acknowledges their messages.
+//!
+//! Nothing is dropped because a queue is full. Instead, a publisher has to wait, and a peer whose messages
+//! cannot be forwarded fast enough is no longer read. Only a stalled peer loses its queue.
+//!
+//! Both ends must agree on subscriptions and meshes, whichever connection dies. So the router *greets* a peer
+//! with that state on each new connection, when the connection in use has closed, and periodically.
 
 mod cadence;
 mod connections;
@@ -38,51 +50,58 @@ use super::{
 ///
 /// [`Behaviour`](crate::Behaviour) drives a router in a libp2p swarm. To drive one yourself:
 ///
-/// 1. Report what the connections do, with [`on_connected`](Self::on_connected), [`on_bytes`](Self::on_bytes),
-///    [`on_sent`](Self::on_sent) and [`on_disconnected`](Self::on_disconnected).
+/// 1. Report what the connections do, with [`on_connected`](Self::on_connected),
+///    [`on_bytes`](Self::on_bytes), [`on_sent`](Self::on_sent) and
+///    [`on_disconnected`](Self::on_disconnected).
 /// 2. Call [`poll`](Self::poll) and carry out its [`Action`]s until it returns `None`.
 /// 3. Poll again after each call that takes `&mut self`, and at [`next_timeout`](Self::next_timeout).
 pub struct Router {
     bounds: Bounds,
     topics: Topics,
     peers: FlatMap<PeerId, Peer>,
-    /// Peers that disconnected a short time ago, with their subscriptions and scores. A peer of an older version sends its
-    /// subscriptions on the first connection only, and may not have noticed the end of that one.
+    /// Recently disconnected peers, with the time of disconnection. Their subscriptions and scores are kept:
+    /// an older version sends its subscriptions only on its first connection, and may not have noticed that
+    /// it has closed.
     former: Vec<(PeerId, Instant, Peer)>,
     store: MessageCache,
+    /// The keys of recently published and received messages, for detecting duplicates.
     seen: Seen,
-    /// Valid messages that a history has brought before gossip did: see [`Self::on_overtaken`].
+    /// The short IDs of valid messages that came from a history before gossip brought them. See
+    /// [`Self::on_overtaken`].
     overtaken: Seen,
-    /// Messages that are not validated yet.
+    /// Received messages that await validation.
     inbox: VecDeque<Received>,
-    /// Messages that were asked for since the last heartbeat.
+    /// The keys of the messages that were requested since the last heartbeat.
     wanted: Vec<u64>,
-    /// The parents of this node in the authors' trees, the one that was chosen last at the end.
+    /// This node's parent for each author, ordered by the time at which the parent was chosen.
     routes: Vec<Route>,
     allowance: Allowance,
-    /// When to send the notes that wait.
+    /// When to send the waiting notes.
     noting: Option<Instant>,
-    /// Until then the messages of this node go to its mesh only: its uplink is too narrow for more.
+    /// Until this time, this node's own messages go only to its mesh, because its uplink is too slow for
+    /// more.
     narrow: Instant,
-    /// Hashes of topics that this node left, and until when it must not graft there.
+    /// Hashes of the names of topics that this node has left, each with the end of its backoff.
     left: Vec<(u64, Instant)>,
     actions: VecDeque<Action>,
-    /// A peer may have something to send.
+    /// Whether something has changed that may allow sending, or may pause or resume reading.
     is_dirty: bool,
     /// See [`Self::set_busy`].
     is_busy: bool,
-    /// A publisher was refused and waits for [`Event::Writable`].
+    /// Whether a publisher waits for [`Event::Writable`].
     is_awaited: bool,
+    /// When the next heartbeat is due. `None` while there is no work for one.
     heartbeat: Option<Instant>,
-    /// See [`limits::MESH`].
+    /// D, D_low and D_high. See [`limits::MESH`].
     mesh_sizes: [usize; 3],
-    /// Messages have authors and signatures (StrictSign). Otherwise they have neither (StrictNoSign).
+    /// Whether messages have authors and signatures (StrictSign), or neither (StrictNoSign).
     is_signed: bool,
-    /// When to compare the state of the mesh with its peers again.
+    /// When the next periodic round of greetings is due.
     greeting: Instant,
+    /// The earliest of all timers. See [`Self::next_timeout`].
     due: Option<Instant>,
     rng: Rng,
-    /// The number of peers so far.
+    /// The number that the latest new peer got. Peers are numbered from 1.
     count: u32,
 }
 
@@ -100,8 +119,8 @@ pub struct Received {
 /// An instruction for the code that drives a [`Router`]. See [`Router::poll`].
 #[derive(Debug)]
 pub enum Action {
-    /// Write bytes to the outbound gossipsub stream of a connection, opening the stream if necessary. Report the
-    /// progress with [`Router::on_sent`].
+    /// Write bytes to the outbound gossipsub stream of a connection, opening the stream if necessary. Report
+    /// the progress with [`Router::on_sent`].
     Send {
         /// The peer to send to.
         peer: PeerId,
@@ -110,7 +129,8 @@ pub enum Action {
         /// Whole RPCs, each with its length prefix.
         bytes: Vec<u8>,
     },
-    /// Pause or resume reading from the inbound stream of a connection. This is how back pressure reaches the peer.
+    /// Pause or resume reading from the inbound stream of a connection. This is how back pressure reaches the
+    /// peer.
     Read {
         /// The peer whose stream is meant.
         peer: PeerId,
@@ -126,11 +146,11 @@ pub enum Action {
 /// An event for the application.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Messages await validation. Call [`Router::next_received`] until it returns `None`: until then, the router
-    /// repeats this event and sends nothing.
+    /// Messages await validation. Call [`Router::next_received`] until it returns `None`: until then, the
+    /// router repeats this event and sends nothing.
     Received,
-    /// A connected peer has subscribed to a joined topic, or a subscriber has reconnected. The event can occur more
-    /// than once for the same peer and topic.
+    /// A connected peer has subscribed to a joined topic, or a subscriber has reconnected. The event can
+    /// occur more than once for the same peer and topic.
     Subscribed {
         /// The subscriber.
         peer: PeerId,
@@ -146,8 +166,8 @@ pub enum Event {
     },
     /// Publishing is worth another try after [`PublishError::Busy`].
     Writable,
-    /// A peer has stopped reading, or reads too slowly, and its queue was dropped. The peer gets no messages until
-    /// its stream accepts data again. Then it is offered the recent ones.
+    /// A peer has stopped reading, or reads too slowly, and its queue was dropped. The peer gets no messages
+    /// until its stream accepts data again. Then it is offered the recent ones.
     Stalled {
         /// The stalled peer.
         peer: PeerId,
@@ -162,8 +182,8 @@ pub enum PublishError {
     /// No connected peer is subscribed to the topic, apart from peers that are excluded for misbehaving.
     #[error("no connected peer is subscribed to the topic")]
     NoPeers,
-    /// Like `NoPeers`, but a subscriber has disconnected or restarted within the last 20 seconds. If it comes back,
-    /// [`Event::Subscribed`] follows.
+    /// Like `NoPeers`, but a subscriber has disconnected or restarted within the last 20 seconds. If it comes
+    /// back, [`Event::Subscribed`] follows.
     #[error("the subscribers of the topic have just disconnected")]
     Away,
     /// A peer's queue is full, or all subscribers have stalled. Try again after [`Event::Writable`].
@@ -230,9 +250,9 @@ impl Router {
 
     /// Queues a message for the mesh of a topic and for some further subscribers. Returns the message's ID.
     ///
-    /// The message is sent as it is. `raw.topic` must be the name of `topic`, the other fields must follow the
-    /// [signature policy](Config::signed), and the message must fit into the [largest RPC](Config::max_rpc_bytes).
-    /// Otherwise peers drop it.
+    /// The message is sent as it is. `raw.topic` must be the name of `topic`, the other fields must follow
+    /// the [signature policy](Config::signed), and the message must fit into the
+    /// [largest RPC](Config::max_rpc_bytes). Otherwise peers drop it.
     ///
     /// # Errors
     /// See [`PublishError`]. After an error, the message is neither sent nor remembered.
@@ -243,7 +263,7 @@ impl Router {
         now: Instant,
     ) -> Result<MessageId, PublishError> {
         let targets = self.targets(topic, now);
-        // This comes before the hash, since a publisher that has to wait offers the same message again.
+        // Check this before hashing, since a publisher that has to wait offers the same message again.
         if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
             self.is_awaited = true;
             return Err(PublishError::Busy);
@@ -268,11 +288,11 @@ impl Router {
         Ok(id)
     }
 
-    /// Why a message cannot be published, if no receiver takes it now.
+    /// Returns the error for a topic in which no receiver can be sent a message now.
     fn why_no_receiver(&mut self, topic: TopicId, now: Instant) -> PublishError {
         let topics = &self.topics;
         let is_busy = self.peers.values().any(|peer| peer.receives(topic, topics) && peer.is_stalled);
-        // A publisher in another topic may be waiting.
+        // Leave the flag set otherwise: a publisher in another topic may be waiting.
         self.is_awaited |= is_busy;
         let is_away = |(_, left, peer): &(PeerId, Instant, Peer)| {
             now < *left + limits::PUBLISH_PATIENCE && peer.receives(topic, topics)
@@ -290,7 +310,8 @@ impl Router {
         }
     }
 
-    /// The peers that a message of this node goes to. Those that only send take the place of no receiver.
+    /// Chooses the peers to which this node pushes its own message: the mesh, and further subscribers up to a
+    /// limit. Peers that only send are counted separately, so that they displace no receiver.
     fn targets(&mut self, topic: TopicId, now: Instant) -> Vec<PeerId> {
         let mut targets = Vec::new();
         let mut others = Vec::new();
@@ -309,7 +330,8 @@ impl Router {
                 is_narrow &= peer.is_slow();
                 targets.push(*id);
             } else {
-                // Those that know notes rely on it, and so are always the same ones: the oldest.
+                // Peers that support notes rely on the push, so always choose the same ones: the oldest.
+                // Other peers rank behind them, in random order.
                 let rank = if peer.branch.is_known { peer.number } else { self.rng.u32(ANY_RANK..) };
                 others.insert(others.partition_point(|(other, _)| *other < rank), (rank, *id));
             }
@@ -330,8 +352,8 @@ impl Router {
 
     /// Returns the next message to validate. Call it after [`Event::Received`] until it returns `None`.
     ///
-    /// Pass a valid message to [`Self::accept`], and one that no honest peer would forward to [`Self::reject`].
-    /// Drop a message to ignore it without a penalty.
+    /// Pass a valid message to [`Self::accept`], and one that no honest peer would forward to
+    /// [`Self::reject`]. Drop a message to ignore it without a penalty.
     pub fn next_received(&mut self) -> Option<Received> {
         let received = self.inbox.pop_front();
         if self.inbox.is_empty() {
@@ -342,8 +364,8 @@ impl Router {
 
     /// Forwards a valid message to the mesh, and caches it for peers that request it.
     ///
-    /// `author` is the peer that wrote the message, if validation has established that. The author gets no copy.
-    /// Only messages with an author follow a tree; all others are pushed to the whole mesh.
+    /// `author` is the peer that wrote the message, if validation has established that. The author gets no
+    /// copy. Only messages with an author follow a tree; all others are pushed to the whole mesh.
     pub fn accept(&mut self, received: Received, author: Option<&PeerId>, now: Instant) {
         let Received { from, topic, message } = received;
         if self.is_signed && message.raw().data.len() >= limits::IDONTWANT_BYTES {
@@ -356,7 +378,8 @@ impl Router {
             StoredMessage { author: tag, from: source, ..StoredMessage::new(topic, message, now) };
         self.plan_spare(&from, &mut entry, now);
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
-        // A message that the parent has not brought shows a broken tree, which announcements have to repair.
+        // A message that did not come from the parent shows a broken tree. Announcements have to repair that,
+        // so they are not deferred.
         let previous = self.previous_burst(&entry).filter(|_| is_parent);
         if previous.is_some() {
             self.wake_at(now + limits::NOTE_DEFERRED);
@@ -370,7 +393,7 @@ impl Router {
                 peer.score.on_forwarded();
             } else if Some(peer_id) != author {
                 let is_target = peer.is_in_mesh(topic) && peer.lacks(topic, &entry.message);
-                // Its copy has come while this one was validated.
+                // The peer's copy arrived while this one was being validated.
                 if is_parent && !is_target && !entry.wants_copy && peer.is_in_mesh(topic) {
                     peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
                 }
@@ -401,11 +424,11 @@ impl Router {
 
     /// Penalises the peer that sent a provably invalid message.
     ///
-    /// One such message takes the peer out of all meshes for some minutes. After three in a short time, everything
-    /// from the peer is ignored until its score has recovered.
+    /// One such message takes the peer out of all meshes for some minutes. After three in a short time,
+    /// everything from the peer is ignored until its score has recovered.
     pub fn reject(&mut self, received: &Received, now: Instant) {
         if self.is_signed {
-            // The ID does not depend on the signature: this copy must not suppress the true message.
+            // The ID does not cover the signature, so a forged copy must not suppress the genuine message.
             self.seen.remove(received.topic.key(short(received.message.id())));
         }
         self.on_invalid(&received.from, now);
@@ -418,7 +441,8 @@ impl Router {
         self.expect_heartbeat(now);
     }
 
-    /// `is_noted`: the message waits to be announced.
+    /// Caches a message that was published or accepted, and schedules the timers for it. `is_noted` is true
+    /// if an announcement of the message is waiting.
     fn keep(&mut self, entry: StoredMessage, is_noted: bool) {
         if is_noted {
             self.expect_notes(entry.at);
@@ -433,8 +457,9 @@ impl Router {
 
     /// Handles bytes from a peer's inbound stream.
     ///
-    /// `bytes` must consist of whole RPCs, each prefixed with its length as an unsigned varint. The router does not
-    /// buffer: at an RPC that is incomplete or [too long](Config::max_rpc_bytes), it drops the rest of `bytes`.
+    /// `bytes` must consist of whole RPCs, each prefixed with its length as an unsigned varint. The router
+    /// does not buffer: at an RPC that is incomplete or [too long](Config::max_rpc_bytes), it drops the rest
+    /// of `bytes`.
     pub fn on_bytes(&mut self, from: &PeerId, mut bytes: &[u8], now: Instant) {
         while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, self.bounds.rpc_bytes) {
             let Some(peer) = self.peers.get_mut(from) else { return };
@@ -456,13 +481,14 @@ impl Router {
         }
     }
 
-    /// Returns how many bytes of the RPC served a topic of this node.
+    /// Handles one RPC. Returns how many of its bytes were *useful*, which means that they served a joined
+    /// topic.
     fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
         let mut useful = 0;
         let knows_notes = wire::knows_notes(rpc);
         let acknowledges = wire::acknowledges(rpc);
         for ((is_subscribed, topic), sends_only) in wire::subscriptions(rpc).zip(wire::sends_only(rpc)) {
-            // It may be another program by now.
+            // The peer may have restarted as another version, so each subscription updates what it supports.
             if is_subscribed && let Some(peer) = self.peers.get_mut(from) {
                 peer.branch.is_known = knows_notes;
                 peer.acknowledges = acknowledges;
@@ -479,9 +505,11 @@ impl Router {
         useful
     }
 
+    /// Queues a new message for validation, or handles a duplicate. Returns the number of useful bytes.
     fn on_message(&mut self, from: &PeerId, raw: &RawMessage<'_>, now: Instant) -> usize {
         let Some(topic) = self.topics.find(raw.topic) else { return 0 };
-        // The ID does not depend on these fields, so this copy would suppress the true message.
+        // The ID does not cover the additional fields, so accepting this copy would suppress the genuine
+        // message.
         if !self.is_signed && !raw.is_bare() {
             self.on_invalid(from, now);
             return 0;
@@ -498,9 +526,9 @@ impl Router {
             }
             peer.promise = None;
         }
-        // The topic belongs to the key: a copy under another topic must not suppress the message.
+        // The key includes the topic, so that a copy under another topic does not suppress the message.
         if self.seen.insert(key, now) {
-            // With signatures, this copy may be a forged one: others are still wanted.
+            // A signed message may turn out to be forged, so its IDONTWANT waits until `accept`.
             if raw.data.len() >= limits::IDONTWANT_BYTES && !self.is_signed {
                 self.refuse_copies(from, topic, &id);
             }
@@ -509,14 +537,14 @@ impl Router {
         } else {
             self.on_duplicate(from, key, now);
         }
-        // With the field around it.
+        // Include the key and the length of the RPC's field.
         raw.length() + 2 * RPC_COST
     }
 
-    /// Tells the peers of a mesh that they need not send a message.
+    /// Sends IDONTWANT for a message to the mesh peers that understand it.
     fn refuse_copies(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         for (peer_id, peer) in self.peers.iter_mut() {
-            // A choke does that for all messages of the author.
+            // A peer that supports notes is choked instead, which covers all messages of the author.
             if peer_id != from && peer.is_in_mesh(topic) && peer.knows_idontwant && !peer.branch.is_known {
                 peer.outbox.control(|control| wire::write_idontwant(control, id));
                 self.is_dirty = true;
@@ -531,13 +559,15 @@ impl Router {
         self.overtaken.remove(short(id));
     }
 
-    /// Limits the message cache to `bytes`, or to its configured size if that is less. It shrinks at the next message.
+    /// Limits the message cache to `bytes`, or to its configured size if that is less. It shrinks at the next
+    /// message.
     #[doc(hidden)]
     pub fn limit_cache(&mut self, bytes: usize) {
         self.store.set_limit(bytes);
     }
 
-    /// Pauses or resumes reading from all peers. While the node is busy, senders wait as they do for a slow link.
+    /// Pauses or resumes reading from all peers. While the node is busy, senders wait as they do for a slow
+    /// link.
     #[doc(hidden)]
     pub fn set_busy(&mut self, is_busy: bool) {
         self.is_dirty |= std::mem::replace(&mut self.is_busy, is_busy) != is_busy;
@@ -574,12 +604,13 @@ impl Router {
         self.due
     }
 
+    /// Returns the next write for the first peer that has something to send and room in its stream.
     fn next_send(&mut self, now: Instant) -> Option<Action> {
         for at in 0..self.peers.len() {
             let (id, peer) = self.peers.iter_mut().nth(at)?;
             let id = *id;
             let Some(connection) = peer.connection() else {
-                // There is no peer to send it to.
+                // None of the peer's connections supports gossipsub.
                 peer.queue.clear();
                 peer.outbox.clear();
                 continue;
@@ -615,6 +646,7 @@ impl Router {
         None
     }
 
+    /// Notifies a waiting publisher once no queue is full.
     fn report_writable(&mut self) -> Option<Action> {
         if !self.is_awaited || self.peers.values().any(Peer::is_full) {
             return None;
@@ -623,8 +655,9 @@ impl Router {
         Some(Action::Report(Event::Writable))
     }
 
-    /// Stops reading from peers whose messages cannot be forwarded as fast as they come, and from those that send what is
-    /// of no use. Their own queues fill up then, and slow their publishers down.
+    /// Pauses or resumes reading from each peer. A peer is paused if its messages cannot be forwarded as fast
+    /// as they arrive, or if it sends too many useless bytes. Its own queue then fills up, which slows its
+    /// publishers down.
     fn set_reading(&mut self, now: Instant) {
         let is_full = |number: u32| {
             let source = Origin::Peer(number);
@@ -644,18 +677,21 @@ impl Router {
         }
     }
 
+    /// Makes sure that the router is polled at `at` or earlier.
     fn wake_at(&mut self, at: Instant) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 }
 
-/// An RPC counts for this many bytes more than it has: an empty one takes time, too.
+/// Bytes that each RPC is charged in addition to its length, since an empty one takes time, too.
 const RPC_COST: usize = 4;
 
-/// Above the numbers of peers.
+/// The lowest of the random ranks in [`Router::targets`]. It is above the numbers of peers, which are the
+/// other ranks.
 const ANY_RANK: u32 = 1 << 31;
 
-/// What stands for an author in notes: the end of its peer ID, which is that of a key or of its hash. Never 0.
+/// Returns the *tag* that identifies an author in notes: the last 8 bytes of its peer ID, which are part of a
+/// public key or of its hash. The highest bit is set, so a tag is never 0.
 fn tag_of(author: &PeerId) -> u64 {
     author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte)) | 1 << 63
 }

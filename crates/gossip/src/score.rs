@@ -1,36 +1,41 @@
-//! The score of a peer. Only what an honest peer never does counts: invalid messages, and breaches of the protocol. A slow
-//! or quiet peer loses nothing. A peer that forwards nothing while others do is *idle*: that costs it no points, only its claim to a
-//! place in the mesh.
+//! The score by which the router decides whether to graft a peer, send to it and listen to it.
+//!
+//! Only what an honest peer never does lowers the score: invalid messages and protocol violations. A slow or
+//! quiet peer loses nothing. A peer that forwards nothing while others do is *idle*. That costs no points,
+//! but an idle peer is the first to be pruned from a full mesh.
 
 use std::time::Instant;
 
 use super::limits;
 
-/// Zero, or below it.
+/// The offences of a peer. The score that they result in is zero or negative.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Score {
-    /// Messages that were provably invalid. Their square counts: an honest peer may forward one by mistake.
+    /// Number of provably invalid messages. It is squared, so that one that was forwarded by mistake costs
+    /// little.
     invalid: f32,
-    /// Breaches of the protocol, such as a GRAFT within the time for which it was excluded.
+    /// Number of protocol violations, such as a GRAFT during a backoff. The first six are free.
     breaches: f32,
-    /// Both lose a tenth each [`limits::SCORE_DECAY`].
+    /// When the two counters last decayed. They lose a tenth in each [`limits::SCORE_DECAY`].
     decayed: Instant,
-    /// Messages that came from others while the peer was in their mesh, less what it has made up for.
+    /// Number of messages that came from others while the peer was in the mesh, less a credit for those it
+    /// forwarded.
     silence: u8,
 }
 
 impl Score {
-    /// Below it, a peer's offers are ignored, and it gets none.
+    /// Below this score, a peer's offers are ignored, and it is offered nothing.
     pub(super) const GOSSIP: f32 = -10.0;
-    /// Below it, a peer gets no messages of this node.
+    /// Below this score, a peer is not sent this node's own messages.
     pub(super) const PUBLISH: f32 = -40.0;
-    /// Below it, everything from a peer is ignored.
+    /// Below this score, everything from a peer is ignored.
     pub(super) const IGNORED: f32 = -80.0;
 
     pub(super) fn new(now: Instant) -> Self {
         Score { invalid: 0.0, breaches: 0.0, decayed: now, silence: 0 }
     }
 
+    /// Applies the decay up to `now`, and returns the score.
     pub(super) fn value(&mut self, now: Instant) -> f32 {
         while now >= self.decayed + limits::SCORE_DECAY && self.invalid + self.breaches > 0.0 {
             self.decayed += limits::SCORE_DECAY;
@@ -52,18 +57,19 @@ impl Score {
         self.breaches += 1.0;
     }
 
-    /// Another peer was the first with a message. Returns whether this one is idle from now on.
+    /// Records that another peer was the first to deliver a message. Returns whether this peer has just
+    /// become idle.
     pub(super) fn on_silence(&mut self) -> bool {
         self.silence = (self.silence + 1).min(2 * limits::IDLE_MESSAGES);
         self.silence == limits::IDLE_MESSAGES
     }
 
-    /// The peer has sent or announced a message that it did not get from this node.
+    /// Records that the peer has sent or announced a message that it did not get from this node.
     pub(super) fn on_forwarded(&mut self) {
         self.silence = self.silence.saturating_sub(limits::IDLE_SHARE);
     }
 
-    /// This node has chosen the peer, which gets another chance.
+    /// Gives the peer a fresh start, because this node has grafted it.
     pub(super) fn on_grafted(&mut self) {
         self.silence = 0;
     }
@@ -72,7 +78,8 @@ impl Score {
         self.silence >= limits::IDLE_MESSAGES
     }
 
-    /// Nothing decays while nothing is counted.
+    /// Brings the decay up to date before an offence is counted. With a clean record, the decay timer starts
+    /// now.
     fn begin(&mut self, now: Instant) {
         if self.value(now) == 0.0 && self.invalid + self.breaches == 0.0 {
             self.decayed = now;

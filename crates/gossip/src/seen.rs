@@ -1,4 +1,7 @@
-//! The IDs of messages that were received, so that each is handled once.
+//! Bounded sets of 64-bit IDs.
+//!
+//! The router detects duplicate messages with [`Seen`]. The much smaller [`Latest`] holds what it knows about
+//! each peer, such as the messages that the peer has.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -7,12 +10,12 @@ use std::{
 
 use super::limits;
 
-/// Two sets that take turns: IDs enter the first one, and when it is full or old, the second one is forgotten and the
-/// first one takes its place. So memory has a limit, and nothing is sorted by age.
+/// A set that forgets old IDs in two generations. New IDs enter `recent`. When that is full or old, it
+/// replaces `older`. This bounds the memory without tracking the age of each ID.
 pub(super) struct Seen {
     recent: HashSet<u64>,
     older: HashSet<u64>,
-    /// When `recent` was empty.
+    /// When `recent` was started.
     since: Instant,
 }
 
@@ -33,7 +36,7 @@ impl Seen {
         self.recent.insert(id)
     }
 
-    /// Returns whether the ID was there.
+    /// Forgets an ID. Returns whether it was in the set.
     pub(super) fn remove(&mut self, id: u64) -> bool {
         self.recent.remove(&id) || self.older.remove(&id)
     }
@@ -43,7 +46,7 @@ impl Seen {
     }
 }
 
-/// The latest few of many IDs.
+/// A small set that keeps only the most recently inserted IDs. Lookups are linear.
 #[derive(Default)]
 pub(super) struct Latest(VecDeque<u64>);
 
@@ -69,7 +72,7 @@ impl Latest {
         self.0.contains(&id)
     }
 
-    /// Returns whether the ID was there.
+    /// Forgets an ID. Returns whether it was in the set.
     pub(super) fn remove(&mut self, id: u64) -> bool {
         let at = self.0.iter().position(|other| *other == id);
         at.and_then(|at| self.0.remove(at)).is_some()

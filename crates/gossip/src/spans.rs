@@ -1,19 +1,25 @@
-//! Which lines of an author's run a node has, as ranges of their numbers. Pure.
+//! Sets of an author's message numbers, stored as ranges.
+//!
+//! In warren, an author numbers its messages in a topic from 0. A *run* is one such numbering, and is
+//! identified by the timestamp at which it began. The router uses these sets for the acknowledgements of
+//! `router/senders.rs`, and warren's history records in them which messages have arrived. Field names call a
+//! message a *line*.
 
 use std::ops::Range;
 
 use crate::limits;
 
-/// Where a line stands in what its author has said in a room.
+/// The position of a message among its author's messages in one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// The timestamp at which the author began to count, anew when it joins and at its first line. 0: the author does not count.
+    /// The timestamp at which the author began to count, which it does anew when it joins and at its first
+    /// message. 0 means that the author does not number its messages.
     pub run: u64,
-    /// Of lines, from 0.
+    /// The message's number within the run, from 0.
     pub number: u32,
 }
 
-/// Lines that follow each other in one run.
+/// Consecutive messages of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The position of the first message.
@@ -22,28 +28,28 @@ pub struct Span {
     pub lines: u32,
 }
 
-/// A set of lines of one run. With more than [`limits::SPANS`] ranges it forgets the earliest.
+/// A set of messages of one run.
 #[derive(Clone, Debug, Default)]
 pub struct Spans {
     run: u64,
-    /// In ascending order, with at least one number between two of them.
+    /// The ranges of numbers, in ascending order. They neither overlap nor touch.
     ranges: Vec<Range<u32>>,
-    /// Below this number, the ranges may include lines that never arrived: see [`Self::close_holes`].
+    /// Below this number, the ranges may include messages that never arrived. See [`Self::close_holes`].
     exact_from: u32,
 }
 
 impl Place {
-    /// The place so many lines later.
+    /// Returns the position that is `lines` messages later.
     pub fn after(self, lines: u32) -> Place {
         Place { number: self.number.saturating_add(lines), ..self }
     }
 
-    /// The place so many lines earlier.
+    /// Returns the position that is `lines` messages earlier.
     pub fn before(self, lines: u32) -> Place {
         Place { number: self.number.saturating_sub(lines), ..self }
     }
 
-    /// Whether both have numbers of one run.
+    /// Whether both positions belong to the same run, other than 0.
     pub fn shares_run(self, other: Place) -> bool {
         self.run != 0 && self.run == other.run
     }
@@ -53,7 +59,7 @@ impl Place {
         [&self.run.to_be_bytes()[..], &self.number.to_be_bytes()].concat()
     }
 
-    /// Any other length than 12 bytes stands for no place.
+    /// Decodes a position. Returns the default, with run 0, if the length is not 12 bytes or the run is 0.
     pub fn decode(bytes: &[u8]) -> Place {
         match bytes.split_first_chunk() {
             Some((run, &[a, b, c, d])) if *run != [0; 8] => {
@@ -65,7 +71,7 @@ impl Place {
 }
 
 impl Span {
-    /// The place, and 4 bytes for the lines, big-endian.
+    /// Encodes the first position, followed by the number of messages in 4 bytes, big-endian.
     pub(crate) fn encode(self) -> Vec<u8> {
         [&self.first.encode()[..], &self.lines.to_be_bytes()].concat()
     }
@@ -88,7 +94,7 @@ impl Spans {
         self.run
     }
 
-    /// Empties the set, unless it is of this run already.
+    /// Makes the set refer to a run. If that is a different run, the set is emptied.
     pub fn set_run(&mut self, run: u64) {
         if std::mem::replace(&mut self.run, run) != run {
             self.ranges.clear();
@@ -96,7 +102,8 @@ impl Spans {
         }
     }
 
-    /// Adds lines, unless they are of another run.
+    /// Adds a span, unless it belongs to another run. Beyond [`limits::SPANS`] ranges, the earliest range is
+    /// forgotten.
     pub fn insert(&mut self, span: Span) {
         self.unite(span);
         if self.ranges.len() > limits::SPANS {
@@ -104,14 +111,18 @@ impl Spans {
         }
     }
 
-    /// The same for a set that must forget no line: see [`Self::close_holes`].
+    /// Adds a span like [`Self::insert`], but never forgets a message. It calls [`Self::close_holes`]
+    /// instead.
     pub fn cover(&mut self, span: Span, awaited: u32) {
         self.unite(span);
         self.close_holes(awaited);
     }
 
-    /// With too many ranges, the lines of the earliest holes count as present. That spares the lines from the number `awaited`
-    /// on, up to [`limits::WAITING_SPANS`] ranges.
+    /// Limits the number of ranges by merging the earliest ones, so that the messages between them count as
+    /// present.
+    ///
+    /// At most [`limits::SPANS`] ranges remain that start at or before the number `awaited`. Later holes may
+    /// still be filled, so they stay open, up to a much higher limit.
     pub fn close_holes(&mut self, awaited: u32) {
         let given_up = self.ranges.partition_point(|range| range.start <= awaited);
         let surplus = self.ranges.len().saturating_sub(limits::WAITING_SPANS);
@@ -131,19 +142,21 @@ impl Spans {
         self.exact_from
     }
 
-    /// Notes that holes may have been closed below a number.
+    /// Records that holes may have been closed below `number`.
     pub fn doubt_below(&mut self, number: u32) {
         self.exact_from = self.exact_from.max(number);
     }
 
-    /// For ranges that came without [`Self::exact_from`]: if they fill the set, the first may include closed holes.
+    /// Estimates [`Self::exact_from`] for ranges that came without it: if the set is full, its first range
+    /// may include closed holes.
     pub fn doubt_if_full(&mut self) {
         if self.ranges.len() >= limits::SPANS {
             self.doubt_below(self.ranges[0].end);
         }
     }
 
-    /// Leaves only the lines that have surely arrived.
+    /// Removes the numbers below [`Self::exact_from`], which leaves only messages that have certainly
+    /// arrived.
     pub fn remove_doubtful(&mut self) {
         self.ranges.retain_mut(|range| {
             range.start = range.start.max(self.exact_from);
@@ -151,6 +164,7 @@ impl Spans {
         });
     }
 
+    /// Adds a span of this run, and merges it with the ranges that it overlaps or touches.
     fn unite(&mut self, span: Span) {
         if span.first.run != self.run || span.lines == 0 {
             return;
@@ -166,7 +180,7 @@ impl Spans {
         self.ranges.insert(self.ranges.partition_point(|old| old.start < new.start), new);
     }
 
-    /// How many lines of a span are not in the set.
+    /// Returns how many messages of a span are not in the set.
     pub fn missing(&self, span: Span) -> u32 {
         let wanted = span.numbers();
         let shared =

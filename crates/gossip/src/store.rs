@@ -1,4 +1,8 @@
-//! gossipsub's message cache: recent messages of all topics, for peers that ask (IWANT).
+//! gossipsub's message cache: the recent messages of all topics.
+//!
+//! The router offers these messages to peers (IHAVE), and answers their requests (IWANT) from the cache. An
+//! entry also records where its message came from, which the trees of `router/tree.rs` need when a duplicate
+//! arrives.
 
 use std::{
     collections::VecDeque,
@@ -8,10 +12,11 @@ use std::{
 
 use super::{Message, MessageId, limits, message::short, queue::Origin, topics::TopicId};
 
-/// Bounded in bytes and in time. A queue that holds a message shares it.
+/// Recent messages, limited by total size and by age. Queues share the messages with the cache.
 pub(super) struct MessageCache {
-    /// The oldest first.
+    /// The messages, the oldest first.
     entries: VecDeque<StoredMessage>,
+    /// The total size of the messages.
     bytes: usize,
     /// The configured maximum of `bytes`.
     max_bytes: usize,
@@ -19,18 +24,20 @@ pub(super) struct MessageCache {
     limit: usize,
 }
 
+/// A message in the cache.
 pub(super) struct StoredMessage {
-    /// Of the message's ID, here so that a search reads no message.
+    /// The message's short ID. It is copied here so that a search need not follow a pointer for each entry.
     pub(super) short: u64,
     pub(super) topic: TopicId,
     pub(super) message: Arc<Message>,
+    /// When the message was published or accepted.
     pub(super) at: Instant,
-    /// What stands for its author in notes. 0: this node, or one that it cannot tell.
+    /// The author's tag, or 0 if the author is this node or unknown.
     pub(super) author: u64,
     pub(super) from: Origin,
-    /// A second copy is welcome, and has not come: see `router/spares.rs`.
+    /// Whether a spare copy is wanted and has not arrived yet. See `router/spares.rs`.
     pub(super) wants_copy: bool,
-    /// The number of the parent, if the spare has brought the message first. Otherwise 0.
+    /// The parent's number if the spare has delivered the message first, and otherwise 0.
     pub(super) overdue: u32,
 }
 
@@ -73,12 +80,12 @@ impl MessageCache {
         self.expire(now);
     }
 
-    /// Drops what is too old.
+    /// Drops the messages that are too old.
     pub(super) fn expire(&mut self, now: Instant) {
         while self.entries.front().is_some_and(|entry| now >= entry.at + limits::STORE_TIME) {
             self.pop();
         }
-        // After a flood, the table is given back.
+        // Release the memory that a flood has left behind.
         if self.entries.capacity() > 64 && self.entries.len() < self.entries.capacity() / 4 {
             self.entries.shrink_to(2 * self.entries.len());
         }
@@ -104,25 +111,26 @@ impl MessageCache {
     }
 
     pub(super) fn get(&self, id: &MessageId) -> Option<&StoredMessage> {
-        // Requests are for recent messages.
+        // Search from the newest, since requests are usually for recent messages.
         self.iter().find(|entry| entry.short == short(id) && entry.message.id() == id)
     }
 
+    /// Finds a message by its [key](TopicId::key).
     pub(super) fn find(&mut self, key: u64) -> Option<&mut StoredMessage> {
         self.entries.iter_mut().rfind(|entry| entry.key() == key)
     }
 
-    /// All messages, the latest first.
+    /// Returns all messages, the newest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &StoredMessage> {
         self.entries.iter().rev()
     }
 
-    /// The messages that are at most `age` old, the latest first.
+    /// Returns the messages that are at most `age` old, the newest first.
     pub(super) fn since(&self, age: Duration, now: Instant) -> impl Iterator<Item = &StoredMessage> {
         self.iter().take_while(move |entry| now <= entry.at + age)
     }
 
-    /// When all messages are too old: an idle node wakes once for them.
+    /// Returns when the newest message expires, so that an idle node wakes only once to drop them all.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.entries.back().map(|entry| entry.at + limits::STORE_TIME)
     }

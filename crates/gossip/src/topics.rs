@@ -1,7 +1,7 @@
 //! The table of joined topics, and sets of them.
 //!
-//! Each joined topic has a small number, its [`TopicId`]. The router keeps several sets of topics for each peer,
-//! such as its subscriptions and its meshes, and stores them as bit sets.
+//! Each joined topic has a small number, its [`TopicId`]. The router keeps several sets of topics for each
+//! peer, such as its subscriptions and its meshes, and stores them as bit sets.
 
 use crate::{limits, spans::Spans};
 
@@ -23,15 +23,16 @@ pub(super) struct TopicSet {
 
 const _: () = assert!(limits::TOPICS <= WORD_BITS && limits::MAX_TOPICS.is_multiple_of(WORD_BITS));
 
-/// A joined topic.
+/// The state of a joined topic.
 pub(super) struct Topic {
     pub(super) name: Box<str>,
-    /// Copies of messages that peers sent, with duplicates, and the bytes of their data.
+    /// Number of messages that peers have sent, including duplicates.
     pub(super) copies: u64,
+    /// Total size of the data of those messages.
     pub(super) bytes: u64,
-    /// This node is there only to send: see `router/senders.rs`.
+    /// Whether this node has joined only to send. See `router/senders.rs`.
     pub(super) sends_only: bool,
-    /// The lines of this node that a receiver has.
+    /// The messages of this node that a receiver has acknowledged.
     pub(super) acknowledged: Spans,
 }
 
@@ -47,7 +48,8 @@ impl TopicId {
     #[cfg(test)]
     pub(super) const FIRST: Self = TopicId(0);
 
-    /// What distinguishes copies of a message under several topics. `short`: of its ID.
+    /// Combines this topic with a short message ID or an author's tag into a *key* for the router's tables.
+    /// The same message or author has a different key in each topic.
     pub(super) fn key(self, short: u64) -> u64 {
         short ^ (u64::from(self.0) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }

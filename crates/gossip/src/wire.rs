@@ -1,15 +1,18 @@
-//! The protobufs of gossipsub, read in place and written by hand: a message is copied once, from the stream's buffer
-//! into the memory that all queues share.
+//! The wire format of gossipsub, with our extensions.
+//!
+//! The protobufs are read in place and written by hand, so that a message is copied only once: from the
+//! stream's buffer into the memory that all queues share. The extensions have large tags, which other
+//! implementations skip.
 //!
 //! ```text
-//!   message RPC {                                  each behind its length as a varint
+//!   message RPC {                                  each prefixed with its length as a varint
 //!     message SubOpts { bool subscribe = 1; string topic_id = 2; bool sends_only = 0x777278; }
 //!     repeated SubOpts subscriptions   = 1;
 //!     repeated Message publish         = 2;
 //!     ControlMessage   control         = 3;
-//!     uint32           receipt         = 0x777272;   warren's own, see `router/pace.rs`; others skip it
-//!     uint32           knows_notes     = 0x777273;   likewise, beside each subscription; see `router/tree.rs`.
-//!                                                    From 2 on the peer also acknowledges; see `router/senders.rs`
+//!     uint32           receipt         = 0x777272;   see `router/pace.rs`
+//!     uint32           knows_notes     = 0x777273;   sent with each subscription; see `router/tree.rs`.
+//!                                                    With 2 or more, the peer also acknowledges; see `router/senders.rs`
 //!   }
 //!   message Message { bytes from = 1; bytes data = 2; bytes seqno = 3; string topic = 4; bytes signature = 5; bytes key = 6; }
 //!   message ControlMessage {
@@ -20,7 +23,7 @@
 //!     repeated IDontWant idontwant = 5;  { repeated bytes message_ids = 1; }
 //!     repeated Notes have = 0x777274, want = 0x777275, choke = 0x777276, unchoke = 0x777277;
 //!                                        { string topic_id = 1; bytes ids = 2; }   8 bytes each; only after `knows_notes`
-//!     repeated Acknowledgement acknowledgement = 0x777279;   { string topic_id = 1; bytes span = 2; }   see `model/spans.rs`
+//!     repeated Acknowledgement acknowledgement = 0x777279;   { string topic_id = 1; bytes span = 2; }   see `spans.rs`
 //!   }
 //! ```
 //! Source: libp2p/specs, pubsub/README.md and pubsub/gossipsub (1.0, 1.1, 1.2).
@@ -32,7 +35,8 @@ use std::{ops::Range, time::Duration};
 pub(super) use self::splitter::Splitter;
 use warren_base::protobuf::{Fields, MOST_VARINT, Value, take, varint, write_bytes, write_key, write_varint};
 
-/// The tag of a receipt: a large one, which the specification will not need.
+/// The tag of a receipt, and the first tag of our extensions. It is so large that the specification will not
+/// need it.
 const RECEIPT: u64 = 0x77_7272;
 const KNOWS_NOTES: u64 = RECEIPT + 1;
 /// The tag of the first kind of [`Note`].
@@ -40,27 +44,32 @@ const NOTES: u64 = RECEIPT + 2;
 const SENDS_ONLY: u64 = RECEIPT + 6;
 const ACKNOWLEDGEMENT: u64 = RECEIPT + 7;
 
-/// The least value of `knows_notes` of a peer that acknowledges lines.
+/// The lowest value of `knows_notes` by which a peer declares that it acknowledges messages.
 const ACKNOWLEDGES: u8 = 2;
 
-/// What warren's nodes tell each other about the trees.
+/// The kinds of *notes*, the control messages of the broadcast trees in `router/tree.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Note {
-    /// IHAVE and IWANT with the beginnings of message IDs. A request also unchokes the message's author.
+    /// Announces messages by their short IDs, like IHAVE.
     Have,
+    /// Requests messages by their short IDs, like IWANT. It also unchokes their authors.
     Want,
-    /// Only announce the messages of these authors, or push them again.
+    /// Asks the peer to only announce the messages of these authors.
     Choke,
+    /// Asks the peer to push the messages of these authors again.
     Unchoke,
 }
 
-/// The fields of a pubsub message. An empty field is left out of the encoding, and an absent field is read as empty.
+/// The fields of a pubsub message. An empty field is left out of the encoding, and an absent field is read as
+/// empty.
 ///
-/// An unsigned message has only `topic` and `data`. The other fields are for [signed](crate::Config::signed) messages.
+/// An unsigned message has only `topic` and `data`. The other fields are for [signed](crate::Config::signed)
+/// messages.
 ///
 /// To sign a message, fill in `from` and `seqno`, and sign the bytes `libp2p-pubsub:` followed by the
-/// [encoding](Self::encode) of the message without `signature` and `key`. To verify a message, check the signature
-/// over those bytes, and check that the public key belongs to the peer ID in `from`. `examples/stock_peer.rs` does both.
+/// [encoding](Self::encode) of the message without `signature` and `key`. To verify a message, check the
+/// signature over those bytes, and check that the public key belongs to the peer ID in `from`.
+/// `examples/stock_peer.rs` does both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RawMessage<'a> {
     /// The author's peer ID, in binary.
@@ -80,19 +89,21 @@ pub struct RawMessage<'a> {
 /// One entry of a control message.
 #[derive(Clone, Copy)]
 pub(super) enum ControlMessage<'a> {
+    /// A topic, and the IDs of the offered messages.
     IHave(&'a [u8], Ids<'a>),
     IWant(Ids<'a>),
+    /// A topic.
     Graft(&'a [u8]),
-    /// With the time for which not to graft again, if the peer names one.
+    /// A topic, and the backoff if the peer names one.
     Prune(&'a [u8], Option<Duration>),
     IDontWant(Ids<'a>),
-    /// With topic and IDs.
+    /// The kind of note, a topic, and IDs of 8 bytes each.
     Notes(Note, &'a [u8], &'a [u8]),
-    /// With topic and span.
+    /// A topic, and an encoded span.
     Acknowledgement(&'a [u8], &'a [u8]),
 }
 
-/// The message IDs of a control entry.
+/// An iterator over the message IDs of a control entry.
 #[derive(Clone, Copy)]
 pub(super) struct Ids<'a> {
     fields: Fields<'a>,
@@ -111,37 +122,37 @@ impl<'a> Iterator for Ids<'a> {
     }
 }
 
-/// The topics that an RPC subscribes to (`true`) or unsubscribes from.
+/// Returns the topics that an RPC subscribes to (`true`) or unsubscribes from (`false`).
 pub(super) fn subscriptions<'a>(rpc: Fields<'a>) -> impl Iterator<Item = (bool, &'a [u8])> {
     rpc.messages(1).map(|fields| (fields.number(1).is_some_and(|number| number != 0), fields.bytes(2)))
 }
 
-/// For each of the [`subscriptions`], whether the peer only sends there.
+/// Returns, for each of the [`subscriptions`], whether the peer only sends in that topic.
 pub(super) fn sends_only(rpc: Fields<'_>) -> impl Iterator<Item = bool> {
     rpc.messages(1).map(|fields| fields.number(SENDS_ONLY).is_some_and(|number| number != 0))
 }
 
-/// The messages that an RPC publishes.
+/// Returns the messages that an RPC publishes.
 pub(super) fn messages<'a>(rpc: Fields<'a>) -> impl Iterator<Item = RawMessage<'a>> {
     rpc.messages(2).map(RawMessage::from_fields)
 }
 
-/// The receipt of an RPC: how many more will follow at least.
+/// Returns the counter of an RPC's receipt: how many more receipts will follow at least.
 pub(super) fn receipt(rpc: Fields<'_>) -> Option<u8> {
     rpc.number(RECEIPT)?.try_into().ok()
 }
 
-/// Whether the sender of an RPC says that it knows notes.
+/// Whether the sender of an RPC declares that it supports notes.
 pub(super) fn knows_notes(rpc: Fields<'_>) -> bool {
     rpc.number(KNOWS_NOTES).is_some()
 }
 
-/// Whether the sender of an RPC says that it acknowledges lines.
+/// Whether the sender of an RPC declares that it acknowledges messages.
 pub(super) fn acknowledges(rpc: Fields<'_>) -> bool {
     rpc.number(KNOWS_NOTES) >= Some(ACKNOWLEDGES.into())
 }
 
-/// The entries of an RPC's control message.
+/// Returns the entries of an RPC's control message, without unknown and malformed ones.
 pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessage<'a>> {
     let entries = rpc.messages(3).flatten();
     entries.filter_map(|(tag, value)| {
@@ -164,7 +175,8 @@ pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessa
 }
 
 impl<'a> RawMessage<'a> {
-    /// Returns the messages in a sequence of length-prefixed RPCs, such as the bytes of [`super::Action::Send`].
+    /// Returns the messages in a sequence of length-prefixed RPCs, such as the bytes of
+    /// [`super::Action::Send`].
     #[doc(hidden)]
     pub fn read_all(mut rpcs: &'a [u8]) -> impl Iterator<Item = RawMessage<'a>> {
         let rpcs = std::iter::from_fn(move || next_rpc(&mut rpcs, usize::MAX).ok().flatten());
@@ -188,7 +200,7 @@ impl<'a> RawMessage<'a> {
         message
     }
 
-    /// Whether there are only data and topic, as the pubsub policy *StrictNoSign* wants.
+    /// Whether the message has only data and a topic, as the pubsub policy *StrictNoSign* requires.
     pub(super) fn is_bare(&self) -> bool {
         [self.from, self.seqno, self.signature, self.key].into_iter().all(<[u8]>::is_empty)
     }
@@ -196,12 +208,12 @@ impl<'a> RawMessage<'a> {
     /// Reads the message in a frame that [`Self::frame`] wrote.
     pub(super) fn in_frame(frame: &'a [u8]) -> Self {
         let mut rest = frame;
-        // Such a frame is well-formed.
+        // Skip the length prefix. The frame is our own, so it is well-formed.
         varint(&mut rest);
         messages(Fields(rest)).next().unwrap_or_default()
     }
 
-    /// Bytes of the encoded message.
+    /// Returns the length of the message's encoding.
     pub(super) fn length(&self) -> usize {
         let fields = [self.from, self.data, self.seqno, self.topic, self.signature, self.key];
         fields.into_iter().map(field_length).sum()
@@ -224,7 +236,7 @@ impl<'a> RawMessage<'a> {
         }
     }
 
-    /// An RPC with only this message, behind its length: ready for the stream. With the place of the data in it.
+    /// Encodes a length-prefixed RPC with only this message. Also returns the position of the data in it.
     pub(super) fn frame(&self) -> (Box<[u8]>, Range<usize>) {
         let length = self.length();
         let rpc = 1 + varint_length(length) + length;
@@ -245,7 +257,7 @@ pub(super) fn write_subscription(rpc: &mut Vec<u8>, is_subscribed: bool, topic: 
     write_bytes(rpc, 1, &entry);
 }
 
-/// The same for the subscription of a node that only sends.
+/// Encodes the subscription of a node that only sends, as a field of an RPC.
 pub(super) fn write_sender_subscription(rpc: &mut Vec<u8>, topic: &str) {
     let mut entry = vec![1 << 3, 1];
     write_bytes(&mut entry, 2, topic.as_bytes());
@@ -260,18 +272,18 @@ pub(super) fn write_receipt(rpc: &mut Vec<u8>, count: u8) {
     write_varint(rpc, count.into());
 }
 
-/// The same for the word that this node knows notes.
+/// Encodes the declaration that this node supports notes and acknowledgements, as a field of an RPC.
 pub(super) fn write_knows_notes(rpc: &mut Vec<u8>) {
     write_varint(rpc, KNOWS_NOTES << 3);
     rpc.push(ACKNOWLEDGES);
 }
 
-/// Encodes an entry as a field of a control message.
+/// Appends a GRAFT to a control message.
 pub(super) fn write_graft(control: &mut Vec<u8>, topic: &str) {
     write_topic_entry(control, 3, topic, |_| ());
 }
 
-/// The same; `backoff`: how long the peer must not graft again.
+/// Appends a PRUNE to a control message. `backoff` is how long the peer must not graft again.
 pub(super) fn write_prune(control: &mut Vec<u8>, topic: &str, backoff: Duration) {
     write_topic_entry(control, 4, topic, |entry| {
         entry.push(3 << 3);
@@ -279,34 +291,34 @@ pub(super) fn write_prune(control: &mut Vec<u8>, topic: &str, backoff: Duration)
     });
 }
 
-/// The same, for an offer of messages.
+/// Appends an IHAVE, which offers messages, to a control message.
 pub(super) fn write_ihave<'a>(control: &mut Vec<u8>, topic: &str, ids: impl Iterator<Item = &'a [u8; 32]>) {
     write_topic_entry(control, 1, topic, |entry| ids.for_each(|id| write_bytes(entry, 2, id)));
 }
 
-/// The same, for a request.
+/// Appends an IWANT, which requests messages, to a control message.
 pub(super) fn write_iwant<'a>(control: &mut Vec<u8>, ids: impl Iterator<Item = &'a [u8]>) {
     write_ids(control, 2, ids);
 }
 
-/// The same, for a message that this node has.
+/// Appends an IDONTWANT, which refuses further copies of a message, to a control message.
 pub(super) fn write_idontwant(control: &mut Vec<u8>, id: &[u8; 32]) {
     write_ids(control, 5, [&id[..]].into_iter());
 }
 
-/// The same, for notes of one kind.
+/// Appends notes of one kind to a control message.
 pub(super) fn write_notes(control: &mut Vec<u8>, note: Note, topic: &str, ids: impl Iterator<Item = u64>) {
     let mut bytes = Vec::new();
     ids.for_each(|id| bytes.extend_from_slice(&id.to_be_bytes()));
     write_topic_entry(control, NOTES + note as u64, topic, |entry| write_bytes(entry, 2, &bytes));
 }
 
-/// The same, for lines of the peer that this node has.
+/// Appends the acknowledgement of a span of the peer's messages to a control message.
 pub(super) fn write_acknowledgement(control: &mut Vec<u8>, topic: &str, span: &[u8]) {
     write_topic_entry(control, ACKNOWLEDGEMENT, topic, |entry| write_bytes(entry, 2, span));
 }
 
-/// Encodes an RPC behind its length, from its subscriptions and the entries of its control message.
+/// Encodes a length-prefixed RPC from its encoded subscriptions and the entries of its control message.
 pub(super) fn write_rpc(into: &mut Vec<u8>, subscriptions: &[u8], control: &[u8]) {
     let mut rpc = subscriptions.to_vec();
     if !control.is_empty() {
@@ -316,10 +328,11 @@ pub(super) fn write_rpc(into: &mut Vec<u8>, subscriptions: &[u8], control: &[u8]
     into.extend_from_slice(&rpc);
 }
 
-/// Splits the first RPC off, without its length. `Ok(None)`: more bytes have to come.
+/// Takes the first RPC off `bytes`, and returns it without its length prefix. Returns `Ok(None)` if it is
+/// incomplete.
 ///
 /// # Errors
-/// The RPC is longer than `limit`.
+/// The RPC is longer than `limit`, or its length prefix is malformed.
 pub(super) fn next_rpc<'a>(bytes: &mut &'a [u8], limit: usize) -> Result<Option<&'a [u8]>, TooLong> {
     let mut rest = *bytes;
     let Some(length) = varint(&mut rest) else {
@@ -339,11 +352,12 @@ fn varint_length(number: usize) -> usize {
     (1 + number.checked_ilog2().unwrap_or(0) as usize / 7).max(1)
 }
 
-/// Bytes of an encoded field; an empty one is left out.
+/// Returns the length of an encoded field. An empty field is left out.
 fn field_length(bytes: &[u8]) -> usize {
     if bytes.is_empty() { 0 } else { 1 + varint_length(bytes.len()) + bytes.len() }
 }
 
+/// Appends a control entry whose first field is a topic. `rest` appends its other fields.
 fn write_topic_entry(control: &mut Vec<u8>, tag: u64, topic: &str, rest: impl FnOnce(&mut Vec<u8>)) {
     let mut entry = Vec::new();
     write_bytes(&mut entry, 1, topic.as_bytes());

@@ -1,37 +1,46 @@
-//! What links need from the rooms, which alone know the format of messages and have their keys.
+//! The interface through which the caller helps to abridge messages.
+//!
+//! A link (see `link.rs`) leaves out of a message what its stream has carried before. Only the caller knows
+//! the format of messages and has their keys, so it registers an [`Abridger`] for each topic.
 
 use std::sync::Arc;
 
 use libp2p::PeerId;
 use warren_base::mutex::Mutex;
 
-/// Shows one peer that another one may read a topic.
+/// A value by which one peer proves to another that it may read a topic.
 pub type Proof = [u8; 16];
 
-/// The data of a message, taken apart and not encrypted.
+/// The data of a message, decrypted and split by how often each part changes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Parts {
-    /// What all messages of the author in the topic have in common. A stream carries it once.
+    /// The bytes that all messages of the author in this topic have in common. A stream carries them once.
     pub names: Vec<u8>,
-    /// Time and numbers. A stream carries the bytes that differ from the last message with these names.
+    /// The timestamp and sequence numbers. A stream carries the bytes that differ from the last message with
+    /// these names.
     pub counters: Vec<u8>,
-    /// All that a user has said, and signatures. It is never compared with anything, nor remembered.
+    /// The user's content and the signatures. These bytes are never remembered or compared with other
+    /// messages.
     pub rest: Vec<u8>,
 }
 
-/// Takes the messages of one topic apart, and puts them together again.
+/// Splits the messages of one topic into [`Parts`], and restores them.
 pub trait Abridger: Send + Sync {
-    /// What `prover` shows to `verifier`. Only a peer that shows it is sent [`Parts`], or may send them.
+    /// Returns the proof that `prover` presents to `verifier`. Only a peer that presents it is sent
+    /// [`Parts`], or may send them.
     fn proof(&self, prover: &PeerId, verifier: &PeerId) -> Option<Proof>;
 
-    /// The parts need not be exact. A link sends the message whole unless [`Self::join`] restores it.
+    /// Splits a message's data. The split need not be exact: a link sends the message whole unless
+    /// [`Self::join`] restores it.
     fn split(&self, data: &[u8]) -> Option<Parts>;
 
-    /// Any peer with a proof may have made the parts, so the result has to be validated like any message.
+    /// Restores a message's data. Any peer with a proof may have made the parts, so the result needs the
+    /// usual validation.
     fn join(&self, parts: &Parts) -> Option<Vec<u8>>;
 }
 
-/// The abridgers of a node's topics. The rooms write this table, and the tasks of all connections read it.
+/// The abridgers of a node's topics. The caller writes this shared table, and the tasks of all connections
+/// read it.
 #[derive(Clone, Default)]
 pub struct Abridgers(Arc<Mutex<Vec<Entry>>>);
 
@@ -41,7 +50,8 @@ struct Entry {
 }
 
 impl Abridgers {
-    /// To be called before the subscription is sent, and with `None` when the topic is left.
+    /// Sets or removes the abridger of a topic. Set it before the subscription is sent, and remove it on
+    /// leaving.
     pub fn set(&self, topic: &str, abridger: Option<Arc<dyn Abridger>>) {
         self.0.lock().retain(|entry| entry.topic != topic);
         if let Some(abridger) = abridger {

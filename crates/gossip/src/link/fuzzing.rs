@@ -33,7 +33,7 @@ impl Pair {
         Pair { writer: link(1, 2), reader: link(2, 1), now: Instant::now() }
     }
 
-    /// Both ends subscribe to a topic, each with its abridger.
+    /// Subscribes both ends to a topic, each with its own abridger.
     pub fn subscribe(&mut self, topic: &str, writer: Arc<dyn Abridger>, reader: Option<Arc<dyn Abridger>>) {
         self.writer.abridgers.set(topic, Some(writer));
         self.reader.abridgers.set(topic, reader);
@@ -44,7 +44,7 @@ impl Pair {
         self.writer.restore(self.reader.abridge(rpc, self.now));
     }
 
-    /// Passes RPCs from the writer to the reader a second later, and returns what the stream has carried.
+    /// Passes RPCs from the writer to the reader a second later, and returns the bytes that the stream has carried.
     ///
     /// # Panics
     /// If the reader gets other RPCs.
@@ -73,12 +73,12 @@ impl Pair {
     }
 }
 
-/// The RPC of a message, behind its length.
+/// Returns the length-prefixed RPC of a message.
 pub fn published(topic: &str, data: &[u8]) -> Vec<u8> {
     RawMessage { data, topic: topic.as_bytes(), ..RawMessage::default() }.frame().0.into()
 }
 
-/// The same for an acknowledgement.
+/// Returns the length-prefixed RPC of an acknowledgement.
 pub fn acknowledged(topic: &str, span: &[u8]) -> Vec<u8> {
     let (mut control, mut rpc) = (Vec::new(), Vec::new());
     wire::write_acknowledgement(&mut control, topic, span);

@@ -4,18 +4,21 @@ use std::time::Duration;
 
 use warren_base::rate_limit::Rate;
 
-/// Labels that a stream remembers: one for each author in each room, and one for a room's control entries. With more of them,
-/// the oldest is replaced, and is sent again when it is needed. Unit: slots.
+/// Number of labels that a stream remembers. Each author in each topic needs one, and so do a topic's control
+/// entries. Beyond this number, the oldest label is replaced, and is sent again when it is needed.
 pub(super) const SLOTS: usize = 32;
 
-/// Bytes of a label, whose length is one byte. With the longest names of a room and an author, it has 222.
+/// Maximum size of a label, whose length has to fit into one byte. With warren's longest names, a label has
+/// 222 bytes.
 pub(super) const LABEL_BYTES: usize = u8::MAX as usize;
 
-/// Bytes of a message's counters. Those of an envelope from MQTT have 35.
+/// Maximum size of a message's counters. Those of a warren message from MQTT have 35 bytes.
 pub(super) const COUNTER_BYTES: usize = 40;
 
-/// Bytes of the longest RPC that is abridged: a private room's frame of 4 KiB. The batches of a pipe are longer.
+/// Size of the largest RPC that is abridged. It fits a 4 KiB frame of warren's private rooms, but not a batch
+/// from a pipe.
 pub(super) const RPC_BYTES: usize = 4096 + 256;
 
-/// RPCs that are abridged for one connection. Further ones go whole, so that a fast stream pays next to no CPU time.
+/// Rate at which one connection abridges RPCs. Further RPCs are sent whole, so a fast stream costs almost no
+/// CPU time.
 pub(super) const ABRIDGED: Rate = Rate { burst: 128, interval: Duration::from_millis(20) };

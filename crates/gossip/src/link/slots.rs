@@ -1,25 +1,31 @@
-//! What both ends of a stream remember of its records. Pure.
+//! The dictionary that both ends of a stream keep, so that a record need not repeat earlier bytes.
+//!
+//! A record (see `link.rs`) has a *label*, which is the same for all messages of an author in a topic, and
+//! *counters*, which change a little with each message. A *slot* remembers a label and its latest counters.
+//! Later records name the slot, and carry only the counter bytes that have changed.
 
 use warren_base::protobuf::take;
 
 use super::limits;
 
+/// The slots of one stream. The writer and the reader update their copies in the same way.
 #[derive(Default)]
 pub(super) struct Slots {
     slots: Vec<Slot>,
-    /// The slot that the writer gives to the next new label.
+    /// The index of the slot that the writer assigns to the next new label.
     next: usize,
 }
 
 struct Slot {
-    /// Proof, topic and names. It matches as a whole or not at all.
+    /// The proof, the topic and the names. A label matches as a whole or not at all.
     label: Vec<u8>,
-    /// As the records with this label have left them.
+    /// The counters after the latest record with this label.
     counters: [u8; limits::COUNTER_BYTES],
 }
 
 impl Slots {
-    /// Appends what the reader lacks of a label and its counters. `None`: one of them is too long, and nothing has changed.
+    /// Appends to `record` what the reader lacks of a label and its counters. Returns `None`, and changes
+    /// nothing, if either is too long.
     pub(super) fn write(&mut self, label: &[u8], counters: &[u8], record: &mut Vec<u8>) -> Option<()> {
         if label.len() > limits::LABEL_BYTES || counters.len() > limits::COUNTER_BYTES {
             return None;
@@ -44,7 +50,8 @@ impl Slots {
         Some(())
     }
 
-    /// Takes what [`Self::write`] has appended, and returns label and counters. `None`: the record is malformed.
+    /// Consumes what [`Self::write`] has appended, and returns the label and the counters. Returns `None` if
+    /// the record is malformed.
     pub(super) fn read(&mut self, record: &mut &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
         let &[at, label_length, count] = take(record, 3)? else { return None };
         let slot = self.open(at.into(), take(record, label_length.into())?)?;
@@ -61,7 +68,8 @@ impl Slots {
         Some((slot.label.clone(), counters.to_vec()))
     }
 
-    /// A slot, which begins anew unless `new_label` is empty.
+    /// Returns the slot at an index. Unless `new_label` is empty, the slot first gets that label and zeroed
+    /// counters.
     fn open(&mut self, at: usize, new_label: &[u8]) -> Option<&mut Slot> {
         if !new_label.is_empty() {
             let slot = Slot { label: new_label.to_vec(), counters: [0; limits::COUNTER_BYTES] };

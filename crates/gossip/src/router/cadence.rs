@@ -1,20 +1,22 @@
-//! Recognises authors that send by a timer, as sensors do, and defers the announcements of their messages.
+//! Recognises authors that send on a timer, as sensors do, and defers the announcements of their messages.
 //!
-//! Such messages are too far apart to share packets, so their announcements would cost more than they do themselves. A deferred
-//! announcement waits for other bytes to the same peer, for [`limits::NOTE_DEFERRED`] at most. A message at any other time,
-//! such as a command, is announced as usual, and takes the deferred announcements along.
+//! In the trees of `tree.rs`, a node announces each message to the peers to which it does not push it.
+//! Periodic messages are too far apart to share packets, so their announcements would cost more than the
+//! messages themselves. A deferred announcement waits for other bytes to the same peer, for at most
+//! [`limits::NOTE_DEFERRED`]. A message at any other time, such as a command, is announced as usual, and the
+//! deferred announcements are sent along with it.
 
 use std::time::{Duration, Instant};
 
 use super::Router;
 use crate::{limits, peer::Peer, store::StoredMessage, topics::Topics};
 
-/// The times of an author's latest *bursts*. A burst has the messages within [`limits::BURST`].
+/// The timing of an author's latest *bursts*. A burst consists of the messages within [`limits::BURST`].
 #[derive(Clone, Copy)]
 pub(super) struct Cadence {
     /// When the latest burst began.
     latest: Instant,
-    /// Milliseconds between the beginnings of the latest three bursts, the later pause last.
+    /// The two intervals between the starts of the latest three bursts, the older one first.
     pauses_ms: [u32; 2],
 }
 
@@ -23,7 +25,8 @@ impl Cadence {
         Cadence { latest: now, pauses_ms: [0; 2] }
     }
 
-    /// Counts a message. If it is *periodic*, returns when the previous burst began.
+    /// Records a message. If it is *periodic*, which means that the last two intervals were long and about
+    /// equal, returns when the previous burst began.
     fn on_message(&mut self, now: Instant) -> Option<Instant> {
         let pause = now.duration_since(self.latest);
         if pause >= limits::BURST {
@@ -36,12 +39,13 @@ impl Cadence {
 }
 
 impl Router {
-    /// See [`Cadence::on_message`].
+    /// Records a message in its author's [`Cadence`]. If the message is periodic, returns when the previous
+    /// burst began.
     pub(super) fn previous_burst(&mut self, entry: &StoredMessage) -> Option<Instant> {
         self.routes.iter_mut().find(|route| route.carries(entry))?.cadence.on_message(entry.at)
     }
 
-    /// Sends the deferred announcements that have found nothing to ride along with.
+    /// Sends the deferred announcements that are due, and schedules the next ones.
     pub(super) fn send_deferred(&mut self, now: Instant) {
         for peer in self.peers.values_mut().filter(|peer| peer.branch.deferred.is_some_and(|due| due <= now))
         {
@@ -54,12 +58,13 @@ impl Router {
 }
 
 impl Peer {
-    /// Whether the peer has been connected since a time, and has not needed an announcement. A peer outside of all meshes needs each.
+    /// Whether the peer has been connected since `time` without requesting an announced message. A peer that
+    /// is in nobody's mesh depends on announcements, and requests each message.
     pub(super) fn is_supplied_since(&self, time: Instant) -> bool {
         self.latest < time && self.branch.asked < Some(time)
     }
 
-    /// Announces a message without haste. Notes that wait already keep their time.
+    /// Queues a deferred announcement of a message. If notes are already waiting, their deadline stays.
     pub(super) fn defer(&mut self, entry: &StoredMessage, topics: &Topics) {
         let is_first = self.branch.notes.is_empty();
         let due = if is_first { Some(entry.at + limits::NOTE_DEFERRED) } else { self.branch.deferred };

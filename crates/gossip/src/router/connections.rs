@@ -1,4 +1,8 @@
-//! Connections and their streams: which one carries the messages for a peer, and what may have been lost with an older one.
+//! The part of the [`Router`] that tracks connections and their streams.
+//!
+//! A peer can have several connections, and the router sends on the newest one that supports gossipsub. When
+//! that connection or its stream fails, the router greets the peer again, and offers it the messages that may
+//! be lost.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -17,8 +21,8 @@ use crate::{
 impl Router {
     /// Handles a new connection. `is_outbound` is true if this node has dialled it.
     ///
-    /// The router sends on a peer's newest connection, because an older one may have died unnoticed. A peer that
-    /// reconnects within two minutes keeps its subscriptions and its score.
+    /// The router sends on a peer's newest connection, because an older one may have died unnoticed. A peer
+    /// that reconnects within two minutes keeps its subscriptions and its score.
     pub fn on_connected(&mut self, id: PeerId, connection: ConnectionId, is_outbound: bool, now: Instant) {
         if !self.peers.contains_key(&id) {
             self.former.retain(|(_, left, _)| now < *left + limits::FORMER_TIME);
@@ -32,8 +36,10 @@ impl Router {
             self.peers.insert(id, peer);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        // Large rooms make and prune connections outside of the meshes all the time, and each offer would name all recent
-        // messages. Such a peer has its own mesh, and where messages are envelopes it has histories to compare.
+        // In a large topic, connections outside the meshes come and go all the time, and each offer would
+        // list all recent messages. So skip the offer for a peer outside the mesh that supports notes. That
+        // peer has a mesh of its own, and with unsigned messages, in which warren sends its envelopes, it
+        // also has histories to compare.
         let relies = !peer.branch.is_known || !peer.mesh.is_empty() || self.is_signed;
         peer.is_back = relies && (!peer.connections.is_empty() || peer.program.is_some());
         if peer.connections.is_empty() {
@@ -55,7 +61,8 @@ impl Router {
         if !peer.is_read {
             self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
         }
-        // A peer that is back is grafted at once: what is forwarded before a graft is not offered after it.
+        // Graft a returning peer at once: messages that are forwarded before a graft are not offered after
+        // it.
         for topic in peer.subscribed.clone().iter() {
             self.graft_missing(topic, now);
         }
@@ -63,22 +70,23 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// Begins or ends the trial of a connection. A further one may be AutoNAT's, which has no gossipsub: messages that were
-    /// written to it would be lost, and reach the peer behind later ones.
+    /// Starts or ends the *trial* of a connection, during which messages are held back. An additional
+    /// connection may be AutoNAT's, which has no gossipsub. Messages written to it would be lost, and would
+    /// arrive after later ones.
     pub(crate) fn set_on_trial(&mut self, id: &PeerId, connection: ConnectionId, is_on_trial: bool) {
         let connections = self.peers.get_mut(id).into_iter().flat_map(|peer| &mut peer.connections);
         connections.filter(|other| other.id == connection).for_each(|other| other.is_on_trial = is_on_trial);
         self.is_dirty = true;
     }
 
-    /// The latest connection of a peer comes from this address.
+    /// Records the remote IP address of a peer's newest connection.
     pub(crate) fn on_address(&mut self, id: &PeerId, ip: IpAddr) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.network = Some(Prefix::of_owner(ip));
         }
     }
 
-    /// A peer is back.
+    /// Takes a reconnected peer out of the list of disconnected ones, and reports its subscriptions again.
     fn resume(&mut self, at: usize) -> Peer {
         let (id, _, peer) = self.former.remove(at);
         for topic in peer.subscribed.iter() {
@@ -106,7 +114,7 @@ impl Router {
         self.expect_heartbeat(now);
     }
 
-    /// Whether a peer that has just disconnected was in a mesh.
+    /// Whether a recently disconnected peer was in a mesh.
     #[doc(hidden)]
     pub fn was_in_mesh(&self, id: &PeerId) -> bool {
         self.former.iter().any(|(other, _, peer)| other == id && !peer.mesh.is_empty())
@@ -121,11 +129,11 @@ impl Router {
     /// Identifies the process at the other end of a connection, so that the router can tell a restart from a
     /// reconnection. Calling it is optional.
     ///
-    /// `program` is any text that changes each time the peer starts, such as an agent version with a random number.
-    /// Report it for each new connection. If it is unchanged, the peer is offered the messages of the last 30
-    /// seconds, which the old connection may have lost. If it has changed, the router drops the subscriptions that
-    /// the peer has not repeated. Without this call, neither happens. A call for a connection that the router does
-    /// not send on is ignored.
+    /// `program` is any text that changes each time the peer starts, such as an agent version with a random
+    /// number. Report it for each new connection. If it is unchanged, the peer is offered the messages of the
+    /// last 30 seconds, which the old connection may have lost. If it has changed, the router drops the
+    /// subscriptions that the peer has not repeated. Without this call, neither happens. A call for a
+    /// connection that the router does not send on is ignored.
     pub fn on_program(&mut self, id: &PeerId, connection: ConnectionId, program: &str) {
         let used = |peer: &&mut Peer| peer.connection() == Some(connection);
         let Some(peer) = self.peers.get_mut(id).filter(used) else { return };
@@ -146,24 +154,27 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// Whether a peer was still subscribed to a topic when it restarted. [`Event::Unsubscribed`] then means that its
-    /// previous process exited without a goodbye.
+    /// Whether a peer was still subscribed to a topic when it restarted. [`Event::Unsubscribed`] then means
+    /// that its previous process exited without a goodbye.
     #[doc(hidden)]
     pub fn has_restarted_without_leaving(&self, id: &PeerId, topic: TopicId) -> bool {
         self.peers.get(id).is_some_and(|peer| peer.before.contains(topic))
     }
 
-    /// Handles a newly opened outbound stream. `knows_idontwant` is true if it has negotiated gossipsub 1.2 or later.
+    /// Handles a newly opened outbound stream. `knows_idontwant` is true if it has negotiated gossipsub 1.2
+    /// or later.
     pub fn on_open(&mut self, id: &PeerId, knows_idontwant: bool) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.knows_idontwant = knows_idontwant;
-            // It may have lost its parents. A connection without gossipsub, as AutoNAT's, says nothing about that.
+            // The peer may have lost its parents, so unchoke it. This is done for a new stream, because a
+            // connection without gossipsub, such as AutoNAT's, is no sign of that.
             peer.branch.choked = Latest::default();
         }
     }
 
-    /// A peer has opened a stream. If that replaces one, it is greeted again: go-libp2p forgets the subscriptions of a peer
-    /// when its own stream to that peer ends, as with the second of two connections.
+    /// Handles a new inbound stream. If it replaces an earlier one, the peer is greeted again: go-libp2p
+    /// forgets our subscriptions when its own stream to us ends, as happens with the second of two
+    /// connections.
     pub(crate) fn on_accepted(&mut self, id: &PeerId) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.is_greeted &= !std::mem::replace(&mut peer.has_opened, true);
@@ -173,8 +184,8 @@ impl Router {
 
     /// Handles the end of a connection's outbound stream. Discard the bytes that the stream has not accepted.
     ///
-    /// If `is_unsupported` is true, the router stops using the connection: the peer does not speak gossipsub on it,
-    /// or keeps closing its streams. Otherwise, open a new stream at the next [`Action::Send`].
+    /// If `is_unsupported` is true, the router stops using the connection: the peer does not speak gossipsub
+    /// on it, or keeps closing its streams. Otherwise, open a new stream at the next [`Action::Send`].
     pub fn on_stream_lost(&mut self, id: &PeerId, connection: ConnectionId, is_unsupported: bool) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         peer.on_lost(connection);
@@ -184,10 +195,11 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// Reports that the outbound stream of a connection has accepted this many more bytes of [`Action::Send`].
+    /// Reports that the outbound stream of a connection has accepted this many more bytes of
+    /// [`Action::Send`].
     ///
-    /// Report partial writes, too. The router stops sending to a peer while 32 KiB are unreported, and detects a
-    /// stalled peer by the absence of these calls.
+    /// Report partial writes, too. The router stops sending to a peer while 32 KiB are unreported, and
+    /// detects a stalled peer by the absence of these calls.
     pub fn on_sent(&mut self, id: &PeerId, connection: ConnectionId, bytes: usize, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         if peer.connection() != Some(connection) {
@@ -216,7 +228,8 @@ impl Router {
 }
 
 impl Peer {
-    /// A connection or its stream has ended.
+    /// Handles the end of a connection or its stream. If it was in use, the peer may lack what was sent on
+    /// it.
     fn on_lost(&mut self, connection: ConnectionId) {
         if let Some(used) = self.used().filter(|used| used.id == connection) {
             self.restart(Some(self.lacks_since.map_or(used.since, |since| since.min(used.since))));

@@ -1,4 +1,8 @@
-//! Subscriptions and control messages: GRAFT, PRUNE, IHAVE, IWANT and IDONTWANT.
+//! Subscriptions, and gossipsub's control messages: GRAFT, PRUNE, IHAVE, IWANT and IDONTWANT.
+//!
+//! This part of the [`Router`] joins and leaves topics, answers questions about subscribers and meshes, and
+//! handles the control messages of peers. The handlers return how many bytes were *useful*, which means that
+//! they served a joined topic. `Router::on_bytes` pauses a peer that sends too many other bytes.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +23,8 @@ impl Router {
     /// Joins a topic, and returns its handle. Joining a topic again returns the same handle.
     ///
     /// Returns `None` if the [maximum number of topics](crate::Config::max_topics) is reached.
-    /// [`Self::subscribers`] lists the peers that are already subscribed; later ones cause [`Event::Subscribed`].
+    /// [`Self::subscribers`] lists the peers that are already subscribed; later ones cause
+    /// [`Event::Subscribed`].
     pub fn subscribe(&mut self, name: &str, now: Instant) -> Option<TopicId> {
         if let Some(topic) = self.topics.find(name.as_bytes()) {
             return Some(topic);
@@ -33,7 +38,7 @@ impl Router {
             if peer.elsewhere.remove(hash) {
                 peer.subscribed.insert(topic);
             }
-            // They would take a GRAFT for a breach.
+            // Peers would treat a GRAFT within the backoff as a protocol violation.
             if let Some(until) = left {
                 peer.back_off(topic, until);
             }
@@ -43,7 +48,8 @@ impl Router {
         Some(topic)
     }
 
-    /// Leaves a topic, and drops its cached messages and those that await validation. The handle becomes invalid.
+    /// Leaves a topic, and drops its cached messages and those that await validation. The handle becomes
+    /// invalid.
     pub fn unsubscribe(&mut self, topic: TopicId, now: Instant) {
         let Some(left) = self.topics.remove(topic) else { return };
         let hash = hash(left.name.as_bytes());
@@ -63,7 +69,7 @@ impl Router {
         self.store.forget(topic);
         self.routes.retain(|route| route.topic != topic);
         self.inbox.retain(|received| received.topic != topic);
-        // The next topic may get the same number.
+        // Drop the pending events of this topic, because the next topic may get the same number.
         self.actions.retain(|action| match action {
             Action::Report(
                 Event::Subscribed { topic: other, .. } | Event::Unsubscribed { topic: other, .. },
@@ -83,7 +89,8 @@ impl Router {
         self.topics.find(name.as_bytes())
     }
 
-    /// Returns the number of messages that peers have sent in a topic, including duplicates, and their bytes of data.
+    /// Returns the number of messages that peers have sent in a topic, including duplicates, and their bytes
+    /// of data.
     #[doc(hidden)]
     pub fn received(&self, topic: TopicId) -> (u64, u64) {
         self.topics.get(topic).map_or((0, 0), |topic| (topic.copies, topic.bytes))
@@ -94,7 +101,8 @@ impl Router {
         self.peers.iter().filter(move |(_, peer)| peer.subscribed.contains(topic)).map(|(id, _)| id)
     }
 
-    /// Whether none of the topic's [receivers](Self::receivers) can be sent messages. Also true if there are none.
+    /// Whether none of the topic's [receivers](Self::receivers) can be sent messages. Also true if there are
+    /// none.
     #[doc(hidden)]
     pub fn is_stalled(&self, topic: TopicId) -> bool {
         !self.peers.values().any(|peer| peer.receives(topic, &self.topics) && peer.takes_messages())
@@ -113,8 +121,8 @@ impl Router {
         self.peers.values().any(|peer| peer.connection().is_some() && (peer.is_stalled || waits(peer)))
     }
 
-    /// Whether messages that this node has published still wait for a peer, in its queue or in its connection handler.
-    /// No event reports the end of that state.
+    /// Whether messages that this node has published still wait for a peer, in its queue or in its connection
+    /// handler. No event reports the end of that state.
     #[doc(hidden)]
     pub fn has_own_unsent(&self) -> bool {
         let waits = |peer: &Peer| {
@@ -130,9 +138,9 @@ impl Router {
         self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
     }
 
-    /// Whether a connection has recently carried much data in either direction, so that a ping or its answer may be
-    /// queued behind more. A peer whose stream is full may send no receipts, so it gets the time that a yamux window
-    /// takes at 256 kbit/s.
+    /// Whether a connection has recently carried much data in either direction, so that a ping or its answer
+    /// may be queued behind more. A peer whose stream is full may send no receipts, so it gets the time that
+    /// a yamux window takes at 256 kbit/s.
     #[doc(hidden)]
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
         let has_taken = |peer: &Peer| {
@@ -148,8 +156,8 @@ impl Router {
         self.peers.iter().filter(|(_, peer)| !peer.mesh.is_empty()).map(|(id, _)| id)
     }
 
-    /// Unsubscribes a peer that has announced in an application message that it leaves a topic. If the peer then
-    /// reconnects, its subscription is not restored.
+    /// Unsubscribes a peer that has announced in an application message that it leaves a topic. If the peer
+    /// then reconnects, its subscription is not restored.
     #[doc(hidden)]
     pub fn on_goodbye(&mut self, id: &PeerId, topic: TopicId) {
         if let Some(peer) = self.peers.get_mut(id) {
@@ -158,6 +166,7 @@ impl Router {
         self.replace_parents();
     }
 
+    /// Handles a peer's subscription to a topic, or its end. Returns the number of useful bytes.
     pub(super) fn on_subscription(
         &mut self,
         from: &PeerId,
@@ -186,11 +195,13 @@ impl Router {
         name.len()
     }
 
-    /// A peer is in a topic: it says so, or it behaves so.
+    /// Records that a peer is subscribed to a topic, because it has subscribed or has sent a GRAFT or IHAVE
+    /// for it.
     fn on_subscriber(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
         let in_mesh = self.mesh(topic).count();
         let Some(peer) = self.peers.get_mut(id) else { return };
-        // Users receive an event each time, and no peer leaves more topics than there are.
+        // Each change causes an event, so ignore a peer that keeps leaving and joining. An honest one cannot
+        // leave more topics than it has.
         if peer.budget(now).left > self.bounds.peer_topics {
             return;
         }
@@ -207,7 +218,7 @@ impl Router {
         }
     }
 
-    /// Returns how many bytes served a topic of this node.
+    /// Handles one control message. Returns the number of useful bytes.
     pub(super) fn on_control(&mut self, from: &PeerId, control: ControlMessage<'_>, now: Instant) -> usize {
         match control {
             ControlMessage::IHave(name, ids) => match self.topics.find(name) {
@@ -247,7 +258,7 @@ impl Router {
         }
     }
 
-    /// A peer has these messages. Asks for those that this node lacks.
+    /// Handles IHAVE: requests the offered messages that this node lacks.
     fn on_offer(&mut self, from: &PeerId, topic: TopicId, ids: Ids<'_>, now: Instant) -> usize {
         self.on_subscriber(from, topic, now);
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
@@ -271,8 +282,8 @@ impl Router {
             budget.wanted += 1;
             self.wanted.push(key);
             missing.push(id);
-            // Other implementations have other IDs by default. Whether this node has the message shows when it comes, and
-            // one request for it is enough.
+            // Other implementations use other IDs by default. Only the message itself shows whether this node
+            // has it already, so mark the foreign ID as seen to request it just once.
             if own.is_err() {
                 self.seen.insert(key, now);
             }
@@ -288,7 +299,7 @@ impl Router {
         useful
     }
 
-    /// A peer asks for messages.
+    /// Handles IWANT: queues the requested messages that are in the cache.
     fn on_request(&mut self, from: &PeerId, ids: Ids<'_>, now: Instant) -> usize {
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
         let max_bytes = self.bounds.answer_bytes;
@@ -307,6 +318,7 @@ impl Router {
         count * ID_BYTES
     }
 
+    /// Handles GRAFT: adds the peer to the mesh, or answers with PRUNE.
     fn on_graft(&mut self, from: &PeerId, topic: TopicId, now: Instant) {
         self.on_subscriber(from, topic, now);
         let (in_mesh, [_, _, high]) = (self.mesh(topic).count(), self.mesh_sizes);
@@ -324,12 +336,12 @@ impl Router {
             self.prune(from, topic, now);
         } else {
             peer.mesh.insert(topic);
-            // It may be too large now.
+            // The mesh may be too large now.
             self.expect_heartbeat(now);
         }
     }
 
-    /// Takes a peer into the mesh, and tells it.
+    /// Adds a peer to the mesh, and sends it a GRAFT.
     pub(super) fn graft(&mut self, id: &PeerId, topic: TopicId) {
         let Some(name) = self.topics.get(topic).map(|topic| &topic.name) else { return };
         if let Some(peer) = self.peers.get_mut(id) {
@@ -340,7 +352,7 @@ impl Router {
         }
     }
 
-    /// Leaves a peer out of the mesh, and tells it.
+    /// Removes a peer from the mesh or keeps it out, and sends it a PRUNE.
     pub(super) fn prune(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
         let Some(name) = self.topics.get(topic).map(|topic| &topic.name) else { return };
         if let Some(peer) = self.peers.get_mut(id) {
@@ -351,8 +363,9 @@ impl Router {
         }
     }
 
-    /// Tells a peer the whole state that both must agree on. On a new connection, since the peer may not have noticed that
-    /// an older one died; and now and then.
+    /// Sends a peer all state that both ends must agree on: each subscription, and a GRAFT for each mesh that
+    /// has the peer. That happens periodically and on a new connection, since the peer may not know that an
+    /// older one has died.
     pub(super) fn greet(&mut self, id: &PeerId) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         peer.is_greeted = true;
@@ -364,8 +377,10 @@ impl Router {
         }
     }
 
-    /// Offers a peer what it may have lost with a connection. Another implementation gets the latest messages themselves.
-    /// rust-libp2p asks only once, perhaps over the dead connection, and then counts each message as a broken promise.
+    /// Offers a peer the messages since `since`, which may have been lost with a connection.
+    ///
+    /// A peer without support for notes gets the latest messages themselves. rust-libp2p requests a message
+    /// only once, perhaps over the dead connection, and then counts it as a broken promise.
     pub(super) fn reoffer(&mut self, id: &PeerId, since: Instant, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         let topics = peer.subscribed.clone();
@@ -377,7 +392,7 @@ impl Router {
         let mut latest = Vec::new();
         let mut bytes = peer.queue.bytes(Origin::Answer);
         for entry in self.store.since(age, now) {
-            // It would take its own message for a forgery.
+            // The peer would treat its own message as a forgery.
             let is_its_own = entry.author == tag || entry.from == Origin::Peer(peer.number);
             if topics.contains(entry.topic) && !is_its_own && peer.lacks(entry.topic, &entry.message) {
                 bytes += entry.message.size();
@@ -392,7 +407,7 @@ impl Router {
         }
     }
 
-    /// Offers a peer the messages of these topics that it may lack.
+    /// Sends a peer IHAVE for the messages of these topics that are at most `age` old, and that it may lack.
     pub(super) fn offer(&mut self, id: &PeerId, topics: &TopicSet, age: Duration, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         for (topic, state) in self.topics.iter().filter(|(topic, _)| topics.contains(*topic)) {
@@ -400,7 +415,7 @@ impl Router {
             let missing = recent.filter(|entry| peer.lacks(topic, &entry.message));
             let mut ids: Vec<&MessageId> =
                 missing.take(limits::OFFERED).map(|entry| entry.message.id()).collect();
-            // The peer asks for them in this order, and gets them in it.
+            // Put the oldest first: the peer requests the messages in this order, and receives them in it.
             ids.reverse();
             for ids in ids.chunks(limits::IDS_PER_RPC) {
                 peer.outbox.control(|control| wire::write_ihave(control, &state.name, ids.iter().copied()));
@@ -410,15 +425,17 @@ impl Router {
     }
 }
 
-/// Bytes of an encoded ID.
+/// Size of one of our message IDs in a control message, with its key and length.
 const ID_BYTES: usize = 34;
 
+/// Hashes a topic's name or a foreign message ID to 64 bits.
 pub(super) fn hash(bytes: &[u8]) -> u64 {
     short(&message_id(bytes))
 }
 
 impl Peer {
-    /// The peer is not in a topic any more. It may be back before its PRUNE allows a GRAFT. Returns whether it was subscribed.
+    /// Removes the peer from a topic. Returns whether it was subscribed. The backoff stays, because the peer
+    /// may come back before its PRUNE allows a GRAFT.
     fn forget(&mut self, topic: TopicId) -> bool {
         self.leave_mesh(topic);
         self.confirmed.remove(topic);
@@ -426,14 +443,16 @@ impl Peer {
         self.subscribed.remove(topic)
     }
 
-    /// This node has left the topic, whose number the next one may get. Returns whether the peer was subscribed.
+    /// Drops the state of a topic that this node has left, because the next topic may get its number. Returns
+    /// whether the peer was subscribed.
     fn give_up(&mut self, topic: TopicId) -> bool {
         self.backoff.retain(|(other, _)| *other != topic);
         self.branch.give_up(topic);
         self.forget(topic)
     }
 
-    /// The message IDs among these, as far as the peer may still name some within this heartbeat.
+    /// Charges message IDs to the peer's budget for this heartbeat, and returns those that fit. Skips
+    /// overlong IDs.
     fn admit<'a>(&mut self, ids: Ids<'a>, now: Instant) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let ids = ids.filter(|id| id.len() <= limits::ID_BYTES);
         let budget = self.budget(now);

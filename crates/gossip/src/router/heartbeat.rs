@@ -1,5 +1,7 @@
-//! The heartbeat: meshes are filled and trimmed, recent messages are offered, stalled peers are found. There is a
-//! heartbeat only while there is something to do, so an idle node sleeps.
+//! The router's timers and gossipsub's heartbeat.
+//!
+//! A heartbeat fills and prunes the meshes, offers recent messages to peers outside them, and updates the
+//! measurements of `pace.rs`. It is scheduled only while there is work, so an idle node sleeps.
 
 use std::time::Instant;
 
@@ -14,23 +16,26 @@ use crate::{
     topics::{TopicId, TopicSet},
 };
 
-/// The peers of a mesh that this node can rely on: those that forward messages, and one of each network. The others are not
-/// punished, since a member with one neighbour has nothing to forward, and many homes share the address of a carrier's NAT.
-/// They only cannot keep others out.
+/// The *sources* of a mesh: peers that forward messages, counting only one in each IP network.
+///
+/// Other peers are not penalised, since a peer with one neighbour has nothing to forward, and many homes
+/// share the address of a carrier's NAT. They just cannot keep a source out of the mesh.
 pub(super) struct Sources {
+    /// The network of each source, if it is known.
     networks: Vec<Option<Prefix>>,
+    /// The number of sources that the mesh should have.
     wanted: usize,
 }
 
 impl Sources {
-    /// Whether there are too few, and the peer would be one more.
+    /// Whether there are too few sources, and the peer would be another one.
     pub(super) fn would_gain(&self, peer: &Peer) -> bool {
         self.networks.len() < self.wanted
             && !peer.score.is_idle()
             && (peer.network.is_none() || !self.networks.contains(&peer.network))
     }
 
-    /// Returns whether the peer counts.
+    /// Adds the peer if it is a further source that is needed. Returns whether it was added.
     fn add(&mut self, peer: &Peer) -> bool {
         let counts = self.would_gain(peer);
         if counts {
@@ -50,11 +55,13 @@ impl Router {
         sources
     }
 
+    /// Schedules a heartbeat, unless one is pending.
     pub(super) fn expect_heartbeat(&mut self, now: Instant) {
         let due = *self.heartbeat.get_or_insert(now + limits::GOSSIP_HEARTBEAT);
         self.wake_at(due);
     }
 
+    /// Handles all expired timers, and computes the next timeout.
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.due = None;
         self.find_stalled(now);
@@ -74,7 +81,7 @@ impl Router {
                 peer.ungreeted = peer.ungreeted.checked_sub(1).unwrap_or(limits::GREETING_ROUNDS - 1);
             }
         }
-        // Times that ended above may change what is read and sent.
+        // The expired timers may have changed what can be read and sent.
         self.is_dirty = true;
         let is_meshed = self.peers.values().any(|peer| !peer.mesh.is_empty());
         let pauses = self.peers.values().filter_map(|peer| peer.paused).min();
@@ -88,11 +95,11 @@ impl Router {
         due.into_iter().flatten().for_each(|due| self.wake_at(due));
     }
 
-    /// Returns whether there will be something to do at the next one.
+    /// Runs a heartbeat. Returns whether another one is needed.
     fn on_heartbeat(&mut self, now: Instant) -> bool {
         let mut is_busy = !std::mem::take(&mut self.wanted).is_empty();
         for peer in self.peers.values_mut() {
-            // The answer of a peer that is not read may have come.
+            // Do not blame a peer that is not being read: its answer may be waiting in the stream.
             if peer.promise.take_if(|asked| now >= *asked + limits::PROMISE).is_some() && !peer.is_congesting
             {
                 peer.score.on_breach(now);
@@ -112,8 +119,9 @@ impl Router {
         is_busy
     }
 
-    /// Fills the mesh of a topic if it is small, if it has too few [`Sources`], or if too few of its peers were dialled: those that
-    /// dial this node could have it to themselves. Returns whether the next heartbeat may have to go on.
+    /// Grafts peers if a topic's mesh is too small, has too few [`Sources`], or has too few peers that this
+    /// node dialled. Peers that dial this node could otherwise take over the mesh. Returns whether the next
+    /// heartbeat may have to continue.
     pub(super) fn graft_missing(&mut self, topic: TopicId, now: Instant) -> bool {
         let [wanted, low, _] = self.mesh_sizes;
         let in_mesh = self.mesh(topic).count();
@@ -139,8 +147,9 @@ impl Router {
         is_growing || in_mesh + candidates.len() < low.min(self.subscribers(topic).count())
     }
 
-    /// Prunes peers with a bad score, and random ones if the mesh is large, first those that forward nothing. Its [`Sources`] stay,
-    /// and so do some peers that this node dialled: an attacker cannot choose them.
+    /// Prunes the peers with a negative score. If the mesh is too large, also prunes random peers, idle ones
+    /// first. It prefers to keep the [`Sources`], and some peers that this node dialled, because an attacker
+    /// cannot choose those.
     fn trim(&mut self, topic: TopicId, now: Instant) {
         let mut bad = Vec::new();
         let mut others = Vec::new();
@@ -167,7 +176,8 @@ impl Router {
         }
     }
 
-    /// Chooses the peers that are offered the recent messages of each topic: some of those outside of its mesh.
+    /// Chooses, for each topic with recent messages, some peers outside its mesh that are offered these
+    /// messages.
     fn choose_offers(&mut self, topics: &[TopicId], now: Instant) -> FlatMap<PeerId, TopicSet> {
         let mut offers = FlatMap::default();
         for topic in topics {
@@ -190,6 +200,7 @@ impl Router {
     }
 }
 
+/// Whether a peer may be sent IHAVE for a topic at this heartbeat.
 fn is_offered(peer: &mut Peer, topic: TopicId, now: Instant) -> bool {
     peer.is_offered(topic)
         && !peer.mesh.contains(topic)

@@ -1,13 +1,15 @@
-//! Tells a slow peer, which is waited for, from a stalled one, which is left behind.
+//! Distinguishes a slow peer, which the router waits for, from a stalled one, whose queue it drops.
 //!
-//! The writes to a stream show little: they move in steps of half a window of flow control, which takes 16 s at 64 kbit/s.
-//! So a node that reads much from a peer says so at each heartbeat, in a *receipt*. A peer whose stream is full has stalled
+//! Writes to a stream reveal little: they advance in steps of half a flow control window, which takes 16 s at
+//! 64 kbit/s. So a node that reads much from a peer confirms that at each heartbeat with a *receipt*, an
+//! extension of gossipsub. A peer whose stream is full has stalled in either of these cases:
 //!
-//! - if it takes nothing and sends nothing for [`Peer::patience`]: its program stands still, or its link is dead;
-//! - if it takes less than [`limits::LEAST_RATE`] on average, whatever it says.
+//! - It neither reads nor sends for [`Peer::patience`]. Its process has stopped, or its link is dead.
+//! - It reads less than [`limits::LEAST_RATE`] on average, whatever its receipts claim.
 //!
-//! A forwarder that waits for a slow peer reads nothing, and passes that peer's receipts on to the sources. Forwarders can
-//! wait for each other in a circle. A receipt therefore counts down with each heartbeat and each hop, and only reading renews it.
+//! A forwarder that waits for a slow peer stops reading from the peers that feed it, and passes the slow
+//! peer's receipts on to them. Forwarders can wait for each other in a cycle. A receipt therefore has a
+//! counter that decreases with each heartbeat and each hop, and only actual reading renews it.
 
 use std::time::{Duration, Instant};
 
@@ -21,11 +23,13 @@ use crate::{
 };
 
 impl Router {
-    /// An RPC was read, of which so many bytes served a topic of this node. `receipt`: the one in it.
+    /// Records that an RPC with this many useful bytes was read from a peer. `receipt` is the counter of the
+    /// receipt in the RPC, if it has one.
     pub(super) fn on_read(&mut self, from: &PeerId, bytes: usize, receipt: Option<u8>, now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.is_heard = true;
-        // The receipts of a peer that sends much wait behind its messages.
+        // Any RPC counts as progress, because the receipts of a peer that sends much wait behind its
+        // messages.
         if receipt.is_some() || peer.is_blocked() {
             peer.progress = now;
         }
@@ -43,7 +47,8 @@ impl Router {
         }
     }
 
-    /// A peer takes data. The sources that are not read because of it get `count` receipts.
+    /// Passes on that a peer is reading: the peers that are paused because of its queue get up to `count`
+    /// receipts.
     pub(super) fn pass_receipt(&mut self, taker: &PeerId, count: u8, now: Instant) {
         let Some(taker) = self.peers.get(taker) else { return };
         let waiting = taker.queue.full_sources();
@@ -56,7 +61,8 @@ impl Router {
         self.expect_heartbeat(now);
     }
 
-    /// A stalled peer leaves all meshes until its stream has room again. Then it is offered what it lacks.
+    /// Detects stalled peers, and drops their queues. A stalled peer counts as outside all meshes until its
+    /// stream has room again. Then it is offered the messages that it lacks.
     pub(super) fn find_stalled(&mut self, now: Instant) {
         let mut next = None;
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_blocked() && !peer.is_stalled) {
@@ -77,13 +83,13 @@ impl Router {
 }
 
 impl Peer {
-    /// At a heartbeat: sends a receipt, and charges the peer for the time that it was waited for. Returns whether there will be
-    /// something to do at the next one.
+    /// Does the peer's part of a heartbeat: sends a receipt if one is due, and charges the peer's credit if
+    /// its stream is full. Returns whether another heartbeat is needed.
     pub(super) fn keep_pace(&mut self, now: Instant) -> bool {
         if self.receipts > 0 {
             if self.is_congesting {
                 self.receipts = self.receipts.min(limits::FORWARDED_RECEIPTS);
-                // This node does not read the peer, and so cannot hear it.
+                // This node is not reading from the peer, so it cannot see the peer's signs of life.
                 self.progress = now;
             }
             self.receipts -= 1;
@@ -106,7 +112,7 @@ impl Peer {
         is_waited_for || self.receipts > 0
     }
 
-    /// How long the peer may take nothing and be silent.
+    /// Returns how long the peer may neither read nor send before it counts as stalled.
     pub(super) fn patience(&self) -> Duration {
         let lags_alive = self.lags_since.is_some_and(|since| self.progress > since + limits::LAST_SIGNS);
         if lags_alive { limits::STALLED_IF_SLOW } else { limits::STALLED }
@@ -116,7 +122,7 @@ impl Peer {
         self.slow >= limits::SLOW_HEARTBEATS
     }
 
-    /// Whether a publisher has to wait for the peer.
+    /// Whether a publisher has to wait for the peer's queue.
     pub(super) fn is_full(&self) -> bool {
         self.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES && self.waited < limits::PUBLISH_HEARTBEATS
     }

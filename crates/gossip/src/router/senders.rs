@@ -1,8 +1,10 @@
-//! Subscribers that only send, as the node of a `warren pub` does.
+//! Subscribers that only send, such as the short-lived node of `warren pub`. This is an extension of
+//! gossipsub.
 //!
-//! Such a *sender* forwards messages like any peer, but shows them to nobody and takes them along when it leaves. So it says in
-//! its subscription what it is, and only the other subscribers, the *receivers*, are worth a user's message. They acknowledge
-//! the lines of a sender that is their neighbour, which tells it when it may leave.
+//! Such a *sender* forwards messages like any peer, but shows them to nobody, and they are gone when it
+//! exits. So it marks its subscription, and a message counts as delivered only if it reaches one of the other
+//! subscribers, the *receivers*. A receiver acknowledges the messages of a sender that it is connected to, so
+//! that the sender knows when it may exit. The caller numbers the messages: see `spans.rs`.
 
 use std::time::Instant;
 
@@ -40,7 +42,8 @@ impl Router {
         self.peers.iter().filter(move |(_, peer)| peer.receives(topic, &self.topics)).map(|(id, _)| id)
     }
 
-    /// Checks that a message would reach a receiver now. Otherwise fails as [`Self::publish`] does without peers.
+    /// Checks that a message would reach a receiver now. Otherwise fails as [`Self::publish`] does without
+    /// peers.
     #[doc(hidden)]
     pub fn check_receiver(&mut self, topic: TopicId, now: Instant) -> Result<(), PublishError> {
         let is_target = |peer: &mut Peer| {
@@ -57,7 +60,8 @@ impl Router {
         self.peers.get(peer).is_some_and(|peer| peer.acknowledges)
     }
 
-    /// Acknowledges messages to their author, if the author is a connected sender and this node is a receiver.
+    /// Acknowledges messages to their author, if the author is a connected sender and this node is a
+    /// receiver.
     #[doc(hidden)]
     pub fn acknowledge(&mut self, author: &PeerId, topic: TopicId, spans: &Spans) {
         if let Some(peer) = self.peers.get_mut(author).filter(|peer| peer.is_sender(topic, &self.topics))
@@ -71,27 +75,28 @@ impl Router {
         }
     }
 
-    /// Returns the set of this node's messages that a receiver has acknowledged. The caller sets the run that the
-    /// set refers to, and may add messages that were confirmed in other ways.
+    /// Returns the set of this node's messages that a receiver has acknowledged. The caller sets the run that
+    /// the set refers to, and may add messages that were confirmed in other ways.
     #[doc(hidden)]
     pub fn acknowledged(&mut self, topic: TopicId) -> Option<&mut Spans> {
         self.topics.get_mut(topic).map(|topic| &mut topic.acknowledged)
     }
 
-    /// Returns how many bytes served a topic of this node.
+    /// Handles a receiver's acknowledgement. Returns how many bytes served a joined topic.
     pub(super) fn on_acknowledgement(&mut self, name: &[u8], bytes: &[u8]) -> usize {
         let topic = self.topics.find(name).and_then(|topic| self.topics.get_mut(topic));
         let (Some(topic), Some(span)) = (topic.filter(|topic| topic.sends_only), Span::decode(bytes)) else {
             return 0;
         };
         topic.acknowledged.insert(span);
-        // The event that follows wakes a publisher that waits for this.
+        // Cause an `Event::Writable`, which wakes a publisher that waits for the acknowledgement.
         self.is_awaited = true;
         self.is_dirty = true;
         name.len() + bytes.len() + ACKNOWLEDGEMENT_FRAMING
     }
 
-    /// A peer subscribes to a topic, or repeats its subscription.
+    /// Records whether a peer's subscription is that of a sender. A change is reported as
+    /// [`Event::Subscribed`], a limited number of times in each heartbeat.
     pub(super) fn on_role(&mut self, from: &PeerId, name: &[u8], sends_only: bool, now: Instant) {
         let Some(peer) = self.peers.get_mut(from).filter(|peer| sends_only || !peer.sends_only.is_empty())
         else {
@@ -114,8 +119,9 @@ impl Router {
     }
 }
 
-/// Bytes of the keys and lengths of an RPC with one acknowledgement, and its cost. A fast stream gets one for each message, and
-/// they must not add up to a peer that sends what is useless.
+/// Overhead of an RPC with one acknowledgement: keys, lengths and the fixed cost. It counts as useful. A fast
+/// sender gets an acknowledgement for each message, and their overhead must not add up to the limit of
+/// useless bytes.
 const ACKNOWLEDGEMENT_FRAMING: usize = 11 + super::RPC_COST;
 
 impl Peer {
@@ -124,6 +130,7 @@ impl Peer {
             && topics.get(topic).is_some_and(|topic| self.sends_only.contains(&hash(topic.name.as_bytes())))
     }
 
+    /// Whether the peer is a receiver of the topic: subscribed, and not only to send.
     pub(super) fn receives(&self, topic: TopicId, topics: &Topics) -> bool {
         self.subscribed.contains(topic) && !self.is_sender(topic, topics)
     }

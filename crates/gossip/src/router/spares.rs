@@ -1,12 +1,14 @@
-//! Spare parents: while messages come late, a node leaves a second peer unchoked for each busy author.
+//! Spare parents: while messages arrive late, a node leaves a second peer unchoked for each busy author.
 //!
-//! A packet that is lost in a tree delays a whole subtree until it is repeated, which takes TCP a round trip and 200 ms. A request
-//! would save little of that, so a second copy has to be on its way already. The *spare* is the peer whose copy comes second.
+//! In the trees of `tree.rs`, a lost packet delays a whole subtree until it is retransmitted, which takes TCP
+//! a round trip and 200 ms. A request would save little of that time, so a second copy has to be in flight
+//! already. The *spare* is the peer whose copy arrives second.
 //!
-//! The receiver decides alone, with the notes of `tree.rs`. A message is *late* if the parent brings it well after another peer has
-//! announced it, or after the spare has brought it. Each late message earns [`limits::SPARED`] messages with a spare, so the
-//! cost follows the loss and ends with it. There is no spare where a copy would do harm: for a large message, during bulk traffic,
-//! on a congested line, and if either end is metered.
+//! The receiving node decides alone, using the ordinary choke and unchoke notes. A message is *late* if the
+//! parent delivers it well after another peer has announced it, or after the spare has delivered it. Each
+//! late message earns [`limits::SPARED`] spare copies, so the cost follows the losses and ends with them.
+//! There is no spare where a copy would do harm: for a large message, during bulk traffic, on a congested
+//! link, and if either end is metered.
 
 use std::time::{Duration, Instant};
 
@@ -15,23 +17,23 @@ use libp2p::PeerId;
 use super::{Router, tag_of};
 use crate::{limits, peer::Peer, store::StoredMessage, wire::Note};
 
-/// What this node may spend on spare copies.
+/// This node's budget of spare copies, for all authors together.
 pub(super) struct Allowance {
-    /// Messages that may still come twice.
+    /// Number of messages that may still get a spare copy.
     messages: u16,
-    /// Until then a late message earns nothing: one lost packet holds up several.
+    /// Until this time, a late message earns nothing, because one lost packet delays several messages.
     closed: Instant,
     is_metered: bool,
 }
 
-/// The second source of an author's messages.
+/// The spare of one route.
 #[derive(Clone, Copy)]
 pub(super) struct Spare {
-    /// The number of the peer, or 0.
+    /// The spare's [`Peer::number`], or 0 if there is no spare.
     pub(super) peer: u32,
-    /// Messages that should have come twice since one did.
+    /// Number of consecutive messages for which a second copy was wanted and has not arrived.
     pub(super) single: u8,
-    /// When the author's latest message came.
+    /// When the author's latest message arrived.
     latest: Option<Instant>,
 }
 
@@ -44,7 +46,7 @@ impl Allowance {
         Allowance { messages: 0, closed: now, is_metered: false }
     }
 
-    /// A parent has brought a message this long after another peer had it.
+    /// Records that a parent has delivered a message `delay` after another peer had it.
     pub(super) fn on_delay(&mut self, delay: Duration, now: Instant) {
         if delay >= limits::CONGESTED {
             self.suspend(now);
@@ -75,7 +77,8 @@ impl Router {
         }
     }
 
-    /// A new message has come from a peer. Decides whether a second copy is welcome, and looks for a spare if none has come lately.
+    /// Decides whether a new message should get a second copy, and looks for a spare if no such copy has
+    /// arrived lately.
     pub(super) fn plan_spare(&mut self, from: &PeerId, entry: &mut StoredMessage, now: Instant) {
         let Self { peers, routes, allowance, topics, .. } = self;
         let Some(&Peer { number, budget, .. }) = peers.get(from) else { return };
@@ -91,13 +94,14 @@ impl Router {
                     delay = delay.max((now + limits::AWAITED).duration_since(awaited.due));
                 }
             }
-            // A neighbour outside of the mesh may just be some hops nearer to the author, so its lead counts half.
+            // Unless the parent is the author, the announcing peer may just be some hops closer to the
+            // author, so its lead counts half.
             allowance.on_delay(if route.is_direct { delay } else { delay / 2 }, now);
         }
         let is_busy =
             route.spare.latest.replace(now).is_some_and(|latest| now < latest + limits::BUSY_AUTHOR);
         if !is_small || !is_busy || allowance.messages == 0 {
-            // Its next copy chokes it.
+            // The former spare is choked when its next copy arrives.
             route.spare.peer = 0;
             return;
         }
@@ -109,7 +113,8 @@ impl Router {
         route.spare.single = route.spare.single.wrapping_add(1);
         let patience = if route.spare.peer == 0 { 1 } else { limits::SPARE_MISSED };
         if route.spare.single % limits::SPARE_SOUGHT == patience {
-            // They race with the next message, and `on_duplicate` chokes all but the second.
+            // Let these peers race with the next message. `on_duplicate` chokes all but the one that comes
+            // second.
             for (id, peer) in peers.iter_mut() {
                 if id != from && tag_of(id) != entry.author && peer.may_be_spare(entry) {
                     peer.note(Note::Unchoke, entry.topic, entry.author, 0, topics);

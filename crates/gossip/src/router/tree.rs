@@ -1,19 +1,23 @@
-//! Trees: between peers that both know notes, a message crosses few links, and is only announced on the others.
+//! Broadcast trees: a message is pushed over few links of the mesh, and only announced on the others.
 //!
-//! Each author has a tree of its own within the mesh, made of the paths on which its messages came first. A node has one
-//! *parent* for an author, and *chokes* the other peers when their copies come later. The author itself pushes to its neighbours,
-//! in the mesh or not, and is never choked. The idea is that of Plumtree (Leitão, Pereira, Rodrigues, 2007).
+//! This extension of gossipsub works between peers that both support *notes*, the compact control messages in
+//! [`Note`]. Each author has its own tree within the mesh, made of the paths on which its messages arrived
+//! first. A node has one *parent* for each author. When another peer's copy arrives later, the node *chokes*
+//! that peer, which from then on only announces the author's messages. The author itself pushes to its
+//! neighbours, in the mesh or not, and is never choked. The idea is that of Plumtree (Leitão, Pereira,
+//! Rodrigues, 2007).
 //!
 //! A tree is repaired in three ways:
 //! - A node that loses a parent unchokes its other peers at once.
-//! - A message that is announced and does not come is asked for, which unchokes the peer that is asked. So a parent that is dead,
-//!   slow or hostile delays it by [`limits::NOTE_PACE`], [`limits::NOTE_DELAY`] and [`limits::AWAITED`] at most.
-//!   A periodic message can take longer: see `cadence.rs`.
-//! - Now and then a message is pushed in spite of a choke. If it wins, its sender becomes the parent.
+//! - A node requests a message that was announced but does not arrive, which also unchokes the peer that it
+//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of [`limits::NOTE_PACE`],
+//!   [`limits::NOTE_DELAY`] and [`limits::AWAITED`]. A periodic message can take longer: see `cadence.rs`.
+//! - Now and then a message is pushed in spite of a choke. If that copy arrives first, its sender becomes the
+//!   parent.
 //!
-//! Where packets get lost, a second peer stays unchoked: see `spares.rs`.
+//! While packets get lost, a second peer stays unchoked as a *spare*: see `spares.rs`.
 //!
-//! Pushed messages wait in the same queues as ever, so a slow member holds its parent back, and that one the author.
+//! Pushed messages use the ordinary queues, so a slow peer slows down its parent, and in the end the author.
 
 use std::time::Instant;
 
@@ -34,31 +38,35 @@ use crate::{
     wire::{self, Note},
 };
 
-/// The weight of a note that cannot wait.
+/// A weight for [`Peer::note`] that makes the note go out at once.
 const AT_ONCE: usize = limits::NOTED_BYTES;
 
-/// Where the messages of an author come from.
+/// This node's position in the tree of one author in one topic.
 pub(super) struct Route {
     pub(super) topic: TopicId,
+    /// The author's tag.
     author: u64,
-    /// The number of the peer.
+    /// The parent's [`Peer::number`].
     pub(super) parent: u32,
-    /// The parent is the author, which need not be in the mesh.
+    /// Whether the parent is the author itself, which need not be in the mesh.
     pub(super) is_direct: bool,
-    /// Until then it stays the parent: in a burst, each message may come first on another path.
+    /// Until this time, only the author can replace the parent. In a burst, each message may come first on
+    /// another path.
     held: Instant,
     pub(super) spare: Spare,
     pub(super) cadence: Cadence,
 }
 
 impl Route {
+    /// Whether the message has this route's topic and author.
     pub(super) fn carries(&self, entry: &StoredMessage) -> bool {
         self.topic == entry.topic && self.author == entry.author
     }
 }
 
 impl Router {
-    /// A new message has come from a peer, which may become the parent for its author. Returns whether it is the parent.
+    /// Considers the peer that has delivered a new message as the parent for its author. `is_direct` is true
+    /// if the peer is the author. Returns whether the peer is the parent afterwards.
     pub(super) fn choose_parent(
         &mut self,
         from: &PeerId,
@@ -73,11 +81,11 @@ impl Router {
         {
             return route.parent == parent;
         }
-        // The answer to a request has won no race: the next message shows whether the parent has failed.
+        // A requested message has won no race. The next message will show whether the parent has failed.
         let has_won = author != 0 && !self.wanted.contains(&entry.key());
         let is_fit = |peer: &&mut Peer| has_won && (is_direct || peer.mesh.contains(topic));
         let Some(peer) = self.peers.get_mut(from).filter(is_fit) else { return false };
-        // Parent and spare both push already, and only change places.
+        // If the spare was faster than the parent, they swap roles. Both are pushing already.
         let is_swap = entry.overdue != 0;
         if !is_direct && !is_swap && at.is_some() {
             peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
@@ -94,7 +102,7 @@ impl Router {
         let held = now + limits::PARENT_HELD;
         self.routes.push(Route { topic, author, parent, is_direct, held, spare, cadence });
         if is_direct && !is_swap {
-            // This node may now be a better parent than those that its peers have.
+            // This node may now be a better parent than the ones that its peers have, so drop their chokes.
             for peer in self.peers.values_mut() {
                 peer.branch.choked.remove(topic.key(author));
             }
@@ -102,7 +110,8 @@ impl Router {
         true
     }
 
-    /// A peer has pushed a message that another one had brought before. It is choked, unless it is the parent or the spare.
+    /// Handles a second or later copy of a message. Its sender is choked, unless it is the author, the parent
+    /// or the spare.
     pub(super) fn on_duplicate(&mut self, from: &PeerId, key: u64, now: Instant) {
         let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.branch.is_known) else { return };
         let Some(entry) = peer.may_name(limits::PEER_ID_BUDGET, now).then(|| self.store.find(key)).flatten()
@@ -128,7 +137,7 @@ impl Router {
             route.spare.peer = if is_second { peer.number } else { 0 };
         }
         if !(is_author || is_second && was_spare) {
-            // A new spare may have been choked, and have pushed this message as a probe.
+            // A new spare needs an unchoke: it may be choked, and have pushed this message only as a probe.
             let (note, weight) =
                 if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
             peer.note(note, entry.topic, entry.author, weight, &self.topics);
@@ -137,7 +146,8 @@ impl Router {
         }
     }
 
-    /// A peer has left a mesh or this node. The others push the messages that came from it, until one of them is the parent.
+    /// Drops the routes whose parent has left the mesh or has disconnected, and unchokes the mesh for their
+    /// authors. All mesh peers then push these authors' messages, until one of them becomes the parent.
     pub(super) fn replace_parents(&mut self) {
         let Self { routes, peers, topics, .. } = self;
         routes.retain(|&Route { topic, author, parent, is_direct, .. }| {
@@ -154,11 +164,12 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// `ids`: of messages or authors, as the kind of note has it.
+    /// Handles notes of one kind. `ids` has 8 bytes for each note: a short message ID, or an author's tag.
     pub(super) fn on_notes(&mut self, from: &PeerId, note: Note, topic: TopicId, ids: &[u8], now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.branch.is_known = true;
-        // Announcements must not use up what repairs need.
+        // Announcements get only half of the budget, so that they cannot crowd out the notes that repair a
+        // tree.
         let budget = limits::PEER_ID_BUDGET * if note == Note::Have { 1 } else { 2 };
         for id in ids.as_chunks().0.iter().map(|id| u64::from_be_bytes(*id)) {
             let key = topic.key(id);
@@ -187,7 +198,8 @@ impl Router {
                     }
                 }
                 Note::Choke => drop(peer.branch.choked.insert(key)),
-                // It may have missed what is not announced yet.
+                // Send the waiting notes at once: the peer may have missed messages that are not announced
+                // yet.
                 Note::Unchoke if peer.branch.choked.remove(key) => peer.branch.noted_bytes = AT_ONCE,
                 Note::Unchoke => {}
             }
@@ -203,7 +215,7 @@ impl Router {
         }
     }
 
-    /// Asks for the messages that were announced and have not come.
+    /// Requests the announced messages that have not arrived in time, and schedules the next check.
     pub(super) fn ask(&mut self, now: Instant) {
         let mut next = None;
         for peer in self.peers.values_mut().filter(|peer| !peer.branch.awaited.is_empty()) {
@@ -211,7 +223,7 @@ impl Router {
             next = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next).min();
         }
         if let Some(next) = next {
-            // A peer must not make this node look for each ID anew.
+            // Check in batches, so that a peer cannot cause a separate pass for each ID.
             self.wake_at(next.max(now + limits::AWAITED / 8));
         }
         if !self.wanted.is_empty() {
@@ -219,8 +231,9 @@ impl Router {
         }
     }
 
-    /// Records that the caller has fetched a message from a peer's history, so that gossip may never bring it here.
-    /// The message counts as *unconfirmed* for each other subscriber until that peer shows that it has the message.
+    /// Records that the caller has fetched a message from a peer's history, so that gossip may never bring it
+    /// here. The message counts as *unconfirmed* for each other subscriber until that peer shows that it has
+    /// the message.
     #[doc(hidden)]
     pub fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         let key = topic.key(short(id));
@@ -228,7 +241,7 @@ impl Router {
             self.peers.iter_mut().filter(|(id, peer)| *id != from && peer.subscribed.contains(topic))
         {
             let unconfirmed = &mut peer.branch.unconfirmed;
-            // What no peer can confirm stands for all further ones.
+            // Beyond the limit, the key 0 stands for all further messages. No peer can confirm it.
             let entry = (topic, if unconfirmed.len() < limits::UNCONFIRMED { key } else { 0 });
             if !peer.has.contains(key) && !unconfirmed.contains(&entry) {
                 unconfirmed.push(entry);
@@ -236,7 +249,8 @@ impl Router {
         }
     }
 
-    /// Returns whether a peer may lack a message that was passed to [`Self::on_recovered`] since the last call.
+    /// Returns whether a peer may lack a message that was passed to [`Self::on_recovered`] since the last
+    /// call.
     #[doc(hidden)]
     pub fn take_unconfirmed(&mut self, id: &PeerId, topic: TopicId) -> bool {
         let Some(peer) = self.peers.get_mut(id) else { return true };
@@ -245,9 +259,9 @@ impl Router {
         peer.branch.unconfirmed.len() < before
     }
 
-    /// Records that the caller has fetched a recent message from a history, while its gossip copy may still wait in a
-    /// queue. The caller forwards that copy like a new message. Otherwise the peers behind this node would get nothing
-    /// until a whole history exchange has crossed their link.
+    /// Records that the caller has fetched a recent message from a history, while its gossip copy may still
+    /// wait in a queue. The caller forwards that copy like a new message. Otherwise the peers behind this
+    /// node would get nothing until a whole history exchange has crossed their link.
     #[doc(hidden)]
     pub fn on_overtaken(&mut self, id: &MessageId, now: Instant) {
         self.overtaken.insert(short(id), now);
@@ -259,14 +273,16 @@ impl Router {
         self.overtaken.remove(short(id))
     }
 
-    /// At a random time: of two peers that have a message, the first that says so saves the other one its packet.
+    /// Schedules the sending of waiting notes. The delay is random: of two peers that both have a message,
+    /// the first to announce it saves the other one a packet.
     pub(super) fn expect_notes(&mut self, now: Instant) {
         let delay = limits::NOTE_DELAY / 64 * self.rng.u32(32..=64);
         let due = *self.noting.get_or_insert(now + delay);
         self.wake_at(due);
     }
 
-    /// Sends the notes that have found nothing to ride along with.
+    /// Sends the waiting notes on their own, except deferred ones and those for peers that were written to
+    /// recently.
     pub(super) fn send_notes(&mut self, now: Instant) {
         let mut is_left = false;
         let is_due = |peer: &&mut Peer| !peer.branch.notes.is_empty() && peer.branch.deferred.is_none();
@@ -284,7 +300,8 @@ impl Router {
 }
 
 impl Peer {
-    /// Passes a message on: whole if `is_pushed`, otherwise as an announcement. Returns whether a note waits now.
+    /// Queues a message for the peer if `is_pushed`, and otherwise an announcement of it. Returns whether the
+    /// message was not pushed and notes are waiting, so that the caller has to schedule them.
     pub(super) fn pass(&mut self, entry: &StoredMessage, is_pushed: bool, topics: &Topics) -> bool {
         let StoredMessage { topic, ref message, author, from, .. } = *entry;
         if is_pushed {
@@ -295,8 +312,8 @@ impl Peer {
         !is_pushed && !self.branch.notes.is_empty()
     }
 
-    /// Asks for what is due, and for all but the latest `most`. Of the peers that have announced a message, one is asked first, and
-    /// then all others.
+    /// Requests the messages that this peer has announced and that are overdue, and also all but the latest
+    /// `most`. Of the peers that have announced a message, one is asked first, and all others later.
     fn ask(&mut self, most: usize, seen: &Seen, wanted: &mut Vec<u64>, topics: &Topics, now: Instant) {
         let mut all = std::mem::take(&mut self.branch.awaited);
         let is_trusted = self.score.value(now) >= Score::GOSSIP;
@@ -326,7 +343,9 @@ impl Peer {
         self.branch.awaited = all;
     }
 
-    /// `bytes`: of the message that it is about.
+    /// Queues a note, if the peer supports notes. `bytes` is the note's weight, usually the size of the
+    /// message that it refers to. Waiting notes are sent at once when their weights reach
+    /// [`limits::NOTED_BYTES`].
     pub(super) fn note(&mut self, note: Note, topic: TopicId, id: u64, bytes: usize, topics: &Topics) {
         if self.branch.is_known {
             self.branch.notes.push((note, topic, id));
@@ -338,19 +357,21 @@ impl Peer {
         }
     }
 
-    /// Adds the notes to what is about to be sent, or sends them alone if they cannot wait.
+    /// Moves the waiting notes to the outbox if other bytes are about to be sent, or if the notes are urgent.
     pub(super) fn attach_notes(&mut self, topics: &Topics) {
         if self.branch.noted_bytes >= limits::NOTED_BYTES || self.is_ready() {
             self.write_notes(topics);
         }
     }
 
+    /// Moves the waiting notes to the outbox, without announcements of messages that the peer is known to
+    /// have.
     pub(super) fn write_notes(&mut self, topics: &Topics) {
         self.branch.noted_bytes = 0;
         self.branch.deferred = None;
         let mut notes = std::mem::take(&mut self.branch.notes);
         notes.retain(|(note, topic, id)| *note != Note::Have || !self.has.contains(topic.key(*id)));
-        // Their order counts: a choke may be taken back.
+        // Group only adjacent notes. Their order matters, because an unchoke may cancel a choke.
         for run in notes.chunk_by(|one, other| (one.0, one.1) == (other.0, other.1)) {
             let (note, topic, _) = run[0];
             if let Some(topic) = topics.get(topic) {
@@ -360,7 +381,7 @@ impl Peer {
         }
     }
 
-    /// Whether the peer may name one more ID within this heartbeat.
+    /// Charges one ID to the peer's budget for this heartbeat. Returns `false` if it has already used `most`.
     fn may_name(&mut self, most: usize, now: Instant) -> bool {
         let budget = self.budget(now);
         let is_admitted = budget.ids < most;

@@ -1,26 +1,28 @@
 //! Cuts a peer's stream into RPCs that do not exceed the configured maximum size.
 //!
-//! go- and js-libp2p answer a request with one RPC, however many messages it names. The fields of an RPC mean the same in
-//! RPCs of their own, so a long one is passed on field by field and is never held whole.
+//! The connection handler passes all inbound bytes through a [`Splitter`]. go-libp2p and js-libp2p answer a
+//! request with one RPC, however many messages it names. The fields of an RPC mean the same in separate RPCs,
+//! so a long RPC is passed on field by field, and is never buffered whole.
 
 use warren_base::protobuf::{MOST_VARINT, take, varint, write_varint};
 
 use super::{TooLong, next_rpc};
 use crate::limits;
 
-/// The key of a field with a wire type that does not exist. Skipped bytes are passed on behind it, so that the router counts
-/// them as useless and slows their sender down.
+/// The key of a field with a wire type that does not exist. Skipped bytes are passed on with this prefix, so
+/// that the router counts them as useless and slows their sender down.
 const MALFORMED: &[u8] = &[7];
 
 /// The state of reading one inbound stream.
 pub(crate) struct Splitter {
     /// Size of the largest RPC that is passed on.
     max_rpc_bytes: usize,
-    /// The beginning of a short RPC, or of a field of a long one.
+    /// The incomplete beginning of a short RPC, or of a field of a long RPC.
     held: Vec<u8>,
-    /// Bytes to skip: the rest of a field that is too long, or of a long RPC with a malformed field.
+    /// Number of bytes yet to skip: the rest of a field that is too long, or of a long RPC with a malformed
+    /// field.
     skipped: usize,
-    /// Bytes of the current long RPC behind those.
+    /// Number of bytes of the current long RPC that remain after the skipped ones. 0 outside a long RPC.
     left: usize,
 }
 
@@ -41,10 +43,12 @@ impl Splitter {
         *self = Splitter::new(self.max_rpc_bytes);
     }
 
-    /// Takes the next bytes of the stream, and appends whole RPCs to `rpcs`, each behind its length.
+    /// Consumes the next bytes of the stream, and appends the complete RPCs to `rpcs`, each with its length
+    /// prefix.
     ///
     /// # Errors
-    /// A length is malformed or above [`limits::GOSSIP_LONG_RPC_BYTES`]. The rest of the stream cannot be read.
+    /// A length is malformed or above [`limits::GOSSIP_LONG_RPC_BYTES`]. The rest of the stream cannot be
+    /// read.
     pub(crate) fn push(&mut self, bytes: &[u8], rpcs: &mut Vec<u8>) -> Result<(), TooLong> {
         let mut held = std::mem::take(&mut self.held);
         held.extend_from_slice(bytes);
@@ -80,7 +84,7 @@ impl Splitter {
             rpcs.extend_from_slice(start);
             rpcs.extend_from_slice(piece);
         }
-        // A copy frees the memory of what was passed on.
+        // Copying the remainder frees the memory of the bytes that were passed on.
         self.held = if rest.len() < held.len() { rest.to_vec() } else { held };
         Ok(())
     }
@@ -91,7 +95,8 @@ impl Splitter {
     }
 }
 
-/// Bytes of the field that begins here, with its key. `None`: its header is not whole, or is malformed.
+/// Returns the length of the field at the start of `bytes`, including its key. Returns `None` if the field's
+/// header is incomplete or malformed.
 fn next_field_length(bytes: &[u8]) -> Option<usize> {
     let mut rest = bytes;
     let value = match varint(&mut rest)? & 7 {
