@@ -1,4 +1,7 @@
-//! A message: stored once, and shared by everything that needs it.
+//! Messages and their IDs.
+//!
+//! A message is encoded once, as the bytes that are written to each peer. The cache and all queues share that
+//! copy.
 
 use std::ops::Range;
 
@@ -6,16 +9,16 @@ use warren_base::hash::sha256;
 
 use super::wire::RawMessage;
 
-/// A message's ID: the SHA-256 of its data, the same on every peer.
+/// The ID of a message: the SHA-256 of its data. It depends on neither the topic nor the author.
 pub type MessageId = [u8; 32];
 
-/// A message of a joined topic, as the bytes that go to each peer.
+/// A received or published message. It is encoded once, and shared by the cache and the queues of all peers.
 #[derive(Debug)]
 pub struct Message {
     id: MessageId,
-    /// An RPC with only this message, behind its length.
+    /// A length-prefixed RPC that contains only this message.
     frame: Box<[u8]>,
-    /// Where the frame has the data.
+    /// The position of the message's data in `frame`.
     data: Range<usize>,
 }
 
@@ -25,15 +28,17 @@ impl Message {
         Message { id, frame, data }
     }
 
+    /// Returns the message's ID.
     pub fn id(&self) -> &MessageId {
         &self.id
     }
 
+    /// Returns the message's payload.
     pub fn data(&self) -> &[u8] {
         self.frame.get(self.data.clone()).unwrap_or_default()
     }
 
-    /// All fields, as they travel.
+    /// Returns all fields of the message, for example to verify its signature.
     pub fn raw(&self) -> RawMessage<'_> {
         RawMessage::in_frame(&self.frame)
     }
@@ -42,18 +47,19 @@ impl Message {
         &self.frame
     }
 
-    /// Bytes of memory: the frame, and about what surrounds it.
+    /// Returns the memory that the message takes: its frame, and an estimate of the overhead.
     pub(super) fn size(&self) -> usize {
         self.frame.len() + 128
     }
 }
 
-/// The ID of a message with this data.
+/// Computes the ID of a message with this data.
 pub fn message_id(data: &[u8]) -> MessageId {
     sha256(data)
 }
 
-/// The first bytes of an ID, which tables use: two of a million messages share them once in 37 million cases.
+/// Returns the *short ID*, the first 8 bytes of an ID, which tables and notes use. Among a million messages,
+/// the odds of a collision are one in 37 million.
 pub(super) fn short(id: &MessageId) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = *id;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])

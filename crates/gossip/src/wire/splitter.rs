@@ -1,32 +1,54 @@
-//! Cuts a peer's stream into RPCs of at most [`limits::GOSSIP_RPC_BYTES`].
+//! Cuts a peer's stream into RPCs that do not exceed the configured maximum size.
 //!
-//! go- and js-libp2p answer a request with one RPC, however many messages it names. The fields of an RPC mean the same in
-//! RPCs of their own, so a long one is passed on field by field and is never held whole.
+//! The connection handler passes all inbound bytes through a [`Splitter`]. go-libp2p and js-libp2p answer a
+//! request with one RPC, however many messages it names. The fields of an RPC mean the same in separate RPCs,
+//! so a long RPC is passed on field by field, and is never buffered whole.
 
 use warren_base::protobuf::{MOST_VARINT, take, varint, write_varint};
 
 use super::{TooLong, next_rpc};
 use crate::limits;
 
-/// The key of a field with a wire type that does not exist. Skipped bytes are passed on behind it, so that the router counts
-/// them as useless and slows their sender down.
+/// The key of a field with a wire type that does not exist. Skipped bytes are passed on with this prefix, so
+/// that the router counts them as useless and slows their sender down.
 const MALFORMED: &[u8] = &[7];
 
-#[derive(Default)]
+/// The state of reading one inbound stream.
 pub(crate) struct Splitter {
-    /// The beginning of a short RPC, or of a field of a long one.
+    /// Size of the largest RPC that is passed on.
+    max_rpc_bytes: usize,
+    /// The incomplete beginning of a short RPC, or of a field of a long RPC.
     held: Vec<u8>,
-    /// Bytes to skip: the rest of a field that is too long, or of a long RPC with a malformed field.
+    /// Number of bytes yet to skip: the rest of a field that is too long, or of a long RPC with a malformed
+    /// field.
     skipped: usize,
-    /// Bytes of the current long RPC behind those.
+    /// Number of bytes of the current long RPC that remain after the skipped ones. 0 outside a long RPC.
     left: usize,
 }
 
+#[cfg(any(test, feature = "fuzzing"))]
+impl Default for Splitter {
+    fn default() -> Self {
+        Splitter::new(limits::GOSSIP_RPC_BYTES)
+    }
+}
+
 impl Splitter {
-    /// Takes the next bytes of the stream, and appends whole RPCs to `rpcs`, each behind its length.
+    pub(crate) fn new(max_rpc_bytes: usize) -> Self {
+        Splitter { max_rpc_bytes, held: Vec::new(), skipped: 0, left: 0 }
+    }
+
+    /// Discards all state, for a new stream.
+    pub(crate) fn reset(&mut self) {
+        *self = Splitter::new(self.max_rpc_bytes);
+    }
+
+    /// Consumes the next bytes of the stream, and appends the complete RPCs to `rpcs`, each with its length
+    /// prefix.
     ///
     /// # Errors
-    /// A length is malformed or above [`limits::GOSSIP_LONG_RPC_BYTES`]. The rest of the stream cannot be read.
+    /// A length is malformed or above [`limits::GOSSIP_LONG_RPC_BYTES`]. The rest of the stream cannot be
+    /// read.
     pub(crate) fn push(&mut self, bytes: &[u8], rpcs: &mut Vec<u8>) -> Result<(), TooLong> {
         let mut held = std::mem::take(&mut self.held);
         held.extend_from_slice(bytes);
@@ -37,7 +59,7 @@ impl Splitter {
                 self.skipped -= count;
                 (MALFORMED, take(&mut rest, count))
             } else if self.left == 0 {
-                let Ok(rpc) = next_rpc(&mut rest, limits::GOSSIP_RPC_BYTES) else {
+                let Ok(rpc) = next_rpc(&mut rest, self.max_rpc_bytes) else {
                     let length = varint(&mut rest).filter(|n| *n <= limits::GOSSIP_LONG_RPC_BYTES as u64);
                     self.left = length.ok_or(TooLong)? as usize;
                     continue;
@@ -48,7 +70,7 @@ impl Splitter {
                     None if rest.len() < self.left.min(2 * MOST_VARINT) => break,
                     length => length.unwrap_or(usize::MAX),
                 };
-                if length > self.left.min(limits::GOSSIP_RPC_BYTES) {
+                if length > self.left.min(self.max_rpc_bytes) {
                     self.skipped = length.min(self.left);
                     self.left -= self.skipped;
                     continue;
@@ -62,7 +84,7 @@ impl Splitter {
             rpcs.extend_from_slice(start);
             rpcs.extend_from_slice(piece);
         }
-        // A copy frees the memory of what was passed on.
+        // Copying the remainder frees the memory of the bytes that were passed on.
         self.held = if rest.len() < held.len() { rest.to_vec() } else { held };
         Ok(())
     }
@@ -73,7 +95,8 @@ impl Splitter {
     }
 }
 
-/// Bytes of the field that begins here, with its key. `None`: its header is not whole, or is malformed.
+/// Returns the length of the field at the start of `bytes`, including its key. Returns `None` if the field's
+/// header is incomplete or malformed.
 fn next_field_length(bytes: &[u8]) -> Option<usize> {
     let mut rest = bytes;
     let value = match varint(&mut rest)? & 7 {

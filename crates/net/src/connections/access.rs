@@ -1,24 +1,25 @@
-//! Which peers may connect, as the operator says with `--allow` and `--deny`. Pure.
+//! Decides which peers may connect, according to the options `--allow` and `--deny`.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use warren_base::flat::FlatSet;
 
 use crate::{features, scope::peer_of};
 
-/// The lists of the operator. Without any, every peer may connect.
+/// The operator's allow and deny lists. If both are empty, every peer may connect.
 #[derive(Clone, Debug, Default)]
 pub struct AccessLists {
-    /// If there are some, only these may connect, and those that the operator named.
+    /// If this is not empty, only these peers, the bootstrap peers and the relays may connect.
     allowed: FlatSet<PeerId>,
     denied: FlatSet<PeerId>,
     /// Bootstrap peers and relays.
     named: FlatSet<PeerId>,
     /// Addresses of bootstrap peers without a peer ID, each with the peer that was last found there.
-    places: Vec<(Multiaddr, Option<PeerId>)>,
+    anonymous: Vec<(Multiaddr, Option<PeerId>)>,
 }
 
 impl AccessLists {
-    /// The operator has named the bootstrap peers and relays, so these may connect, too.
+    /// Builds the lists. Bootstrap peers and relays are implicitly allowed, since the operator configured
+    /// them.
     pub fn from_lists(
         allow: &[PeerId],
         deny: &[PeerId],
@@ -34,39 +35,41 @@ impl AccessLists {
             allowed: allow.iter().copied().collect(),
             denied: deny.iter().copied().collect(),
             named: bootstrap.iter().filter_map(peer_of).chain(relays).collect(),
-            places: unknown.map(|addr| (addr.clone(), None)).collect(),
+            anonymous: unknown.map(|addr| (addr.clone(), None)).collect(),
         }
     }
 
-    /// The same lists with the peers that were found at named addresses so far.
+    /// Carries over from `before` the peers that were found at bootstrap addresses without a peer ID.
     pub fn after(mut self, before: &AccessLists) -> Self {
-        for (addr, peer) in &mut self.places {
-            *peer = before.places.iter().find(|(other, _)| other == addr).and_then(|(_, peer)| *peer);
+        for (addr, peer) in &mut self.anonymous {
+            *peer = before.anonymous.iter().find(|(other, _)| other == addr).and_then(|(_, peer)| *peer);
         }
         self
     }
 
-    /// Whether there may be a connection with a peer.
+    /// Whether a connection with `peer` is allowed.
     pub fn admits(&self, peer: &PeerId) -> bool {
         if !features::ACCESS_LISTS {
             return true;
         }
-        let is_named =
-            || self.named.contains(peer) || self.places.iter().any(|(_, found)| found.as_ref() == Some(peer));
+        let is_named = || {
+            self.named.contains(peer) || self.anonymous.iter().any(|(_, found)| found.as_ref() == Some(peer))
+        };
         !self.denied.contains(peer) && (self.allowed.is_empty() || self.allowed.contains(peer) || is_named())
     }
 
-    /// This node reached a peer at an address, which the operator may have named.
+    /// Records that a dial of `addr` reached `peer`. If that is a bootstrap address without a peer ID, the
+    /// peer counts as a bootstrap peer.
     pub fn found(&mut self, addr: &Multiaddr, peer: PeerId) {
         if !features::ACCESS_LISTS {
             return;
         }
-        let is_there = |place: &Multiaddr| {
+        let is_there = |bootstrap: &Multiaddr| {
             let mut parts = addr.iter();
-            place.iter().all(|part| parts.next() == Some(part))
+            bootstrap.iter().all(|part| parts.next() == Some(part))
                 && parts.all(|part| part == Protocol::P2p(peer))
         };
-        if let Some((_, found)) = self.places.iter_mut().find(|(place, _)| is_there(place)) {
+        if let Some((_, found)) = self.anonymous.iter_mut().find(|(bootstrap, _)| is_there(bootstrap)) {
             *found = Some(peer);
         }
     }

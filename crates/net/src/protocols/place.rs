@@ -1,4 +1,5 @@
-//! Where the peer at the other end of a connection is, for the shares of networks. Pure.
+//! Determines the IP address to which a connection is charged when networks share a resource (see
+//! [`crate::shares`]).
 
 use std::net::IpAddr;
 
@@ -10,19 +11,20 @@ use crate::{
     shares::Origin,
 };
 
-/// The place of a peer. One behind a relay is where the relay is: only the relay knows more.
+/// The machine from which a connection's packets come: the peer or, for a relayed connection, the relay. Only
+/// the relay knows the address of a relayed peer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct NextHop {
     ip: Option<IpAddr>,
     is_relayed: bool,
 }
 
-impl Place {
-    /// From the two addresses of a connection.
+impl NextHop {
+    /// Derives the next hop from the local and remote addresses of a connection.
     pub(super) fn new(local: &Multiaddr, remote: &Multiaddr) -> Self {
         let circuit = [local, remote].into_iter().find(|addr| scope::is_circuit(addr));
         let host = Host::read(&mut circuit.unwrap_or(remote).iter());
-        Place { ip: host.map(|host| host.ip.to_canonical()), is_relayed: circuit.is_some() }
+        NextHop { ip: host.map(|host| host.ip.to_canonical()), is_relayed: circuit.is_some() }
     }
 
     pub(super) fn of(endpoint: &ConnectedPoint) -> Self {
@@ -32,7 +34,8 @@ impl Place {
         }
     }
 
-    /// The peer's origin. Anybody may come through a relay, also through one in a network of this machine.
+    /// Returns the address to charge, or `None` for an exempt peer in a local network. Relayed peers are
+    /// never exempt, since anybody can connect through a relay, even a local one.
     pub(crate) fn origin(self, networks: &Networks) -> Origin {
         self.ip.filter(|ip| self.is_relayed || !networks.is_neighbour(*ip))
     }
@@ -52,7 +55,7 @@ mod tests {
         let peer = addr(format!("/p2p/{relay}"));
         let networks = Networks::new([([10, 0, 0, 1].into(), 24)], &[]);
         let origin = |local: &Multiaddr, remote: &Multiaddr| {
-            Place::new(local, remote).origin(&networks).map(|ip| ip.to_string())
+            NextHop::new(local, remote).origin(&networks).map(|ip| ip.to_string())
         };
         let (inbound, outbound) = (circuit(&public), circuit(&home));
         assert_eq!(origin(&own, &public).as_deref(), Some("203.0.113.5"));

@@ -1,4 +1,5 @@
-//! The server's side of a protocol of requests and responses, each behind its length.
+//! The server side of a request-response protocol with length-prefixed messages. The owner takes requests
+//! from [`Responder::next`] and answers them with [`Responder::respond`].
 
 use std::{io, time::Duration};
 
@@ -8,10 +9,24 @@ use smol::future;
 use warren_base::{delay::Delay, protobuf::write_varint, timeout::io_timeout};
 
 use super::{Caller, Protocol, StreamEvent, Streams, frame};
-use crate::limits;
 
-/// Streams that wait for a further request at once. Each holds a task and no buffer. Peers and networks share these slots as
-/// they share those for requests; a stream that gets none is closed after its response.
+/// Maximum number of requests that a `Responder` reads or answers concurrently. A request that causes a dial
+/// holds its slot for seconds if a NAT drops the dial.
+const RESPONSES: usize = 128;
+
+/// Maximum number of concurrent requests from one peer. A client registers in all its namespaces at once, and
+/// must receive the refusal if it has one too many.
+const RESPONSES_PER_PEER: usize = 48;
+
+/// Maximum size of a request: enough for the addresses of a host with many containers.
+const RESPONDER_BYTES: usize = 16 * 1024;
+
+/// Timeout for reading a request, and for producing and sending its response, which may include a dial.
+const RESPONSE_STEP: Duration = Duration::from_secs(15);
+
+/// Maximum number of streams that wait for a further request. Each holds a task but no buffer. Peers and
+/// networks share these slots like the slots for requests; a stream that gets none is closed after its
+/// response.
 const IDLE_STREAMS: usize = 512;
 
 /// How long a stream waits for a further request. Go's rendezvous client polls every two minutes.
@@ -20,14 +35,15 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Pause before the next request of a stream is read. It bounds the work for requests that are refused, or have no response.
 const REQUEST_PAUSE: Duration = Duration::from_millis(10);
 
-/// Names the slots of idle streams. It is never offered to peers.
+/// Placeholder protocol name for the slots of idle streams. It is never offered to peers.
 const IDLE: StreamProtocol = StreamProtocol::new("/idle");
 
+/// Reads requests from the inbound streams of one protocol, and writes the responses.
 pub struct Responder {
     /// The streams on which a request is being read or answered.
     active: Protocol<Option<Step>>,
-    /// The streams between two requests, in slots of their own so that they keep no request from being served.
-    /// `None`: a stream has only one request.
+    /// The streams that are between two requests. They have separate slots, so that they cannot block active
+    /// requests. `None` if each stream carries only one request.
     idle: Option<Protocol<Option<Step>>>,
 }
 
@@ -38,7 +54,7 @@ pub struct Request {
     stream: Box<Stream>,
 }
 
-/// The result of a task, unless its stream has ended.
+/// The step that a task has completed on a stream that is still open.
 enum Step {
     Received(Request),
     Answered(Caller, Box<Stream>),
@@ -49,18 +65,18 @@ enum Step {
 impl Responder {
     /// Serves one request on each stream.
     pub fn new(streams: &Streams, name: StreamProtocol, is_offered: bool) -> Self {
-        let mut active =
-            Protocol::new(streams, name, limits::RESPONSES, false).with_share(limits::RESPONSES_PER_PEER);
+        let mut active = Protocol::new(streams, name, RESPONSES, false).with_share(RESPONSES_PER_PEER);
         active.offer(is_offered);
         Responder { active, idle: None }
     }
 
     /// Serves any number of requests on each stream, one after the other.
     pub fn keeping_streams(self, streams: &Streams) -> Self {
-        let idle = Protocol::new(streams, IDLE, IDLE_STREAMS, false).with_share(limits::RESPONSES_PER_PEER);
+        let idle = Protocol::new(streams, IDLE, IDLE_STREAMS, false).with_share(RESPONSES_PER_PEER);
         Responder { idle: Some(idle), ..self }
     }
 
+    /// Waits for the next complete request.
     pub async fn next(&mut self) -> Request {
         loop {
             let event = match &mut self.idle {
@@ -79,7 +95,7 @@ impl Responder {
         }
     }
 
-    /// An empty response is not sent.
+    /// Sends the output of `response` to the client. An empty response is not sent.
     pub fn respond(
         &mut self,
         Request { caller, mut stream, .. }: Request,
@@ -102,7 +118,7 @@ impl Responder {
     fn read(&mut self, caller: Caller, mut stream: Box<Stream>, first: Option<u8>) {
         let read = async move {
             let mut whole = first.as_slice().chain(&mut *stream);
-            let bytes = frame::read_bytes(&mut whole, limits::RESPONDER_BYTES).await?;
+            let bytes = frame::read_bytes(&mut whole, RESPONDER_BYTES).await?;
             Ok(Some(Step::Received(Request { caller, bytes, stream })))
         };
         self.serve(caller, read.boxed());
@@ -123,11 +139,7 @@ impl Responder {
 
     fn serve(&mut self, caller: Caller, step: BoxFuture<'static, io::Result<Option<Step>>>) {
         // The client notices a failure by itself.
-        self.active.serve(
-            caller,
-            io_timeout(limits::RESPONSE_STEP, step).map(Result::unwrap_or_default),
-            None,
-        );
+        self.active.serve(caller, io_timeout(RESPONSE_STEP, step).map(Result::unwrap_or_default), None);
     }
 }
 

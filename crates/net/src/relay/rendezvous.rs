@@ -1,4 +1,6 @@
-//! A rendezvous point: peers register their signed addresses in a namespace, and others discover them there. Pure.
+//! The server of libp2p's rendezvous protocol, which a relay offers: peers register their signed addresses in
+//! a namespace, and others discover them there. It does no I/O: the caller passes in requests and sends the
+//! responses.
 //!
 //! ```proto
 //! message Message {
@@ -25,7 +27,7 @@ use libp2p::{
 use warren_base::{
     flat::FlatMap,
     protobuf::{Fields, write_bytes, write_number},
-    rate_limit::Bucket,
+    rate_limit::{Bucket, Rate},
 };
 
 use super::limits;
@@ -33,21 +35,52 @@ use crate::{protocols::Caller, scope::Prefix, shares::has_slot};
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/rendezvous/1.0.0");
 
-/// The types of requests. That of a response is one more.
+/// The message types of requests. The type of a response is that of its request plus one.
 pub(super) const REGISTER: u64 = 0;
 pub(super) const UNREGISTER: u64 = 2;
 pub(super) const DISCOVER: u64 = 3;
 
+/// Maximum number of namespaces in which one peer is registered. A program uses one for each of its topics.
+const REGISTRATIONS_PER_PEER: usize = 32;
+
+/// Default lifetime of a registration in seconds, as the specification recommends.
+const REGISTRATION_SECONDS: u64 = 2 * 60 * 60;
+
+/// Maximum lifetime of a registration in seconds, as the specification recommends.
+const REGISTRATION_SECONDS_MOST: u64 = 72 * 60 * 60;
+
+/// Maximum length of a namespace in bytes, as the specification recommends.
+const NAMESPACE_BYTES: usize = 255;
+
+/// Maximum size of a signed peer record in bytes: enough for an RSA key and two dozen relayed addresses.
+const PEER_RECORD_BYTES: usize = 4096;
+
+/// Size in bytes at which a response gets no further record. It holds about a hundred; the cookie leads to
+/// the rest.
+const DISCOVERY_BYTES: usize = 32 * 1024;
+
+/// Rate limit for one peer's requests: a burst for all its registrations and a discovery for each, then one a
+/// second.
+const RENDEZVOUS_PEER: Rate =
+    Rate { burst: 2 * REGISTRATIONS_PER_PEER as u32, interval: Duration::from_secs(1) };
+
+/// Rate limit for the requests of an IPv4 /24 or IPv6 /48. Full responses at this rate make 2.6 Mbit/s.
+const RENDEZVOUS_OWNER: Rate =
+    Rate { burst: 2 * limits::RELAY_BURST_PER_OWNER, interval: Duration::from_millis(100) };
+
+/// The registrations and rate limits of a rendezvous point.
 #[derive(Default)]
 pub struct RendezvousPoint {
-    /// In the order of their numbers.
+    /// The registrations, in the order of their numbers.
     registrations: Vec<Registration>,
-    /// The numbers of the first registration and of the next. They begin at random, so that a cookie from before a restart hides nothing.
+    /// The number of the first registration. It is random, so that a cookie from before a restart hides no
+    /// registration.
     first: u64,
+    /// The number of the next registration.
     next: u64,
     peers: FlatMap<PeerId, Bucket>,
     owners: FlatMap<Prefix, Bucket>,
-    /// The registrations and the discoveries that were past a limit. They wrap around.
+    /// Numbers of registrations and of discoveries that were rejected by a limit. They wrap around.
     refused: [u32; 2],
 }
 
@@ -56,7 +89,7 @@ struct Registration {
     caller: Caller,
     namespace: Box<[u8]>,
     record: Box<[u8]>,
-    /// The record is signed in rust-libp2p's own domain, and not in that of go-libp2p and js-libp2p.
+    /// Whether the record is signed in rust-libp2p's own domain, instead of that of go-libp2p and js-libp2p.
     is_legacy: bool,
     until: Instant,
 }
@@ -78,17 +111,20 @@ impl RendezvousPoint {
         RendezvousPoint { first, next: first, ..Self::default() }
     }
 
+    /// Returns the number of unexpired registrations.
     pub fn registrations(&self, now: Instant) -> usize {
-        self.registrations.iter().filter(|one| now < one.until).count()
+        self.registrations.iter().filter(|entry| now < entry.until).count()
     }
 
+    /// Returns how many registrations and how many discoveries were rejected by a limit.
     pub fn refused(&self) -> [u32; 2] {
         self.refused
     }
 
-    /// Returns the response, which is empty if the request has none. `most`: the limit of all registrations.
+    /// Handles a request, and returns the encoded response, which is empty if none is to be sent. `most` is
+    /// the maximum total number of registrations.
     pub fn on_request(&mut self, caller: Caller, bytes: &[u8], most: usize, now: Instant) -> Vec<u8> {
-        self.registrations.retain(|one| now < one.until);
+        self.registrations.retain(|entry| now < entry.until);
         let kind = Fields(bytes).number(1).unwrap_or(REGISTER);
         let request = Fields(Fields(bytes).bytes(kind.saturating_add(2)));
         let mut response = Vec::new();
@@ -101,7 +137,9 @@ impl RendezvousPoint {
             }
             _ => return Vec::new(),
         };
-        *refused = refused.wrapping_add((result == Err(Rejection::Unavailable)).into());
+        if result == Err(Rejection::Unavailable) {
+            *refused = refused.wrapping_add(1);
+        }
         write_number(&mut response, status_tag, result.map_or_else(|rejection| rejection as u64, |()| 0));
         message(kind + 1, &response)
     }
@@ -119,23 +157,24 @@ impl RendezvousPoint {
         let record = request.bytes(2);
         let ttl = match request.number(3).unwrap_or(0) {
             _ if namespace.is_empty() => return Err(Rejection::Namespace),
-            0 => limits::REGISTRATION_SECONDS,
-            ttl @ ..=limits::REGISTRATION_SECONDS_MOST => ttl,
+            0 => REGISTRATION_SECONDS,
+            ttl @ ..=REGISTRATION_SECONDS_MOST => ttl,
             _ => return Err(Rejection::Ttl),
         };
         let (signer, is_legacy) = verify(record).ok_or(Rejection::Record)?;
         if signer != caller.peer {
             return Err(Rejection::NotAuthorized);
         }
-        let others = || self.registrations.iter().filter(|one| !one.is_of(&caller.peer, namespace));
-        let own = others().filter(|one| one.caller.peer == caller.peer).count();
-        // A renewal from another address needs a place in that network's share.
-        let has_place = self
+        let others = || self.registrations.iter().filter(|entry| !entry.matches(&caller.peer, namespace));
+        let own = others().filter(|entry| entry.caller.peer == caller.peer).count();
+        // A renewal from the same address always fits. One from another address needs a slot in that
+        // network's share.
+        let has_room = self
             .registrations
             .iter()
-            .any(|one| one.is_of(&caller.peer, namespace) && one.caller.origin == caller.origin)
-            || has_slot(caller.origin, most, others().map(|one| one.caller.origin));
-        if own >= limits::REGISTRATIONS_PER_PEER || !has_place {
+            .any(|entry| entry.matches(&caller.peer, namespace) && entry.caller.origin == caller.origin)
+            || has_slot(caller.origin, most, others().map(|entry| entry.caller.origin));
+        if own >= REGISTRATIONS_PER_PEER || !has_room {
             return Err(Rejection::Unavailable);
         }
         self.remove(&caller.peer, namespace);
@@ -152,7 +191,8 @@ impl RendezvousPoint {
         Ok(())
     }
 
-    /// An empty namespace stands for all.
+    /// Writes the registrations of a namespace, starting at the request's cookie. An empty namespace matches
+    /// all.
     fn discover(
         &mut self,
         caller: Caller,
@@ -174,50 +214,46 @@ impl RendezvousPoint {
         let mut left = request.number(2).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
         // rust-libp2p rejects a whole response for one record of the other domain.
         let needs_legacy =
-            self.registrations.iter().any(|one| one.caller.peer == caller.peer && one.is_legacy);
-        for one in self.registrations.iter().filter(|one| one.is_legacy || !needs_legacy) {
-            if left == 0 || response.len() >= limits::DISCOVERY_BYTES {
+            self.registrations.iter().any(|entry| entry.caller.peer == caller.peer && entry.is_legacy);
+        for entry in self.registrations.iter().filter(|entry| entry.is_legacy || !needs_legacy) {
+            if left == 0 || response.len() >= DISCOVERY_BYTES {
                 break;
             }
-            if one.number >= next && (namespace.is_empty() || *one.namespace == *namespace) {
+            if entry.number >= next && (namespace.is_empty() || *entry.namespace == *namespace) {
                 write_bytes(
                     response,
                     1,
-                    &register(&one.namespace, &one.record, (one.until - now).as_secs().max(1)),
+                    &register(&entry.namespace, &entry.record, (entry.until - now).as_secs().max(1)),
                 );
-                next = one.number + 1;
-                left = left - 1;
+                next = entry.number + 1;
+                left -= 1;
             }
         }
         write_bytes(response, 2, &[&next.to_be_bytes(), namespace].concat());
         Ok(())
     }
 
-    /// Counts a request against the rates of its peer and of its network.
+    /// Counts a request against the rate limits of its peer and of its network.
     fn admit(&mut self, Caller { peer, origin }: Caller, now: Instant) -> Result<(), Rejection> {
-        let is_admitted = limits::RENDEZVOUS_PEER.admit_key(&mut self.peers, limits::RELAY_OWNERS, peer, now)
+        let is_admitted = RENDEZVOUS_PEER.admit_key(&mut self.peers, limits::RELAY_OWNERS, peer, now)
             && origin.is_none_or(|ip| {
-                limits::RENDEZVOUS_OWNER.admit_key(
-                    &mut self.owners,
-                    limits::RELAY_OWNERS,
-                    Prefix::of_owner(ip),
-                    now,
-                )
+                RENDEZVOUS_OWNER.admit_key(&mut self.owners, limits::RELAY_OWNERS, Prefix::of_owner(ip), now)
             });
         if is_admitted { Ok(()) } else { Err(Rejection::Unavailable) }
     }
 
     fn remove(&mut self, peer: &PeerId, namespace: &[u8]) {
-        self.registrations.retain(|one| !one.is_of(peer, namespace));
+        self.registrations.retain(|entry| !entry.matches(peer, namespace));
     }
 }
 
 impl Registration {
-    fn is_of(&self, peer: &PeerId, namespace: &[u8]) -> bool {
+    fn matches(&self, peer: &PeerId, namespace: &[u8]) -> bool {
         self.caller.peer == *peer && *self.namespace == *namespace
     }
 }
 
+/// Encodes the outer `Message` around a request or response.
 pub(super) fn message(kind: u64, inner: &[u8]) -> Vec<u8> {
     let mut message = Vec::new();
     write_number(&mut message, 1, kind);
@@ -225,6 +261,7 @@ pub(super) fn message(kind: u64, inner: &[u8]) -> Vec<u8> {
     message
 }
 
+/// Encodes a `Register` message.
 pub(super) fn register(namespace: &[u8], record: &[u8], ttl: u64) -> Vec<u8> {
     let mut register = Vec::new();
     write_bytes(&mut register, 1, namespace);
@@ -233,18 +270,19 @@ pub(super) fn register(namespace: &[u8], record: &[u8], ttl: u64) -> Vec<u8> {
     register
 }
 
+/// Returns the validated namespace of a request.
 fn namespace(request: Fields<'_>) -> Result<&[u8], Rejection> {
     let name = request.bytes(1);
-    if name.len() <= limits::NAMESPACE_BYTES && str::from_utf8(name).is_ok() {
+    if name.len() <= NAMESPACE_BYTES && str::from_utf8(name).is_ok() {
         Ok(name)
     } else {
         Err(Rejection::Namespace)
     }
 }
 
-/// The peer whose valid record this is, and whether it is a legacy record.
+/// Verifies a signed peer record. Returns the signer, and whether the record uses the legacy domain.
 fn verify(record: &[u8]) -> Option<(PeerId, bool)> {
-    if record.len() > limits::PEER_RECORD_BYTES {
+    if record.len() > PEER_RECORD_BYTES {
         return None;
     }
     let readers = [PeerRecord::from_signed_envelope, PeerRecord::from_signed_envelope_interop];

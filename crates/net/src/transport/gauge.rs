@@ -1,12 +1,14 @@
-//! Tells from the counters of a QUIC connection when it carries little of much. It sends nothing and has no timer.
+//! Detects QUIC connections that have much data to carry but deliver little, from their byte counters.
 //!
-//! A symptom is no verdict: a slow line, a busy peer and a slow writer have the same ones.
+//! Each connection feeds a `Gauge`, which sends nothing and has no timer. The gauge's findings reach the
+//! caller through [`Strains`], and the caller may then try another path. A [`Symptom`] does not prove that
+//! the path is at fault: a slow link, a busy peer and a slow writer cause the same symptoms.
 
 use std::{
     net::IpAddr,
     sync::{Arc, atomic::AtomicBool},
     task::{Context, Poll, Waker},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libp2p::PeerId;
@@ -14,26 +16,51 @@ use warren_base::{mutex::Mutex, task::wake};
 
 use super::{limits, waiting::wait};
 
+/// Minimum length of a period over which the counters of a connection are compared. It covers several round
+/// trips of any link.
+const GAUGE_PERIOD: Duration = Duration::from_secs(2);
+
+/// Minimum amount of data from which a path is judged, in bytes. Less than two full packets prove nothing.
+const GAUGE_BYTES: u32 = 2000;
+
+/// Number of slow periods in a row after which a trickle is reported. The peer's own probe of the path is
+/// shorter, and must not trigger another probe.
+const GAUGE_TRICKLE_PERIODS: u8 = 5;
+
+/// Longest gap between slow periods that still count as a row. A throttled sender pauses for seconds after
+/// its losses.
+const GAUGE_PAUSE: Duration = Duration::from_secs(8);
+
+/// Extra length of the first period. Handshakes and the MTU search look like symptoms, and the connections
+/// that a peer opens to compare paths close within this time.
+const GAUGE_WARM_UP: Duration = Duration::from_secs(6);
+
+/// Losing more than one byte in this many is a symptom. Bad Wi-Fi loses less.
+const GAUGE_LOSS_PART: u32 = 16;
+
+/// How a connection performs badly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
-    /// Large packets pass at a low rate. A receiver sees no more than this.
+    /// Large packets pass at a low rate. This is the only symptom that the receiver's counters can show.
     Trickle,
-    /// Many of them are lost, too.
+    /// Large packets pass at a low rate, and many of them are lost.
     Loss,
-    /// Nothing is acknowledged, or most is lost.
+    /// Nothing is acknowledged, or most of what is sent is lost.
     Void,
 }
 
-/// A connection with a symptom.
+/// A report that a connection shows a symptom.
 pub struct Strain {
     pub peer: PeerId,
     pub ip: IpAddr,
     pub symptom: Symptom,
-    /// Follows the connection: its packets vanish. Otherwise they arrive, and what is late only waits for the peer.
+    /// Whether the connection's packets currently vanish. The connection keeps this flag up to date after the
+    /// report. If it is false, packets arrive, and data that is late only waits for the peer.
     pub is_void: Arc<AtomicBool>,
 }
 
-/// Holds the latest strain of a transport. One that is overwritten is reported again if it lasts.
+/// Holds the latest report of a transport, and the waker of the task that waits for reports. A report that is
+/// overwritten is made again if its symptom lasts.
 #[derive(Clone, Default)]
 pub struct Strains(Arc<Mutex<(Option<Strain>, Option<Waker>)>>);
 
@@ -44,80 +71,90 @@ impl Strains {
         wake(waker);
     }
 
+    /// Removes and returns the latest report, or waits for the next one.
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<Strain> {
         let (latest, waker) = &mut *self.0.lock();
         latest.take().map_or_else(|| wait(waker, cx), Poll::Ready)
     }
 }
 
-/// Totals of a connection, which wrap: the bytes sent, received and lost, the bytes sent and received in large
-/// datagrams, and the acknowledgements received.
+/// The wrapping totals of a connection, in this order: bytes sent, bytes received, bytes lost, bytes sent in
+/// large datagrams, bytes received in large datagrams, and acknowledgements received.
 pub(super) type Counters = [u32; 6];
 
-/// Compares the counters at the two ends of each period. Pure.
+/// Finds symptoms by comparing the counters at the start and the end of each period. It does no I/O and takes
+/// the time as an argument.
 pub(super) struct Gauge {
+    /// When the current period began.
     since: Instant,
+    /// The counters at the start of the current period.
     before: Counters,
-    /// The slow periods in a row so far, and when the latest one ended.
-    slow: u8,
+    /// The number of slow periods in a row so far.
+    slow_periods: u8,
+    /// When the latest slow period ended.
     slow_at: Instant,
-    /// In that one, it was the received data that trickled.
+    /// Whether the received data trickled in the latest slow period.
     is_inbound: bool,
 }
 
 impl Gauge {
     pub(super) fn new(now: Instant) -> Self {
-        Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0, slow_at: now, is_inbound: false }
+        Gauge { since: now + GAUGE_WARM_UP, before: [0; _], slow_periods: 0, slow_at: now, is_inbound: false }
     }
 
+    /// Whether the current period is long enough for [`Self::end_period`].
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        now >= self.since + limits::GAUGE_PERIOD
+        now >= self.since + GAUGE_PERIOD
     }
 
     /// Whether most of what was sent in this period so far has arrived.
-    pub(super) fn is_passing(&self, counters: Counters) -> bool {
+    pub(super) fn is_delivering(&self, counters: Counters) -> bool {
         let [sent, _, lost, .., acks] = self.growth(counters);
         acks > 0 && lost <= sent / 2
     }
 
+    /// Returns by how much each counter has grown in the current period.
     fn growth(&self, counters: Counters) -> Counters {
         std::array::from_fn(|at| counters[at].wrapping_sub(self.before[at]))
     }
 
-    /// Ends a period.
-    pub(super) fn read(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
+    /// Ends the current period, begins the next, and returns the symptom if there is one.
+    pub(super) fn end_period(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
         let [sent, received, lost, large_sent, large_received, acks] = self.growth(counters);
         let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
         let is_low = received.max(sent.saturating_sub(lost)) / seconds < limits::SLOW_RATE;
-        // Each direction counts by itself, since a line may throttle only one. The number of datagrams says nothing,
-        // because the acknowledgements for the other direction can far outnumber the large ones.
+        // Each direction is judged by itself, since a link may throttle only one. Bytes are compared and not
+        // numbers of datagrams, because the acknowledgements for the other direction can far outnumber the
+        // large datagrams.
         let trickles = |bytes: u32, lost: u32, large: u32| {
-            bytes / seconds >= limits::GAUGE_BYTES
+            bytes / seconds >= GAUGE_BYTES
                 && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
                 && large > bytes / 2
         };
         let is_inbound = trickles(received, 0, large_received);
         let is_slow = trickles(sent, lost, large_sent) || is_inbound;
-        // While this node sends fast, the many small acknowledgements hide a trickle that comes in.
+        // While this node sends fast, the many small acknowledgements that it receives hide an inbound
+        // trickle.
         let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
-        let goes_on = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
-        let slow = u8::from(is_slow).saturating_add(if goes_on { self.slow } else { 0 });
+        let continues_row = (is_low || is_slow || is_hidden) && now <= self.slow_at + GAUGE_PAUSE;
+        let slow_periods =
+            u8::from(is_slow).saturating_add(if continues_row { self.slow_periods } else { 0 });
         self.since = now;
         self.before = counters;
-        self.slow = slow;
+        self.slow_periods = slow_periods;
         if is_slow {
             self.slow_at = now;
             self.is_inbound = is_inbound;
         }
-        // Acknowledgements get none in return, and they may be all that the receiver of a fast flow sends.
+        // Acknowledgements are not acknowledged, and they may be all that the receiver of a fast flow sends.
         let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;
-        if sent >= limits::GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
+        if sent >= GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
             return Some(Symptom::Void);
         }
-        if slow > 1 && lost > limits::GAUGE_BYTES.max(sent / limits::GAUGE_LOSS_PART) {
+        if slow_periods > 1 && lost > GAUGE_BYTES.max(sent / GAUGE_LOSS_PART) {
             return Some(Symptom::Loss);
         }
-        (is_slow && slow >= limits::GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
+        (is_slow && slow_periods >= GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
     }
 }
 
@@ -131,7 +168,7 @@ mod tests {
         let mut gauge = Gauge { since: start, before: [u32::MAX; _], ..Gauge::new(start) };
         std::array::from_fn(|at| {
             let n = at as u32 + 1;
-            gauge.read(period.map(|count| (n * count).wrapping_sub(1)), start + n * limits::GAUGE_PERIOD)
+            gauge.end_period(period.map(|count| (n * count).wrapping_sub(1)), start + n * GAUGE_PERIOD)
         })
     }
 
@@ -178,7 +215,7 @@ mod tests {
         let burst = [139_000, 6500, 0, 138_000, 2900, 11];
         let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {
             counters = std::array::from_fn(|at| counters[at] + period[at]);
-            gauge.read(counters, gauge.since + limits::GAUGE_PERIOD)
+            gauge.end_period(counters, gauge.since + GAUGE_PERIOD)
         });
         assert!(matches!(symptoms, [.., None, Some(Symptom::Trickle)]), "{symptoms:?}");
     }
@@ -190,7 +227,7 @@ mod tests {
             let start = gauge.since;
             let read = |n: u32| {
                 let counters = [400, 16_000, 0, 0, 15_000, 0].map(|count| n / every * count);
-                gauge.read(counters, start + n * limits::GAUGE_PERIOD)
+                gauge.end_period(counters, start + n * GAUGE_PERIOD)
             };
             assert_eq!((1..60).find_map(read), is_noticed.then_some(Symptom::Trickle));
         }
@@ -200,7 +237,7 @@ mod tests {
     fn one_acknowledgement_ends_a_stall_unless_it_shows_losses() {
         let gauge = Gauge::new(Instant::now());
         let periods = [[0, 40, 0, 0, 0, 1], [2400, 40, 0, 2400, 0, 0], [40, 40, 2400, 0, 0, 1]];
-        assert_eq!(periods.map(|counters| gauge.is_passing(counters)), [true, false, false]);
+        assert_eq!(periods.map(|counters| gauge.is_delivering(counters)), [true, false, false]);
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! Inbound handshakes: what the transports and admission share about them.
+//! State about handshakes that the transports share with each other and with admission control.
 //!
-//! A handshake costs a signature, and some memory afterwards, so TCP and QUIC limit their common pace before it begins. And
-//! the swarm has no way to end one, so each begins as an endable one: admission
-//! ends one of a network that has many when another network has none.
+//! A handshake costs a signature, and some memory afterwards, so TCP and QUIC check a common rate limit
+//! before they begin an inbound one. The swarm cannot cancel a pending handshake, so each is made abortable
+//! here: admission control aborts a handshake of a network that has many when another network has none.
+//! [`Handshakes`] also carries the settings that the transports need during a handshake, such as allowed web
+//! origins and keep-alive offers.
 
 use std::{
     io,
@@ -30,44 +32,52 @@ use crate::{
     shares::Origin,
 };
 
-/// Of all networks together.
-const ALL: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
+/// Maximum number of peers that are remembered as accepting rare keep-alives. The dial that needs an entry
+/// follows within seconds.
+const PATIENT_PEERS: usize = 16;
 
-/// Of one network, above that.
-const OWNER: Rate =
+/// The rate limit for the inbound handshakes of all networks together.
+const TOTAL_RATE: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
+
+/// The rate limit for one network, which applies once [`TOTAL_RATE`] is exceeded.
+const RATE_PER_NETWORK: Rate =
     Rate { burst: limits::HANDSHAKE_BURST_PER_OWNER, interval: limits::HANDSHAKE_PACE_PER_OWNER };
 
-/// The state that transports and admission share.
+/// A shared handle to the state of the transports and admission control.
 #[derive(Clone, Default)]
 pub struct Handshakes(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     networks: Networks,
-    pace: Pace,
-    /// Ends the latest handshake. The swarm tells its behaviours of each before it polls the transport again.
+    rate_limiter: RateLimiter,
+    /// Aborts the latest handshake. One slot is enough, because the swarm reports each handshake to its
+    /// behaviours before it polls the transport again.
     latest: Option<AbortHandle>,
-    /// The sites that the operator named, whose pages may open a WebSocket.
+    /// The configured web origins whose pages may open a WebSocket.
     web_origins: Vec<String>,
-    /// A proxy on this machine passes strangers on to the port of TCP.
+    /// Whether a proxy on this machine forwards connections of unknown hosts to the TCP port.
     has_proxy: bool,
-    /// The addresses of the latest handshakes that turned out to be of browsers, with `/ws` or `/webtransport`.
+    /// The addresses, with `/ws` or `/webtransport`, of the latest handshakes that turned out to come from
+    /// browsers.
     browsers: Vec<Multiaddr>,
     handover: Handover,
-    /// QUIC has proved far worse than TCP with these, so its handshakes are refused in both directions.
+    /// Addresses with which QUIC has performed far worse than TCP. QUIC handshakes with them are refused in
+    /// both directions.
     shunned: Vec<IpAddr>,
-    /// This node asks its peers for rare keep-alives.
+    /// Whether this node is on a metered link, and so asks its peers for rare keep-alives.
     is_metered: bool,
-    /// The latest peers to which a dial of QUIC offers rare keep-alives.
+    /// The peers to which a QUIC dial offers rare keep-alives, the oldest entry first.
     patient: Vec<PeerId>,
 }
 
 impl Handshakes {
-    /// The networks of this machine: peers in them are exempt.
+    /// Sets the networks of this machine. Neighbours in them are exempt from the limits per network.
     pub fn set_networks(&self, networks: Networks) {
         self.0.lock().networks = networks;
     }
 
+    /// Sets the addresses with which QUIC handshakes are refused, in both directions.
     pub fn set_shunned(&self, ips: Vec<IpAddr>) {
         self.0.lock().shunned = ips;
     }
@@ -76,7 +86,7 @@ impl Handshakes {
         self.0.lock().shunned.contains(&ip.to_canonical())
     }
 
-    /// Call it before a transport is made.
+    /// Sets whether this node is on a metered link. Must be called before a transport is created.
     pub(crate) fn set_metered(&self, is_metered: bool) {
         self.0.lock().is_metered = is_metered;
     }
@@ -85,11 +95,14 @@ impl Handshakes {
         self.0.lock().is_metered
     }
 
+    /// Sets whether QUIC dials of `peer` offer rare keep-alives. If the list is full, the oldest peer is
+    /// forgotten.
     pub(crate) fn set_patient(&self, peer: PeerId, is_patient: bool) {
         let patient = &mut self.0.lock().patient;
-        let oldest = (is_patient && patient.len() == limits::PATIENT_PEERS).then_some(0);
-        if let Some(at) = patient.iter().position(|other| *other == peer).or(oldest) {
+        if let Some(at) = patient.iter().position(|other| *other == peer) {
             patient.remove(at);
+        } else if is_patient && patient.len() == PATIENT_PEERS {
+            patient.remove(0);
         }
         if is_patient {
             patient.push(peer);
@@ -100,10 +113,12 @@ impl Handshakes {
         self.0.lock().patient.contains(peer)
     }
 
+    /// Sets the web origins whose pages may open a WebSocket, in addition to the local ones.
     pub fn set_web_origins(&self, origins: &[String]) {
         self.0.lock().web_origins = origins.to_vec();
     }
 
+    /// Sets whether TCP connections from loopback may have been forwarded by a proxy.
     pub fn set_proxy(&self, has_proxy: bool) {
         self.0.lock().has_proxy = has_proxy;
     }
@@ -123,13 +138,15 @@ impl Handshakes {
         }
     }
 
+    /// Returns a WebSocket that was passed to [`Self::hand_over`], and registers the task for the next one.
     pub(super) fn take_over(&self, cx: &Context<'_>) -> Option<(TcpStream, SocketAddr)> {
         self.0.lock().handover.take(cx)
     }
 
+    /// Records that the inbound handshake from `addr` comes from a browser.
     pub(super) fn on_browser(&self, addr: Multiaddr) {
         let browsers = &mut self.0.lock().browsers;
-        // Those of failed handshakes are never taken.
+        // The addresses of failed handshakes are never taken, so the list needs a bound.
         if browsers.len() > 2 * PENDING_INBOUND as usize {
             browsers.remove(0);
         }
@@ -141,36 +158,39 @@ impl Handshakes {
         self.0.lock().browsers.iter().any(|addr| addr.starts_with(remote))
     }
 
-    /// The whole address of a new inbound connection, if it is of a browser. The swarm got `remote` before that was known.
+    /// Removes and returns the full address of a new inbound connection, if it comes from a browser. The
+    /// swarm got `remote`, which lacks `/ws` or `/webtransport`, before that was known.
     pub fn take_browser(&self, remote: &Multiaddr) -> Option<Multiaddr> {
         let browsers = &mut self.0.lock().browsers;
         let at = browsers.iter().position(|addr| addr.starts_with(remote))?;
         Some(browsers.remove(at))
     }
 
-    /// Where a peer belongs to, as far as shares depend on it.
+    /// Returns the address under which a peer counts for the limits per network, or `None` if the peer is
+    /// exempt.
     pub fn origin(&self, ip: IpAddr) -> Origin {
-        Some(ip).filter(|ip| !self.0.lock().networks.is_neighbour(*ip))
+        if self.0.lock().networks.is_neighbour(ip) { None } else { Some(ip) }
     }
 
-    /// Whether a peer at `ip` may begin a handshake. Call it once for each.
+    /// Whether a peer at `ip` may begin a handshake. This counts against the rate limit, so call it once for
+    /// each handshake.
     pub fn may_begin(&self, ip: IpAddr, now: Instant) -> bool {
         let origin = self.origin(ip);
-        self.0.lock().pace.take(origin, now)
+        self.0.lock().rate_limiter.take(origin, now)
     }
 
-    /// Whether there are so many handshakes that it matters where they come from.
+    /// Whether the rate limit for all handshakes is reached, so that the limits per network apply.
     pub fn are_many(&self, now: Instant) -> bool {
-        self.0.lock().pace.is_reached(now)
+        self.0.lock().rate_limiter.is_reached(now)
     }
 
-    /// What ends the handshake that the swarm has reported last.
+    /// Takes the handle that aborts the handshake which the swarm has reported last.
     pub fn latest(&self) -> Option<AbortHandle> {
         self.0.lock().latest.take()
     }
 
-    /// An inbound handshake that can be ended by [`Self::latest`].
-    pub(super) fn endable<O: 'static>(
+    /// Wraps an inbound handshake so that it can be aborted with the handle from [`Self::latest`].
+    pub(super) fn abortable<O: 'static>(
         &self,
         upgrade: BoxFuture<'static, io::Result<O>>,
     ) -> BoxFuture<'static, io::Result<O>> {
@@ -182,26 +202,27 @@ impl Handshakes {
     }
 }
 
-/// The pace of handshakes. A network has a pace of its own only while there are many in all: thousands of homes may be
-/// behind one.
+/// Limits the rate of inbound handshakes. The limit per network applies only while the total limit is
+/// reached, because thousands of homes may share one network.
 #[derive(Debug, Default)]
-struct Pace {
+struct RateLimiter {
     all: Option<Bucket>,
-    /// At most [`limits::HANDSHAKE_OWNERS`].
+    /// Has at most [`limits::HANDSHAKE_OWNERS`] entries.
     networks: FlatMap<Prefix, Bucket>,
 }
 
-impl Pace {
+impl RateLimiter {
     fn is_reached(&self, now: Instant) -> bool {
-        ALL.take(self.all, now).is_none()
+        TOTAL_RATE.take(self.all, now).is_none()
     }
 
+    /// Counts one handshake, and returns whether it may begin.
     fn take(&mut self, origin: Origin, now: Instant) -> bool {
-        if ALL.admit(&mut self.all, now) {
+        if TOTAL_RATE.admit(&mut self.all, now) {
             return true;
         }
         let Some(network) = origin.map(Prefix::of_owner) else { return true };
-        OWNER.admit_key(&mut self.networks, limits::HANDSHAKE_OWNERS, network, now)
+        RATE_PER_NETWORK.admit_key(&mut self.networks, limits::HANDSHAKE_OWNERS, network, now)
     }
 }
 
@@ -213,31 +234,33 @@ mod tests {
     use crate::tests::origin as ip;
 
     /// How many of `count` handshakes may begin.
-    fn begun(pace: &mut Pace, origin: Origin, count: usize, now: Instant) -> usize {
-        (0..count).filter(|_| pace.take(origin, now)).count()
+    fn begun(rate_limiter: &mut RateLimiter, origin: Origin, count: usize, now: Instant) -> usize {
+        (0..count).filter(|_| rate_limiter.take(origin, now)).count()
     }
 
     #[test]
     fn a_flood_slows_its_own_network_down_and_no_other() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        let [all, own] = [ALL.burst, OWNER.burst].map(|most| most as usize);
-        assert_eq!(begun(&mut pace, ip("198.51.100.1"), 1000, now), all + own);
-        assert!(pace.is_reached(now));
-        assert_eq!(begun(&mut pace, ip("198.51.100.99"), 10, now), 0, "the same owner");
-        assert_eq!(begun(&mut pace, ip("203.0.113.1"), 1, now), 1, "another network");
-        assert_eq!(begun(&mut pace, None, 100, now), 100, "neighbours are exempt");
+        let (mut rate_limiter, now) = (RateLimiter::default(), Instant::now());
+        let [all, own] = [TOTAL_RATE.burst, RATE_PER_NETWORK.burst].map(|most| most as usize);
+        assert_eq!(begun(&mut rate_limiter, ip("198.51.100.1"), 1000, now), all + own);
+        assert!(rate_limiter.is_reached(now));
+        assert_eq!(begun(&mut rate_limiter, ip("198.51.100.99"), 10, now), 0, "the same owner");
+        assert_eq!(begun(&mut rate_limiter, ip("203.0.113.1"), 1, now), 1, "another network");
+        assert_eq!(begun(&mut rate_limiter, None, 100, now), 100, "neighbours are exempt");
         let later = now + Duration::from_secs(60);
-        assert_eq!(begun(&mut pace, ip("198.51.100.99"), 10, later), 10, "the flood has ended");
-        assert!(!pace.is_reached(later));
+        assert_eq!(begun(&mut rate_limiter, ip("198.51.100.99"), 10, later), 10, "the flood has ended");
+        assert!(!rate_limiter.is_reached(later));
     }
 
     #[test]
     fn a_handshake_can_be_ended() {
         let handshakes = Handshakes::default();
-        let never = handshakes.endable(futures::future::pending::<io::Result<()>>().boxed());
+        let never = handshakes.abortable(futures::future::pending::<io::Result<()>>().boxed());
         handshakes.latest().expect("it has begun").abort();
         assert!(handshakes.latest().is_none(), "one handle for each");
         assert_eq!(smol::block_on(never).map_err(|e| e.kind()), Err(io::ErrorKind::ConnectionAborted));
-        assert!(smol::block_on(handshakes.endable(async { Ok(7) }.boxed())).is_ok_and(|result| result == 7));
+        assert!(
+            smol::block_on(handshakes.abortable(async { Ok(7) }.boxed())).is_ok_and(|result| result == 7)
+        );
     }
 }

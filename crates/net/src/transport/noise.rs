@@ -1,5 +1,8 @@
-//! Secures a byte stream with libp2p's Noise. Whether the authenticated peer is the one that was dialled is for the swarm
-//! to decide.
+//! Encrypts and authenticates a byte stream with libp2p's Noise.
+//!
+//! It wraps the stream so that a peer can neither monopolise the thread nor exhaust the memory through
+//! Noise's buffer. The swarm, not this module, checks that the authenticated peer is the one that was
+//! dialled.
 
 mod growth;
 #[cfg(test)]
@@ -22,21 +25,27 @@ use libp2p::{
 use self::growth::Growth;
 use super::{Unsecured, limits};
 
+/// Maximum number of reads of 8 KiB that Noise makes before it yields to other tasks. It is twice as many as
+/// yamux makes, so that honest traffic seldom reaches this bound.
+const NOISE_READS: usize = 2 * limits::YAMUX_READS;
+
 pub(super) const PROTOCOL: &str = "/noise";
 
 /// Authenticates the peer, and returns it with the encrypted stream.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] if the peer does not follow the protocol or prove its key; otherwise those of `io`.
+/// [`io::ErrorKind::InvalidData`] if the peer violates the protocol or does not prove its key; otherwise the
+/// errors of `io`.
 pub(super) async fn secure(
     io: Unsecured,
     config: &Config,
     is_initiator: bool,
 ) -> io::Result<(PeerId, Unsecured)> {
     let io = Yielding { io, reads: 0, growth: Growth::default() };
-    let handshake = match is_initiator {
-        true => config.clone().upgrade_outbound(io, PROTOCOL),
-        false => config.clone().upgrade_inbound(io, PROTOCOL),
+    let handshake = if is_initiator {
+        config.clone().upgrade_outbound(io, PROTOCOL)
+    } else {
+        config.clone().upgrade_inbound(io, PROTOCOL)
     };
     match handshake.await {
         Ok((peer, stream)) => Ok((peer, Unsecured::new(stream))),
@@ -49,7 +58,7 @@ pub(super) async fn secure(
 /// sends only empty messages could otherwise keep the node's thread to itself.
 struct Yielding {
     io: Unsecured,
-    /// Reads since the last one that had to wait.
+    /// The number of reads since the last one that returned `Pending`.
     reads: usize,
     growth: Growth,
 }
@@ -57,7 +66,7 @@ struct Yielding {
 impl AsyncRead for Yielding {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         std::task::ready!(self.growth.poll_allowed(cx));
-        let read = if self.reads < limits::NOISE_READS {
+        let read = if self.reads < NOISE_READS {
             Pin::new(&mut self.io).poll_read(cx, buf)
         } else {
             cx.waker().wake_by_ref();

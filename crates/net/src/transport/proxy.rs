@@ -1,12 +1,14 @@
-//! TCP through an HTTP proxy, by CONNECT (RFC 9110, section 9.3.6).
+//! TCP connections through an HTTP proxy, by CONNECT (RFC 9110, section 9.3.6).
 //!
-//! Only an address that [`Proxy::address`] has made leads here. It has `/http` behind its port, and a name as `/sni`, which
-//! this node does not resolve: behind a proxy, often only the proxy can.
+//! A dial uses the proxy only if its address was made by [`Proxy::address`]. Such an address has `/http`
+//! after its port. A host name is written as `/sni`, so that this node does not resolve it: behind a proxy,
+//! often only the proxy can.
 
 use std::{
     fmt, io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::{AsyncReadExt, AsyncWriteExt};
@@ -16,14 +18,20 @@ use warren_base::{
     spelling::{self, decode_percent},
 };
 
-use super::{Unsecured, dns, egress::UplinkTable, limits, tcp};
+use super::{Unsecured, dns, egress::UplinkTable, tcp};
 use crate::{
     features,
     scope::{self, Prefix},
     server_name::ServerName,
 };
 
-/// The smallest builds have no room for it.
+/// Timeout for connecting to one address of a proxy. It allows three SYN packets.
+const PROXY_CONNECT: Duration = Duration::from_secs(4);
+
+/// Maximum size of the header of a proxy's response, in bytes. Web servers have the same limit.
+const PROXY_HEAD_BYTES: usize = 8 * 1024;
+
+/// Whether this build can use a proxy. The smallest builds, which lack QUIC, have no room for it.
 pub(crate) const IS_BUILT: bool = features::QUIC;
 
 /// The proxy of one node. The default is no proxy.
@@ -32,11 +40,11 @@ pub struct Proxy(Option<Arc<Setting>>);
 
 struct Setting {
     url: String,
-    /// The hosts that are not reached through the proxy, as [`is_proxied`] reads them.
+    /// The hosts that are not reached through the proxy, in the format of [`is_proxied`].
     exempt: String,
 }
 
-/// The URL is left out, since it may have a password.
+/// Omits the URL, since it may contain a password.
 impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proxy").finish_non_exhaustive()
@@ -44,7 +52,8 @@ impl fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// Takes the proxy from the usual variables. The program calls it; a node in another program uses no proxy.
+    /// Reads the proxy from `https_proxy` and the other usual environment variables. Only the warren program
+    /// calls this; a node that is embedded in another program uses no proxy.
     pub fn from_environment() -> Self {
         let first = |names: &[&str]| {
             names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
@@ -58,10 +67,11 @@ impl Proxy {
         Proxy(None)
     }
 
-    /// The way through the proxy to a TCP address, if there is a proxy for its host.
+    /// Returns the address that dials `tcp` through the proxy, or `None` if no proxy applies to its host.
     pub fn address(&self, tcp: &Multiaddr) -> Option<Multiaddr> {
-        let (Setting { exempt, .. }, ServerName { host, port }) = (self.0.as_deref()?, ServerName::at(tcp)?);
-        if !is_proxied(&host, port, exempt) {
+        let setting = self.0.as_deref()?;
+        let ServerName { host, port } = ServerName::at(tcp)?;
+        if !is_proxied(&host, port, &setting.exempt) {
             return None;
         }
         let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
@@ -69,21 +79,22 @@ impl Proxy {
         Some(tcp.iter().skip(2).fold(addr, Multiaddr::with))
     }
 
-    /// Where an address of [`Proxy::address`] leads.
+    /// Returns the host and port that an address from [`Proxy::address`] leads to. Returns `None` for any
+    /// other address, and for a host that is exempt from the proxy.
     pub(super) fn target(&self, addr: &Multiaddr) -> Option<ServerName> {
         let mut parts = addr.iter();
-        match (parts.next()?, parts.next()?, parts.next()?) {
+        let target = match (parts.next()?, parts.next()?, parts.next()?) {
             (Protocol::Sni(host), Protocol::Tcp(port), Protocol::Http) => {
-                Some(ServerName { host: host.into(), port })
+                ServerName { host: host.into(), port }
             }
-            (.., Protocol::Http) => ServerName::at(addr),
-            _ => None,
-        }
-        .filter(|target| {
-            self.0.as_deref().is_some_and(|setting| is_proxied(&target.host, target.port, &setting.exempt))
-        })
+            (.., Protocol::Http) => ServerName::at(addr)?,
+            _ => return None,
+        };
+        let setting = self.0.as_deref()?;
+        is_proxied(&target.host, target.port, &setting.exempt).then_some(target)
     }
 
+    /// Opens a tunnel to `target`, at the first of the proxy's addresses that accepts a connection.
     pub(super) async fn connect(self, target: ServerName, uplinks: UplinkTable) -> io::Result<Unsecured> {
         let (proxy, headers) =
             parse(self.0.as_deref().map_or("", |setting| &setting.url)).map_err(io::Error::other)?;
@@ -93,9 +104,9 @@ impl Proxy {
         };
         let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
         for ip in ips {
-            if stream.is_err() {
-                stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT, &uplinks)
-                    .await;
+            stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), PROXY_CONNECT, &uplinks).await;
+            if stream.is_ok() {
+                break;
             }
         }
         let mut stream =
@@ -108,44 +119,56 @@ impl Proxy {
     }
 }
 
-/// Reads the head and not a byte more: what follows is the peer's.
+/// Reads the proxy's response to CONNECT, and fails unless its status is 2xx. Reads nothing beyond the
+/// header, because the following bytes come from the peer.
 pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
     let mut head = Vec::new();
     let mut byte = [0];
-    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < limits::PROXY_HEAD_BYTES {
+    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < PROXY_HEAD_BYTES {
         stream.read_exact(&mut byte).await?;
         head.push(byte[0]);
     }
-    let is_http = head.starts_with(b"HTTP/1.") && head.len() < limits::PROXY_HEAD_BYTES;
-    let status =
-        head.get(9..12).filter(|_| is_http).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-    Err(io::Error::other(match status {
-        Some(200..300u16) => return Ok(()),
+    let is_http = head.starts_with(b"HTTP/1.") && head.len() < PROXY_HEAD_BYTES;
+    let status: Option<u16> = if is_http {
+        head.get(9..12).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok())
+    } else {
+        None
+    };
+    let reason: String = match status {
+        Some(200..300) => return Ok(()),
         Some(status @ (401 | 407)) => format!(
             "status {status}, a missing or wrong password; set https_proxy to http://USER:PASSWORD@HOST:PORT"
         ),
         Some(403) => "status 403; many proxies allow only port 443".into(),
         Some(status) => format!("status {status}"),
         None => "its answer is not HTTP".into(),
-    }))
+    };
+    Err(io::Error::other(reason))
 }
 
-/// The proxy, and the header lines for it. The error has no password.
+/// Parses a proxy URL. Returns the proxy's host and port, and the authorisation header line if the URL has
+/// credentials. The error message never contains the password.
 pub fn parse(url: &str) -> Result<(ServerName, String), String> {
     let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
-    let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let (user, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
+    // Lists of proxies use the form HOST:PORT:USER:PASSWORD, and the password may contain an `@`.
     let is_host_first = user.split(':').nth(1).is_some_and(|port| port.parse::<u16>().is_ok());
-    let proxy = spelling::host_and_port(place)
+    let proxy = spelling::host_and_port(authority).and_then(|(host, port)| {
         // In HOST:PORT:USER:PASS@WORD, the end of the password would pass for a host.
-.filter(|(_, port)| port.is_some() || !is_host_first || user.matches(':').count() < 3).filter(|(host, _)| !host.is_empty() && scheme.eq_ignore_ascii_case("http"))
-        .and_then(|(host, port)| {
-            Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
-        })
-        .ok_or_else(|| {
-            // Lists of proxies have the password behind the port, so nothing behind the host is quoted.
-            let host = if is_host_first { rest } else { place }.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
-            format!("'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
-        })?;
+        let is_end_of_password = port.is_none() && is_host_first && user.matches(':').count() >= 3;
+        if is_end_of_password || host.is_empty() || !scheme.eq_ignore_ascii_case("http") {
+            return None;
+        }
+        Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
+    });
+    let Some(proxy) = proxy else {
+        // The password may follow the port, so nothing after the host is quoted.
+        let from_host = if is_host_first { rest } else { authority };
+        let host = from_host.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
+        return Err(format!(
+            "'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT"
+        ));
+    };
     if user.is_empty() {
         return Ok((proxy, String::new()));
     }
@@ -153,7 +176,11 @@ pub fn parse(url: &str) -> Result<(ServerName, String), String> {
     Ok((proxy, format!("Proxy-Authorization: Basic {credentials}\r\n")))
 }
 
-/// `exempt`: `*`, or domains, addresses and networks with commas or blanks between them. An entry with a port covers only that one.
+/// Whether a host is reached through the proxy: it must be a valid name or a public address, and not be
+/// exempt.
+///
+/// `exempt` is `*`, or a list of domains, addresses and networks, separated by commas or whitespace. An entry
+/// with a port covers only that port.
 pub fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
     let ip = host.parse::<IpAddr>().ok();
     let dotted = format!(".{host}").to_ascii_lowercase();
@@ -165,7 +192,7 @@ pub fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
     let own_port = format!(":{port}");
     let covers_port =
         |entry: &str| covers(entry.strip_suffix(&own_port).unwrap_or(entry).trim_matches(['[', ']']));
-    // A name from an invitation must not add to the request.
+    // The name may come from an invitation, so it must not be able to inject anything into the request.
     host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || ip.is_some())
         && ip.is_none_or(scope::is_public)
         && !exempt.split([',', ' ', '\t', '\n']).any(|entry| !entry.is_empty() && covers_port(entry))

@@ -1,6 +1,8 @@
-//! Several transports as one, whose connections are all authenticated and multiplexed.
+//! Combines several transports into one whose connections are all authenticated and multiplexed.
 //!
-//! libp2p's combinators do the same with a dozen layers of types, each with its own copy of every method.
+//! Byte streams (TCP, WebSocket, relayed circuits) get Noise and yamux here, while QUIC brings its own
+//! security and streams. libp2p's combinators do the same with a dozen layers of types, each with its own
+//! copy of every method, so this module uses trait objects instead.
 
 use std::{
     io,
@@ -29,29 +31,30 @@ use crate::{features, scope, unread::Budget};
 
 type Connecting = BoxFuture<'static, io::Result<(PeerId, StreamMuxerBox)>>;
 
-/// The first of its transports that knows an address gets it.
+/// A list of transports. Each address is handled by the first transport that supports it.
 pub(super) struct Stack {
-    transports: Vec<Box<dyn Member>>,
+    transports: Vec<Box<dyn ErasedTransport>>,
     noise: Arc<noise::Config>,
+    /// Limits the bytes that all connections have received and this node has not read.
     pub(super) budget: Arc<Budget>,
     pub(super) handshakes: Handshakes,
     /// Counts the bytes of each connection.
     pub(super) traffic: Option<Traffic>,
-    /// Only then is a proxy of use.
+    /// Whether TCP is among the transports. The proxy is used only if it is.
     pub(super) has_tcp: bool,
     pub(super) outbound: Outbound,
 }
 
-/// A connection that a transport is making.
+/// A connection that a transport is establishing.
 pub(super) enum Making {
-    /// It needs Noise and yamux.
+    /// A byte stream, which still needs Noise and yamux.
     Stream(BoxFuture<'static, io::Result<Unsecured>>),
-    /// It has its own security, streams and timeouts.
+    /// A connection with its own security, streams and timeouts.
     Connection(Connecting),
 }
 
 impl Making {
-    /// For a transport that makes byte streams.
+    /// Wraps the output of a transport that produces byte streams.
     pub(super) fn stream<S>(made: BoxFuture<'static, io::Result<S>>) -> Self
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
@@ -73,15 +76,16 @@ impl Stack {
         }
     }
 
-    /// `making` says what kind of connection the transport makes.
-    pub(super) fn add<T>(&mut self, transport: T, making: fn(Made<T>) -> Making)
+    /// Appends a transport. `making` converts its dials and inbound upgrades to a [`Making`].
+    pub(super) fn add<T>(&mut self, transport: T, making: fn(OutputFuture<T>) -> Making)
     where
         T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
     {
-        self.transports.push(Box::new(Added { transport, making }));
+        self.transports.push(Box::new(Adapter { transport, making }));
     }
 
-    /// `addr`: where the packets come from, which is a relay for a circuit.
+    /// Adds what a connection still lacks: Noise, yamux and a handshake timeout for a byte stream, and
+    /// traffic counting. `addr` is where the packets come from, which for a circuit is the relay.
     fn finish(&self, making: Making, addr: &Multiaddr, is_dialer: bool) -> Connecting {
         let connecting = match making {
             Making::Stream(stream) => {
@@ -90,7 +94,7 @@ impl Stack {
                     Protocol::Ip6(ip) => Some(ip.into()),
                     _ => None,
                 });
-                // A relay that was dialled by its name has none.
+                // The address of a relay that was dialled by name contains no IP.
                 let origin = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
                 let yamux = yamux::Config { origin, budget: Arc::clone(&self.budget) };
                 let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer);
@@ -99,9 +103,10 @@ impl Stack {
             }
             Making::Connection(connecting) => connecting,
         };
-        let Some(traffic) = self.traffic.clone().filter(|_| features::WEB) else {
+        if !features::WEB {
             return connecting;
-        };
+        }
+        let Some(traffic) = self.traffic.clone() else { return connecting };
         let is_relayed = scope::is_circuit(addr);
         connecting.map_ok(move |(peer, muxer)| (peer, traffic.count(peer, muxer, is_relayed))).boxed()
     }
@@ -155,27 +160,28 @@ impl Transport for Stack {
             TransportEvent::Incoming { send_back_addr, .. } => send_back_addr.clone(),
             _ => Multiaddr::empty(),
         };
-        Poll::Ready(event.map_upgrade(|making| self.handshakes.endable(self.finish(making, &from, false))))
+        Poll::Ready(event.map_upgrade(|making| self.handshakes.abortable(self.finish(making, &from, false))))
     }
 }
 
-/// What a transport makes, by a dial or by a listener.
-type Made<T> = BoxFuture<'static, io::Result<<T as Transport>::Output>>;
+/// The future of a dial or of an inbound upgrade of the transport `T`.
+type OutputFuture<T> = BoxFuture<'static, io::Result<<T as Transport>::Output>>;
 
-/// A [`Transport`] without its types.
-trait Member: Send {
+/// An object-safe version of [`Transport`], without associated types.
+trait ErasedTransport: Send {
     fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>>;
     fn remove_listener(&mut self, id: ListenerId) -> bool;
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Making, TransportError<io::Error>>;
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<Making, io::Error>>;
 }
 
-struct Added<T: Transport> {
+/// Implements [`ErasedTransport`] for a [`Transport`].
+struct Adapter<T: Transport> {
     transport: T,
-    making: fn(Made<T>) -> Making,
+    making: fn(OutputFuture<T>) -> Making,
 }
 
-impl<T> Member for Added<T>
+impl<T> ErasedTransport for Adapter<T>
 where
     T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
 {

@@ -1,4 +1,4 @@
-//! The address book's file: read at the start, and written when the book has changed.
+//! Persists the address book: loads its file at startup, and writes it when the book has changed.
 
 use std::{io, path::Path, time::Instant};
 
@@ -15,7 +15,7 @@ use crate::connections::limits;
 pub struct Store {
     file: StateFile,
     schedule: SaveSchedule,
-    /// [`Self::saved`] has not been called since the latest write began.
+    /// Whether [`Self::saved`] has not been called since the latest write began.
     is_unwatched: bool,
 }
 
@@ -53,7 +53,8 @@ impl Store {
 
     /// When [`Self::poll`] has something to write.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.schedule.due().filter(|_| self.file.is_on_disk())
+        let due = self.schedule.due()?;
+        self.file.is_on_disk().then_some(due)
     }
 
     pub fn poll(&mut self, book: &Book, now: Instant) {

@@ -1,4 +1,5 @@
-//! The part in each connection: a task for each stream, and for each wait.
+//! The connection handler for identify and ping. It keeps a list of tasks, one for each open stream and each
+//! timer, and reports their results to the [`Behaviour`](super::Behaviour).
 
 use std::{
     array,
@@ -30,7 +31,17 @@ use super::{
 };
 use crate::{connections::limits, features, protocols::frame};
 
-/// Each peer answers it, whatever program it runs.
+/// Maximum number of messages on one identify stream, as in go-libp2p.
+const IDENTIFY_MESSAGES: usize = 10;
+
+/// Timeout for sending or receiving one identify message.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Maximum number of concurrent streams per connection for each of: answering pings, reading pushes, and
+/// sending this node's identify message. The number is from libp2p's ping specification.
+const UPKEEP_STREAMS: usize = 2;
+
+/// The ping protocol, which every libp2p peer answers.
 pub const PING: StreamProtocol = StreamProtocol::new(Kind::Ping.name());
 
 const PING_BYTES: usize = 32;
@@ -38,9 +49,9 @@ const PING_BYTES: usize = 32;
 /// The protocol of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Who accepts the stream identifies itself.
+    /// The side that accepts the stream identifies itself.
     Identify,
-    /// Who opens it does.
+    /// The side that opens the stream identifies itself.
     Push,
     Ping,
 }
@@ -55,43 +66,48 @@ impl Kind {
     }
 }
 
-/// Tell the peer of this node's addresses.
+/// Command to push this node's identify message to the peer.
 #[derive(Debug)]
 pub struct Push;
 
+/// Runs identify and ping on one connection.
 pub struct Handler {
     shared: Shared,
     peer: PeerId,
     /// Where this node sees the peer.
     remote: Multiaddr,
-    /// Those that this node accepts on this connection.
+    /// The protocols that this node accepts on this connection.
     protocols: Vec<StreamProtocol>,
-    /// The peer has asked who this node is, so it has to be told of changes.
+    /// Whether the peer has requested this node's identify message, and must therefore be notified of
+    /// changes.
     has_answered: bool,
-    /// The edition of this node's message that the peer has. `None`: it may have missed a push.
-    told: Option<u32>,
+    /// The version of this node's message that the peer has. `None` if it may have missed a push.
+    sent_version: Option<u32>,
     is_relayed: bool,
-    /// What the peer has said, since a push may leave out what is unchanged. `None` before its first answer.
+    /// The peer's merged information, kept because a push may omit unchanged fields. `None` before its first
+    /// response.
     known: Option<Info>,
     ping_interval: Duration,
-    /// The last ping has failed.
+    /// Whether the last ping failed.
     has_failed: bool,
-    /// The streams to request, and whether one for a push is wanted or requested.
+    /// The outbound streams to request.
     wanted: Vec<Kind>,
+    /// Whether a stream for a push is queued or being opened.
     is_pushing: bool,
     news: Vec<News>,
-    /// The oldest first, each with the kind of its stream if that is one of those whose number the peer decides.
+    /// The running tasks, the oldest first. A task has a kind if the peer controls how many such tasks there
+    /// are.
     tasks: Vec<(Option<Kind>, BoxFuture<'static, Outcome>)>,
-    /// Rings for the tasks, which the connection would poll for each message otherwise.
+    /// Signals that a task was woken. Without it, the connection would poll all tasks for every message.
     bell: Bell,
 }
 
-/// How a task ends.
+/// The result of a task.
 enum Outcome {
     Done,
     /// This node's message could not be sent.
-    Untold,
-    /// It is time to open a stream.
+    SendFailed,
+    /// A timer expired: a stream of this kind is due.
     Due(Kind),
     Pinged(Stream, io::Result<Duration>),
     Read(Box<Reading>, io::Result<Vec<u8>>),
@@ -119,7 +135,7 @@ impl Handler {
             remote,
             protocols: Vec::new(),
             has_answered: false,
-            told: None,
+            sent_version: None,
             is_relayed,
             known: None,
             ping_interval,
@@ -132,11 +148,12 @@ impl Handler {
         }
     }
 
-    /// Of too many tasks of a `kind`, the oldest ends: the peer would not open a new stream if the old one served.
+    /// Starts a task. If there are too many of this `kind`, the oldest is dropped: the peer would not open a
+    /// new stream if the old one still worked.
     fn start(&mut self, kind: Option<Kind>, task: BoxFuture<'static, Outcome>) {
         let mut same = (0..self.tasks.len()).filter(|at| kind.is_some() && self.tasks[*at].0 == kind);
         if let Some(oldest) = same.next()
-            && same.count() + 1 == limits::UPKEEP_STREAMS
+            && same.count() + 1 == UPKEEP_STREAMS
         {
             logs::debug!("{} has too many streams of identify or ping: the oldest is dropped", self.peer);
             drop(self.tasks.remove(oldest));
@@ -150,7 +167,7 @@ impl Handler {
     }
 
     fn push(&mut self) {
-        self.told = None;
+        self.sent_version = None;
         if !std::mem::replace(&mut self.is_pushing, true) {
             self.wanted.push(Kind::Push);
         }
@@ -159,29 +176,30 @@ impl Handler {
     fn on_stream(&mut self, kind: Kind, mut stream: Stream, is_inbound: bool) {
         match (kind, is_inbound) {
             (Kind::Identify, true) | (Kind::Push, false) => {
-                self.has_answered |= is_inbound;
-                self.is_pushing &= is_inbound;
-                self.told = Some(self.shared.lock().edition);
+                if is_inbound {
+                    self.has_answered = true;
+                } else {
+                    self.is_pushing = false;
+                }
+                self.sent_version = Some(self.shared.lock().version);
                 let message = self.shared.lock().message.clone();
                 let frame = info::frame(message, &self.protocols, &self.remote);
                 let send = async move {
                     stream.write_all(&frame).await?;
                     stream.close().await
                 };
-                let outcome = |sent: io::Result<()>| sent.map_or(Outcome::Untold, |()| Outcome::Done);
-                self.start(
-                    Some(Kind::Identify),
-                    io_timeout(limits::IDENTIFY_TIMEOUT, send).map(outcome).boxed(),
-                );
+                let outcome = |sent: io::Result<()>| sent.map_or(Outcome::SendFailed, |()| Outcome::Done);
+                self.start(Some(Kind::Identify), io_timeout(IDENTIFY_TIMEOUT, send).map(outcome).boxed());
             }
             (Kind::Identify | Kind::Push, _) => {
                 self.read(Box::new(Reading { stream, kind, messages: 0, info: Info::default() }));
             }
             (Kind::Ping, _) => {
                 stream.ignore_for_keep_alive();
-                match is_inbound {
-                    true => self.start(Some(kind), echo(stream).map(|_| Outcome::Done).boxed()),
-                    false => self.ping_after(Duration::ZERO, stream),
+                if is_inbound {
+                    self.start(Some(kind), echo(stream).map(|_| Outcome::Done).boxed());
+                } else {
+                    self.ping_after(Duration::ZERO, stream);
                 }
             }
         }
@@ -191,30 +209,33 @@ impl Handler {
         let kind = Some(reading.kind).filter(|kind| *kind == Kind::Push);
         let task = async move {
             let message = frame::read_bytes(&mut reading.stream, limits::IDENTIFY_READ_BYTES);
-            let message = io_timeout(limits::IDENTIFY_TIMEOUT, message).await;
+            let message = io_timeout(IDENTIFY_TIMEOUT, message).await;
             Outcome::Read(reading, message)
         };
         self.start(kind, task.boxed());
     }
 
-    /// Each message counts at once, since not every peer ends its stream.
+    /// Handles an identify message. Each message takes effect at once, since not every peer closes its
+    /// stream.
     fn on_message(&mut self, mut reading: Box<Reading>, message: io::Result<Vec<u8>>) -> io::Result<()> {
         let message = match message {
             Err(error) if reading.messages > 0 && error.kind() != io::ErrorKind::InvalidData => return Ok(()),
             message => message?,
         };
         reading.messages += 1;
-        if reading.messages > limits::IDENTIFY_MESSAGES {
+        if reading.messages > IDENTIFY_MESSAGES {
             return Err(io::Error::other("the peer sent too many messages"));
         }
         let added = reading.info.add(&message, &self.peer, &self.shared.lock().networks);
         let has_news = added.ok_or_else(frame::malformed)?;
-        let is_answer = reading.kind == Kind::Identify;
-        if is_answer && reading.messages == 1 {
+        let starts_answer = reading.kind == Kind::Identify && reading.messages == 1;
+        if starts_answer {
             let observed = self.known.take().and_then(|known| known.observed);
             self.known = Some(Info { observed, ..Info::default() });
         }
-        if let Some(known) = self.known.as_mut().filter(|_| has_news || is_answer && reading.messages == 1) {
+        if let Some(known) = &mut self.known
+            && (has_news || starts_answer)
+        {
             known.update(&reading.info);
             let is_metered = known.is_metered == Some(true);
             if is_metered {
@@ -248,7 +269,8 @@ impl Handler {
         self.start(None, task.boxed());
     }
 
-    /// One failure is forgiven: some peers answer only one ping on a stream.
+    /// Handles a failed ping. The first failure is not reported, since some peers answer only one ping per
+    /// stream.
     fn on_ping_failure(&mut self, error: io::Error, pause: Duration) {
         if std::mem::replace(&mut self.has_failed, true) {
             self.news.push(News::Pinged(Err(match error.kind() {
@@ -259,7 +281,7 @@ impl Handler {
         self.open_later(Kind::Ping, pause);
     }
 
-    /// A stream could not be opened.
+    /// Handles a failure to open a stream.
     fn on_refusal(&mut self, kind: Kind, error: StreamUpgradeError<Infallible>) {
         let error = match error {
             StreamUpgradeError::NegotiationFailed if kind == Kind::Ping => {
@@ -286,12 +308,12 @@ impl Handler {
     fn on_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Done => {}
-            Outcome::Untold => self.told = None,
+            Outcome::SendFailed => self.sent_version = None,
             Outcome::Due(Kind::Identify)
                 if self.known.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
             {
                 self.open_later(Kind::Identify, limits::IDENTIFY_INTERVAL);
-                if self.told != Some(self.shared.lock().edition) {
+                if self.sent_version != Some(self.shared.lock().version) {
                     self.push();
                 }
             }
@@ -378,9 +400,11 @@ impl ConnectionHandler for Handler {
             }
             ConnectionEvent::LocalProtocolsChange(change) => {
                 match change {
-                    ProtocolsChange::Added(names) => names.for_each(|name| self.protocols.push(name.clone())),
+                    ProtocolsChange::Added(names) => self.protocols.extend(names.cloned()),
                     ProtocolsChange::Removed(names) => {
-                        names.for_each(|name| self.protocols.retain(|own| own != name))
+                        for name in names {
+                            self.protocols.retain(|own| own != name);
+                        }
                     }
                 }
                 if self.has_answered {
@@ -410,7 +434,7 @@ pub(super) async fn ping(stream: &mut Stream) -> io::Result<Duration> {
     if returned == sent { Ok(start.elapsed()) } else { Err(frame::malformed()) }
 }
 
-/// Returns pings until the stream ends. The flow control of the stream bounds how many that are in one go.
+/// Echoes pings until the stream closes. The stream's flow control limits how many are handled in one poll.
 async fn echo(mut stream: Stream) -> io::Result<Infallible> {
     let mut bytes = [0; PING_BYTES];
     loop {

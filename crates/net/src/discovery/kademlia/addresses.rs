@@ -1,4 +1,4 @@
-//! The few addresses of a peer that are kept, of any number that it has. Pure.
+//! Selects the few addresses of a peer that the DHT keeps or announces.
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -12,17 +12,17 @@ use crate::{
 /// A peer with its addresses, which do not end with its ID.
 pub type Contact = (PeerId, Vec<Multiaddr>);
 
-/// Up to [`limits::DHT_ADDRESSES`] addresses: one of each kind, then a second one, and so on. So many addresses of one
-/// family or transport do not displace the only one that works here.
+/// Collects up to [`limits::DHT_ADDRESSES`] addresses in rounds: one of each kind, then a second of each, and
+/// so on. Many addresses of one IP family or transport thus cannot displace the only one that works here.
 #[derive(Default)]
-pub(super) struct Best {
+pub(super) struct BestAddresses {
     /// The best first.
     addrs: Vec<Multiaddr>,
-    /// The turn and the kind of each.
+    /// The sort key of each address: 16 times its round, plus its kind.
     ranks: Vec<u8>,
 }
 
-impl Best {
+impl BestAddresses {
     pub(super) fn add(&mut self, addr: &Multiaddr) {
         let addr = without_peer(addr);
         if addr.len() > ADDRESS_BYTES || self.addrs.contains(&addr) {
@@ -42,7 +42,7 @@ impl Best {
         let rank = 16 * turn.min(15) as u8 + kind;
         let at = self.ranks.iter().take_while(|other| **other <= rank).count();
         if at < limits::DHT_ADDRESSES {
-            // First, so that the vectors need no more room.
+            // Truncate before inserting, so that the vectors do not grow.
             self.ranks.truncate(limits::DHT_ADDRESSES - 1);
             self.addrs.truncate(limits::DHT_ADDRESSES - 1);
             self.ranks.insert(at, rank);
@@ -55,12 +55,12 @@ impl Best {
     }
 }
 
-/// Those of this node's addresses that it announces. One circuit for each relay and IP family: a relay's other addresses
-/// lead to the same relay.
+/// Selects the addresses that this node announces. It keeps one circuit per relay and IP family, since
+/// further ones lead to the same relay.
 pub(super) fn announced(mut own: Vec<Multiaddr>, networks: &scope::Networks) -> Vec<Multiaddr> {
     own.sort_by_key(|addr| (own_addresses::rank(addr), networks.rank(addr)));
     let circuit = |addr: &Multiaddr| Some((scope::relay_of(addr)?, scope::next_hop(addr)?.is_ipv6()));
-    let mut best = Best::default();
+    let mut best = BestAddresses::default();
     for addr in &own {
         let is_private = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback()) && !networks.may_dial(addr);
         let via = circuit(addr);

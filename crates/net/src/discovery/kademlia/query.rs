@@ -1,9 +1,9 @@
-//! One query: the nodes that are closest to its key, and which of them to ask next. Pure.
+//! The state of one Kademlia query: the known nodes closest to its key, and which of them to ask next.
 //!
-//! It has disjoint paths (S/Kademlia): each node is asked for one path, and only that path learns the nodes in its answer.
-//! So a malicious node misleads one path only.
+//! A query has disjoint paths (S/Kademlia): each node is asked on behalf of one path, and only that path
+//! learns the nodes in its response. A malicious node can thus mislead only one path.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -13,39 +13,55 @@ use super::{
     table::{Hash, hash},
     wire::{self, Message},
 };
-use crate::discovery::dht_query::DhtQuery;
+use crate::{discovery::dht_query::DhtQuery, limits::PENDING_OUTBOUND};
+
+/// Maximum number of nodes that one path of a query knows and has not asked yet. Half of them may be gone.
+const DHT_KNOWN: usize = 2 * limits::DHT_CLOSER;
+
+/// Maximum number of requests that one path of a query waits for at once.
+const DHT_PATH_REQUESTS: usize = 2;
+
+const _: () =
+    assert!(limits::DHT_QUERIES * limits::DHT_PATHS * DHT_PATH_REQUESTS < PENDING_OUTBOUND as usize);
+
+/// How long a path waits for a node before it also asks another one. A dial and a request take five round
+/// trips.
+pub(super) const DHT_PATIENCE: Duration = Duration::from_secs(3);
 
 /// A bit for each path.
 const ALL_PATHS: u8 = (1 << limits::DHT_PATHS) - 1;
 
 pub(super) struct Query {
-    /// Names it in its requests.
+    /// Identifies the query in the tickets of its requests.
     pub(super) id: u32,
-    /// `None`: it refreshes the routing table.
+    /// `None` if the query refreshes the routing table.
     pub(super) purpose: Option<DhtQuery>,
-    /// What each node is asked. [`wire::ADD_PROVIDER`] follows a search with [`wire::FIND_NODE`].
+    /// The request sent to each node. An announcement first searches with [`wire::FIND_NODE`], and then sends
+    /// [`wire::ADD_PROVIDER`].
     pub(super) request: Message,
     pub(super) deadline: Instant,
     target: Hash,
     /// The closest first.
-    pub(super) nodes: Vec<Near>,
+    pub(super) nodes: Vec<Candidate>,
 }
 
-pub(super) struct Near {
+/// A node that the query knows.
+pub(super) struct Candidate {
     pub(super) contact: Contact,
     pub(super) state: State,
     distance: Hash,
-    /// The paths that know it, and the one that asks it.
+    /// Bit mask of the paths that know this node.
     paths: u8,
+    /// Bit of the path that asks this node; 0 until it is chosen.
     asker: u8,
-    /// From then on its path does not wait for it. A later answer still counts.
-    pub(super) patience: Instant,
+    /// When the path stops waiting for this node. A later response still counts.
+    pub(super) late_at: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum State {
     Known,
-    /// It is to be asked.
+    /// Selected to be asked.
     Chosen,
     Dialled,
     Asked,
@@ -53,7 +69,7 @@ pub(super) enum State {
     Failed,
 }
 
-impl Near {
+impl Candidate {
     pub(super) fn is_pending(&self) -> bool {
         matches!(self.state, State::Chosen | State::Dialled | State::Asked)
     }
@@ -75,80 +91,84 @@ impl Query {
         }
     }
 
-    pub(super) fn find(&mut self, peer: &PeerId) -> Option<&mut Near> {
-        self.nodes.iter_mut().find(|near| near.contact.0 == *peer)
+    pub(super) fn find(&mut self, peer: &PeerId) -> Option<&mut Candidate> {
+        self.nodes.iter_mut().find(|node| node.contact.0 == *peer)
     }
 
     pub(super) fn has_answer(&self) -> bool {
-        self.nodes.iter().any(|near| near.state == State::Answered)
+        self.nodes.iter().any(|node| node.state == State::Answered)
     }
 
-    /// Learns the nodes that `source` has answered with, or those of the routing table.
+    /// Adds the nodes from the response of `source`, or from the routing table if `source` is `None`.
     pub(super) fn learn(&mut self, contacts: Vec<Contact>, source: Option<&PeerId>) {
         let paths = match source.and_then(|peer| self.find(peer)) {
-            Some(near) => {
-                near.state = State::Answered;
-                near.asker
+            Some(node) => {
+                node.state = State::Answered;
+                node.asker
             }
             None => ALL_PATHS,
         };
         for contact in contacts {
-            if let Some(near) = self.find(&contact.0) {
+            if let Some(node) = self.find(&contact.0) {
                 // Another path may have been told wrong addresses.
-                for addr in contact.1.into_iter().filter(|_| near.paths & paths == 0) {
-                    if !near.contact.1.contains(&addr) {
-                        near.contact.1.push(addr);
+                if node.paths & paths == 0 {
+                    for addr in contact.1 {
+                        if !node.contact.1.contains(&addr) {
+                            node.contact.1.push(addr);
+                        }
                     }
                 }
-                near.paths |= paths;
+                node.paths |= paths;
                 continue;
             }
             let distance = hash(&contact.0.to_bytes()) ^ self.target;
-            let at = self.nodes.iter().take_while(|near| near.distance < distance).count();
-            let near =
-                Near { contact, state: State::Known, distance, paths, asker: 0, patience: self.deadline };
-            self.nodes.insert(at, near);
+            let at = self.nodes.iter().take_while(|node| node.distance < distance).count();
+            let node =
+                Candidate { contact, state: State::Known, distance, paths, asker: 0, late_at: self.deadline };
+            self.nodes.insert(at, node);
         }
         let mut count = 0;
-        self.nodes.retain_mut(|near| {
-            if near.state == State::Known && near.paths & paths != 0 {
+        self.nodes.retain_mut(|node| {
+            if node.state == State::Known && node.paths & paths != 0 {
                 count += 1;
-                near.paths &= if count > limits::DHT_KNOWN { !paths } else { ALL_PATHS };
+                if count > DHT_KNOWN {
+                    node.paths &= !paths;
+                }
             }
-            near.paths != 0
+            node.paths != 0
         });
     }
 
-    /// Chooses nodes to ask, for each path in turn, until the `k` closest of each have answered. Returns whether the query
-    /// has to go on.
+    /// Chooses the next nodes to ask, for each path in turn. Returns whether the query has to continue, which
+    /// it does until the `k` closest nodes of each path have answered.
     pub(super) fn choose(&mut self, k: usize, now: Instant) -> bool {
-        let is_awaited = |near: &Near| near.is_pending() && now < near.patience;
+        let is_awaited = |node: &Candidate| node.is_pending() && now < node.late_at;
         if self.request.kind == wire::ADD_PROVIDER {
             let is_stored = self.has_answer();
             return self
                 .nodes
                 .iter()
-                .any(|near| if is_stored { is_awaited(near) } else { near.is_pending() });
+                .any(|node| if is_stored { is_awaited(node) } else { node.is_pending() });
         }
         let mut is_open = false;
-        for turn in 0..limits::DHT_PATHS * limits::DHT_PATH_REQUESTS {
+        for turn in 0..limits::DHT_PATHS * DHT_PATH_REQUESTS {
             let path = 1 << (turn % limits::DHT_PATHS);
-            let asked = self.nodes.iter().filter(|near| near.asker == path && is_awaited(near)).count();
+            let asked = self.nodes.iter().filter(|node| node.asker == path && is_awaited(node)).count();
             let mut wanted = k;
             let mut has_late = false;
-            for near in
-                self.nodes.iter_mut().filter(|near| near.paths & path != 0 && near.state != State::Failed)
+            for node in
+                self.nodes.iter_mut().filter(|node| node.paths & path != 0 && node.state != State::Failed)
             {
-                if near.state == State::Known && asked < limits::DHT_PATH_REQUESTS {
-                    near.state = State::Chosen;
-                    near.asker = path;
-                    near.patience = now + limits::DHT_PATIENCE;
+                if node.state == State::Known && asked < DHT_PATH_REQUESTS {
+                    node.state = State::Chosen;
+                    node.asker = path;
+                    node.late_at = now + DHT_PATIENCE;
                     is_open = true;
                     break;
                 }
-                let is_late = near.is_pending() && !is_awaited(near);
+                let is_late = node.is_pending() && !is_awaited(node);
                 has_late |= is_late;
-                is_open |= !is_late && near.state != State::Answered;
+                is_open |= !is_late && node.state != State::Answered;
                 wanted -= usize::from(!is_late);
                 if wanted == 0 {
                     break;
@@ -159,7 +179,8 @@ impl Query {
         is_open
     }
 
-    /// Ends the search, and has the `k` closest nodes of each path that have answered store a record.
+    /// Ends the search, and prepares to send `record` to the `k` closest nodes of each path that have
+    /// answered.
     pub(super) fn store(&mut self, id: u32, record: Contact, k: usize, now: Instant) {
         self.id = id;
         self.deadline = now + limits::DHT_QUERY_TIMEOUT;
@@ -167,17 +188,17 @@ impl Query {
         self.request.providers = vec![record];
         for path in 0..limits::DHT_PATHS {
             let mut wanted = k;
-            for near in self.nodes.iter_mut().filter(|near| near.paths & (1 << path) != 0) {
-                if wanted > 0 && near.state == State::Answered {
-                    near.asker = ALL_PATHS;
-                    wanted = wanted - 1;
+            for node in self.nodes.iter_mut().filter(|node| node.paths & (1 << path) != 0) {
+                if wanted > 0 && node.state == State::Answered {
+                    node.asker = ALL_PATHS;
+                    wanted -= 1;
                 }
             }
         }
-        self.nodes.retain_mut(|near| {
-            near.state = State::Chosen;
-            near.patience = now + limits::DHT_PATIENCE;
-            near.asker == ALL_PATHS
+        self.nodes.retain_mut(|node| {
+            node.state = State::Chosen;
+            node.late_at = now + DHT_PATIENCE;
+            node.asker == ALL_PATHS
         });
     }
 }

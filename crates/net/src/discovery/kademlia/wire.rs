@@ -1,11 +1,11 @@
-//! The messages of libp2p's Kademlia. They are read as they arrive, and only what is wanted is kept: an honest answer may
-//! have megabytes.
+//! Encodes and decodes the messages of libp2p's Kademlia. Messages are parsed as they arrive and only the
+//! wanted parts are kept, because even a legitimate response can have megabytes.
 //!
 //! ```text
 //!   message Message { Type type = 1; bytes key = 2; repeated Peer closer = 8; repeated Peer providers = 9; }
 //!   message Peer    { bytes id = 1; repeated bytes addrs = 2; }
 //! ```
-//! Each message is a protobuf behind its length as a varint.
+//! Each message is a protobuf, prefixed by its length as a varint.
 
 use std::{io, mem};
 
@@ -14,10 +14,23 @@ use libp2p::{Multiaddr, PeerId};
 use warren_base::protobuf::{write_bytes, write_varint};
 
 use super::{
-    addresses::{Best, Contact},
+    addresses::{BestAddresses, Contact},
     limits,
 };
 use crate::{limits::ADDRESS_BYTES, protocols::frame::malformed, scope::Networks};
+
+/// Maximum size of a received response, as in go-libp2p, whose peers have dozens of addresses each.
+///
+/// A response is never held in memory: only [`limits::DHT_CLOSER`] nodes and [`limits::DHT_PROVIDERS_PER_KEY`] providers are
+/// kept, with [`limits::DHT_ADDRESSES`] each, which is 60 kB at most.
+const DHT_ANSWER_BYTES: usize = 4 * 1024 * 1024;
+
+/// Maximum size of a received request. It has at most one peer, for which go-libp2p sends up to 8 KiB and
+/// rust-libp2p 16.
+const DHT_REQUEST_BYTES: usize = 64 * 1024;
+
+/// Maximum size of a sent message. rust-libp2p, and so warren 0.2, reads no more than 16 KiB.
+const DHT_SENT_BYTES: usize = 16_000;
 
 /// The types of messages. The others are about values, which this node does not keep.
 pub(super) const GET_VALUE: u8 = 1;
@@ -26,7 +39,7 @@ pub(super) const GET_PROVIDERS: u8 = 3;
 pub(super) const FIND_NODE: u8 = 4;
 pub(super) const PING: u8 = 5;
 
-/// The fields of a message, and of a peer.
+/// Field numbers of `Message` and `Peer`.
 const TYPE: usize = 1;
 const KEY: usize = 2;
 const CLOSER: usize = 8;
@@ -38,14 +51,15 @@ const ADDRESS: usize = 2;
 #[derive(Default)]
 pub struct Message {
     pub(super) kind: u8,
-    /// Cut behind [`ADDRESS_BYTES`], and so still too long for a key.
+    /// An overlong key is truncated to just over [`ADDRESS_BYTES`], so it is still rejected as too long.
     pub(super) key: Vec<u8>,
     pub(super) closer: Vec<Contact>,
     pub(super) providers: Vec<Contact>,
 }
 
 impl Message {
-    /// With its length. Peers beyond [`limits::DHT_SENT_BYTES`] are left out, the providers last.
+    /// Encodes the message with its length prefix. Peers that would exceed [`DHT_SENT_BYTES`] are
+    /// omitted; providers take priority.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = vec![8 * TYPE as u8, self.kind];
         write_bytes(&mut body, KEY as u64, &self.key);
@@ -53,8 +67,10 @@ impl Message {
             for (peer, addrs) in peers {
                 let mut fields = Vec::new();
                 write_bytes(&mut fields, ID as u64, &peer.to_bytes());
-                addrs.iter().for_each(|addr| write_bytes(&mut fields, ADDRESS as u64, addr.as_ref()));
-                if body.len() + fields.len() < limits::DHT_SENT_BYTES {
+                for addr in addrs {
+                    write_bytes(&mut fields, ADDRESS as u64, addr.as_ref());
+                }
+                if body.len() + fields.len() < DHT_SENT_BYTES {
                     write_bytes(&mut body, tag as u64, &fields);
                 }
             }
@@ -66,15 +82,16 @@ impl Message {
     }
 }
 
-/// What is kept of the peers in a message.
+/// Selects which peers of a message are kept.
 pub enum Wanted {
-    /// Of a request: the record of its sender, who can speak for no other peer.
+    /// For a request: only the record of the sender, which cannot speak for other peers.
     Sender(PeerId),
-    /// Of an answer: any peer, with the addresses that may be dialled from these networks.
+    /// For a response: any peer, with the addresses that may be dialled from these networks.
     Dialable(Networks),
 }
 
-/// Writes `frame`, and reads the next message, but no byte behind it. `None`: the peer has closed the stream instead.
+/// Writes `frame` and reads the next message, without reading past it. Returns `None` if the peer closes the
+/// stream instead.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the message is malformed or too long; otherwise those of the
@@ -88,7 +105,7 @@ pub async fn exchange(
     drop(frame);
     match wanted {
         Wanted::Sender(_) => stream.flush().await?,
-        // This node has one request for each stream.
+        // This node sends only one request on each stream.
         Wanted::Dialable(_) => stream.close().await?,
     }
     let mut reader = Reader::new(wanted);
@@ -104,7 +121,7 @@ pub async fn exchange(
     Ok(Some(reader.message))
 }
 
-/// What the next byte belongs to.
+/// The element of the encoding that the next byte belongs to.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
     Length,
@@ -119,22 +136,23 @@ struct Reader {
     wanted: Wanted,
     message: Message,
     part: Part,
-    /// Bytes of the message that are missing; 1 while its length is not known.
+    /// Remaining bytes of the message; 1 while its length is unknown.
     left: usize,
-    /// The varint so far, and its bits. Within [`Part::Bytes`], the bytes that are missing.
+    /// The value of the varint read so far. In [`Part::Bytes`], the remaining bytes of the field.
     number: usize,
+    /// Number of bits of the varint read so far.
     shift: u32,
     /// The number of the field.
     tag: usize,
     /// The beginning of the field's bytes.
     bytes: Vec<u8>,
-    /// The peer that is being read: its field, and what is `left` at its end.
+    /// While a `Peer` is being read: its field number, and the value of `left` at which it ends.
     within: Option<(usize, usize)>,
-    /// Where it goes among the peers that are kept.
-    place: usize,
+    /// The index at which the current peer is stored among the kept peers.
+    index: usize,
     id: Option<PeerId>,
-    addrs: Best,
-    /// The peers so far: closer ones, and providers.
+    addrs: BestAddresses,
+    /// Numbers of closer peers and of providers seen so far.
     seen: [usize; 2],
 }
 
@@ -150,14 +168,14 @@ impl Reader {
             tag: 0,
             bytes: Vec::new(),
             within: None,
-            place: 0,
+            index: 0,
             id: None,
-            addrs: Best::default(),
+            addrs: BestAddresses::default(),
             seen: [0; 2],
         }
     }
 
-    /// Takes up to `left` bytes.
+    /// Parses the next bytes, of which there must be at most `left`.
     fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         for byte in bytes {
             self.left -= usize::from(self.part != Part::Length);
@@ -200,8 +218,8 @@ impl Reader {
         match mem::replace(&mut self.part, Part::Tag) {
             Part::Length => {
                 let (most, fault) = match self.wanted {
-                    Wanted::Sender(_) => (limits::DHT_REQUEST_BYTES, "its request has more than 64 KiB"),
-                    Wanted::Dialable(_) => (limits::DHT_ANSWER_BYTES, "its answer has more than 4 MiB"),
+                    Wanted::Sender(_) => (DHT_REQUEST_BYTES, "its request has more than 64 KiB"),
+                    Wanted::Dialable(_) => (DHT_ANSWER_BYTES, "its answer has more than 4 MiB"),
                 };
                 if number > most {
                     return Err(io::Error::new(io::ErrorKind::InvalidData, fault));
@@ -219,7 +237,7 @@ impl Reader {
                 };
             }
             Part::Size
-                if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) && self.draw_place() =>
+                if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) && self.choose_index() =>
             {
                 self.within = Some((self.tag, self.left.checked_sub(number).ok_or_else(malformed)?));
             }
@@ -252,20 +270,22 @@ impl Reader {
         }
     }
 
-    /// Whether the next peer is read. Of more peers than are kept, those without an address make way first. The others have
-    /// equal chances, so that servers and later lookups differ in the ones that they bring.
-    fn draw_place(&mut self) -> bool {
+    /// Chooses the index for the next peer, and returns whether that peer is kept.
+    ///
+    /// When the list is full, peers without an address are replaced first. Otherwise all peers have equal
+    /// chances (reservoir sampling), so that different servers and later lookups yield different peers.
+    fn choose_index(&mut self) -> bool {
         let (peers, most, seen) = match self.tag {
             CLOSER => (&self.message.closer, limits::DHT_CLOSER, &mut self.seen[0]),
             _ => (&self.message.providers, limits::DHT_PROVIDERS_PER_KEY, &mut self.seen[1]),
         };
         *seen += 1;
-        self.place = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
+        self.index = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
             _ if peers.len() < most => peers.len(),
             Some(useless) => useless,
             None => fastrand::usize(..*seen),
         };
-        self.place < most
+        self.index < most
     }
 
     fn on_peer(&mut self, tag: usize) {
@@ -277,7 +297,7 @@ impl Reader {
         if is_foreign || peers.iter().any(|(other, _)| *other == peer) {
             return;
         }
-        match peers.get_mut(self.place) {
+        match peers.get_mut(self.index) {
             None => peers.push((peer, addrs)),
             Some(kept) if !addrs.is_empty() => *kept = (peer, addrs),
             Some(_) => {}

@@ -1,12 +1,17 @@
-//! The core of the client: passes work and answers to the [`Search`] of their slot. Pure.
+//! The state machine of the mainline DHT client. It routes requests and answers to the [`Search`] of their
+//! slot, and decides when lookups start. It does no I/O and takes the time as an argument.
 
-use std::{collections::VecDeque, net::SocketAddr, time::Instant};
+use std::{
+    collections::VecDeque,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use libp2p::identity::Keypair;
 
 use super::{
     Event, Outcome, Seen, Slot, Urgency,
-    contacts::{Contacts, Send},
+    contacts::{Contacts, SendDatagram},
     krpc::Answer,
     limits,
     node_id::{self, Id},
@@ -14,24 +19,51 @@ use super::{
     votes::Votes,
 };
 
+/// Maximum number of bootstrap host addresses. The latest are kept.
+const MAINLINE_HOSTS: usize = 32;
+
+/// Maximum number of concurrent lookups. Polls do not count.
+const MAINLINE_LOOKUPS: usize = 6;
+
+/// Number of NAT entries reserved for each lookup.
+const MAINLINE_LOOKUP_FLOWS: usize = 60;
+
+/// How long NAT entries stay reserved after an urgent lookup, for the call and the answer that may follow it.
+const MAINLINE_RESERVE: Duration = Duration::from_secs(20);
+
+/// Interval between checks of lookups that wait for NAT entries to expire.
+const MAINLINE_FLOW_TICK: Duration = Duration::from_secs(1);
+
+/// Maximum number of idle slots whose closest nodes are remembered, at about 2 kB each.
+const MAINLINE_SLOTS: usize = 32;
+
+/// Maximum number of slots with work in progress. Further work fails.
+const MAINLINE_BUSY_SLOTS: usize = 128;
+
+/// Interval between checks of work in progress.
+const MAINLINE_TICK: Duration = Duration::from_millis(50);
+
+/// Time without any answer after which the DHT counts as silent.
+const MAINLINE_SILENCE: Duration = Duration::from_secs(6);
+
 pub(super) struct Client {
     pub(super) contacts: Contacts,
-    /// The caller takes them after each step.
+    /// Events for the caller to take after each step.
     pub(super) events: VecDeque<Event>,
-    /// Names of hosts are being resolved, so a lookup without nodes waits.
+    /// Whether names of bootstrap hosts are being resolved. A lookup without nodes then waits.
     pub(super) expects_hosts: bool,
-    /// In the order in which their latest work was asked for.
+    /// One search per slot, the least recently started first.
     searches: Vec<Search>,
-    /// Of IPv4 and IPv6.
+    /// Votes on the external address, for IPv4 and IPv6.
     votes: [Votes; 2],
-    /// Since when work has been under way, without an answer.
+    /// Since when work has been in progress without any answer.
     unanswered: Option<Instant>,
     /// When the latest urgent lookup began.
-    hurried: Option<Instant>,
+    last_urgent: Option<Instant>,
 }
 
 impl Client {
-    /// `secret`: random bytes.
+    /// Creates a client. `secret` must be random.
     pub(super) fn new(secret: Id) -> Self {
         Client {
             contacts: Contacts::new(secret),
@@ -40,7 +72,7 @@ impl Client {
             searches: Vec::new(),
             votes: Default::default(),
             unanswered: None,
-            hurried: None,
+            last_urgent: None,
         }
     }
 
@@ -48,11 +80,13 @@ impl Client {
         let hosts = &mut self.contacts.hosts;
         for addr in addrs {
             hosts.retain(|other| other != addr);
-            if hosts.len() == limits::MAINLINE_HOSTS {
+            if hosts.len() == MAINLINE_HOSTS {
                 hosts.remove(0);
             }
             hosts.push(*addr);
-            self.searches.iter_mut().for_each(|search| search.add(None, *addr, usize::MAX));
+            for search in &mut self.searches {
+                search.add(None, *addr, usize::MAX);
+            }
         }
     }
 
@@ -81,7 +115,8 @@ impl Client {
         self.searches.clear();
         self.events.clear();
         self.contacts.stop();
-        (self.votes, self.unanswered) = Default::default();
+        self.votes = Default::default();
+        self.unanswered = None;
     }
 
     pub(super) fn seen(&self, is_ipv6: bool) -> Option<Seen> {
@@ -89,10 +124,11 @@ impl Client {
     }
 
     pub(super) fn is_silent(&self, now: Instant) -> bool {
-        self.unanswered.is_some_and(|since| now >= since + limits::MAINLINE_SILENCE)
+        self.unanswered.is_some_and(|since| now >= since + MAINLINE_SILENCE)
     }
 
-    /// Returns whether it is the answer to a query. Anything else changes nothing.
+    /// Handles a datagram, and returns whether it is a valid answer to a pending query. Other datagrams are
+    /// ignored.
     pub(super) fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
         let Some(answer) = Answer::parse(bytes) else { return false };
         let Some(query) = self.contacts.pending(answer.transaction, from) else { return false };
@@ -105,15 +141,15 @@ impl Client {
             search.on_answer(from, &answer, &self.contacts);
         }
         if self.is_silent(now) {
-            self.contacts.forgive();
+            self.contacts.clear_all_back_offs();
         }
         self.unanswered = None;
         self.contacts.on_answer(&query, answer.id, bytes.len(), now);
         if is_crawler {
-            self.contacts.shun(from, now);
+            self.contacts.mark_dead(from, now);
             return true;
         }
-        // One answer of a host starts all lookups.
+        // The nodes that a host names seed all running lookups.
         let is_host = self.contacts.hosts.contains(&from);
         for (id, addr) in answer.nodes {
             if self.contacts.is_usable(addr) && node_id::marked(id) != id {
@@ -136,8 +172,9 @@ impl Client {
         true
     }
 
-    /// Sends what is due, and ends what is done. Returns when to call it again, unless something happens before.
-    pub(super) fn step(&mut self, now: Instant, send: Send<'_>) -> Option<Instant> {
+    /// Sends the queries that are due and finishes completed stages. Returns when to call it again at the
+    /// latest.
+    pub(super) fn step(&mut self, now: Instant, send: SendDatagram<'_>) -> Option<Instant> {
         let lost = self.contacts.expire(now);
         // This ends, because a search has few stages and tries.
         loop {
@@ -152,26 +189,26 @@ impl Client {
         }
         let tick = |search: &Search| match search.stage {
             Stage::Idle => None,
-            Stage::Queued => Some(now + limits::MAINLINE_FLOW_TICK),
-            _ => Some(now + limits::MAINLINE_TICK),
+            Stage::Queued => Some(now + MAINLINE_FLOW_TICK),
+            _ => Some(now + MAINLINE_TICK),
         };
         self.searches.iter().filter_map(tick).min().or(lost)
     }
 
-    /// Begins the most urgent lookup that waits, if there is room for it. Returns whether it did.
+    /// Starts the most urgent queued lookup if the limits allow it, and returns whether it did.
     fn begin_lookup(&mut self, now: Instant) -> bool {
         let lookups = self.searches.iter().filter(|search| search.stage == Stage::Lookup).count();
         let queued = self.searches.iter_mut().filter(|search| search.stage == Stage::Queued);
         let Some(search) = queued.min_by_key(|search| search.urgency) else { return false };
         let reserved = match search.urgency {
-            _ if self.hurried.is_none_or(|at| now >= at + limits::MAINLINE_RESERVE) => 0,
+            _ if self.last_urgent.is_none_or(|at| now >= at + MAINLINE_RESERVE) => 0,
             Urgency::Now | Urgency::Soon => 1,
             Urgency::Later | Urgency::Last => 2,
         };
-        let flows = self.contacts.flows.count(now) + (lookups + 1 + reserved) * limits::MAINLINE_LOOKUP_FLOWS;
+        let flows = self.contacts.flows.count(now) + (lookups + 1 + reserved) * MAINLINE_LOOKUP_FLOWS;
         match search.urgency {
-            _ if lookups >= limits::MAINLINE_LOOKUPS => return false,
-            Urgency::Now => self.hurried = Some(now),
+            _ if lookups >= MAINLINE_LOOKUPS => return false,
+            Urgency::Now => self.last_urgent = Some(now),
             _ if flows > limits::MAINLINE_FLOWS => return false,
             _ => {}
         }
@@ -180,7 +217,7 @@ impl Client {
         true
     }
 
-    /// `turns`: how many holders a poll asks.
+    /// Starts a get, unless the slot is busy. `turns` is the number of holders that a poll asks.
     fn read(&mut self, slot: &Slot, urgency: Urgency, turns: usize, now: Instant) {
         let Some(search) = self.search(slot, urgency, now).filter(|search| search.stage == Stage::Idle)
         else {
@@ -192,7 +229,8 @@ impl Client {
         }
     }
 
-    /// The search for new work. `None`: there is too much, and the work has failed.
+    /// Returns the search for a slot, creating it if necessary. If too many slots are busy, this reports a
+    /// failure and returns `None`.
     fn search(&mut self, slot: &Slot, urgency: Urgency, now: Instant) -> Option<&mut Search> {
         let target = slot.target();
         let mut search = match self.searches.iter().position(|search| search.target == target) {
@@ -205,14 +243,14 @@ impl Client {
             None => Search::new(slot.clone(), now),
         };
         search.urgency = urgency;
-        // Work that waits does not displace what is remembered.
+        // Only idle searches count towards this limit, so that queued work does not evict cached nodes.
         let mut idle = self.searches.iter().filter(|search| search.stage == Stage::Idle).count();
         self.searches.retain(|search| {
-            let is_dropped = search.stage == Stage::Idle && idle >= limits::MAINLINE_SLOTS;
+            let is_dropped = search.stage == Stage::Idle && idle >= MAINLINE_SLOTS;
             idle -= usize::from(is_dropped);
             !is_dropped
         });
-        if self.searches.len() - idle >= limits::MAINLINE_BUSY_SLOTS {
+        if self.searches.len() - idle >= MAINLINE_BUSY_SLOTS {
             self.events.push_back(Event::Done(Outcome { key: slot.key, nodes: 0, is_near: false }));
             return None;
         }

@@ -1,11 +1,12 @@
-//! The file `peers.mainline`: nodes that have answered, so that the next start needs no host.
+//! The cache file `peers.mainline`. It lists nodes that have answered, so that the next start needs no
+//! bootstrap host.
 //!
-//! Behind the version it has a line with the hosts, and one for each node with its address and ID. Other hosts may lead to
-//! another DHT, so the nodes are used with the same hosts only.
+//! After the version line come a line with the hosts, and one line for each node with its address and ID.
+//! Different hosts may lead to a different DHT, so the nodes are used only if the hosts are unchanged.
 
 use std::{
     path::{Path, PathBuf},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use warren_base::{
@@ -20,10 +21,19 @@ use warren_base::{
 use super::{contacts::Contacts, limits};
 use crate::server_name::ServerName;
 
+/// Maximum number of nodes saved for the next start.
+const MAINLINE_SAVED: usize = 32;
+
+/// Maximum size of the file, with the hosts' names and the nodes.
+const MAINLINE_FILE_BYTES: u64 = 16 * 1024;
+
+/// Minimum interval between writes of the file, to spare flash memory.
+const MAINLINE_SAVE: Duration = Duration::from_secs(12 * 3600);
+
 const VERSION: &str = "warren mainline nodes 1\n";
 
 pub(super) struct Saved {
-    /// Until the file is read.
+    /// The path, until the file has been read.
     path: Option<PathBuf>,
     pub(super) file: StateFile,
     /// The first two lines.
@@ -33,7 +43,7 @@ pub(super) struct Saved {
 }
 
 impl Saved {
-    /// `peers`: the file of the address book.
+    /// Prepares the file beside `peers`, the path of the address book.
     pub(super) fn new(peers: Option<&Path>, hosts: &[ServerName], faults: &FaultList) -> Self {
         let mut head = format!("{VERSION}hosts");
         for host in hosts {
@@ -44,13 +54,13 @@ impl Saved {
         Saved { path, file: StateFile::default(), head, written: None, faults: faults.clone() }
     }
 
-    /// Reads the file, the first time.
+    /// Reads the file on the first call. Later calls do nothing.
     pub(super) fn load(&mut self, contacts: &mut Contacts, now: Instant) {
         let Some(path) = self.path.take() else { return };
         let faults = self.faults.clone();
         let mut opened = Errands::new(DISK_PATIENCE).fetch(move || {
             files::remove_leftovers(&path);
-            StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES, &faults)
+            StateFile::open_cache(Some(&path), MAINLINE_FILE_BYTES, &faults)
         });
         // If the disk hangs, this run does without the file.
         let (file, bytes) = opened.try_recv().ok().flatten().unwrap_or_default();
@@ -78,7 +88,7 @@ impl Saved {
     /// Writes the file if it is due, and enough nodes have answered.
     pub(super) fn update(&mut self, contacts: &Contacts, now: Instant) {
         if !self.file.is_on_disk()
-            || self.written.is_some_and(|at| now < at + limits::MAINLINE_SAVE)
+            || self.written.is_some_and(|at| now < at + MAINLINE_SAVE)
             || (contacts.counts().nodes as usize) < 2 * limits::MAINLINE_CLOSEST
         {
             return;
@@ -86,7 +96,7 @@ impl Saved {
         self.written = Some(now);
         let mut text = self.head.clone();
         let good = contacts.good();
-        for (id, addr) in good.iter().step_by(good.len().div_ceil(limits::MAINLINE_SAVED)) {
+        for (id, addr) in good.iter().step_by(good.len().div_ceil(MAINLINE_SAVED)) {
             text += &format!("{addr} {}\n", base64::encode(id));
         }
         self.file.write(text.into_bytes());

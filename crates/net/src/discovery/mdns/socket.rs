@@ -1,7 +1,8 @@
-//! One UDP socket for each segment, so that the segment of each datagram is known.
+//! The multicast sockets of mDNS. Each segment (an interface with one IP family) has its own, so that the
+//! segment of each datagram is known.
 //!
-//! It is bound to the group's address rather than to all. So it receives only datagrams for the group, and no unicast
-//! answers for other mDNS programs on this machine.
+//! A socket is bound to the group's address instead of the wildcard address. It thus receives only datagrams
+//! for the group, and no unicast answers meant for other mDNS programs on this machine.
 
 use std::{
     io,
@@ -29,9 +30,10 @@ pub(super) struct Socket {
 
 impl Socket {
     pub(super) fn open(segment: Segment) -> io::Result<Self> {
-        let group = match segment.v6 {
-            false => SocketAddr::from((GROUP_V4, PORT)),
-            true => SocketAddrV6::new(GROUP_V6, PORT, 0, segment.index).into(),
+        let group = if segment.v6 {
+            SocketAddrV6::new(GROUP_V6, PORT, 0, segment.index).into()
+        } else {
+            SocketAddr::from((GROUP_V4, PORT))
         };
         let kind = Type::DGRAM.nonblocking().cloexec();
         let socket = socket2::Socket::new_raw(Domain::for_address(group), kind, Some(Protocol::UDP))?;

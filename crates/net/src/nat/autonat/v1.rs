@@ -1,4 +1,5 @@
-//! The messages of AutoNAT v1, which a relay serves: go-libp2p makes reservations only after a verdict of this version. Pure.
+//! Parses requests and encodes responses of AutoNAT v1. A relay serves this version because go-libp2p makes
+//! reservations only after a v1 verdict. [`super::AutoNat::dial_for_v1`] performs the dials.
 //!
 //! ```proto
 //! message Message      { uint32 type = 1; Dial dial = 2; DialResponse response = 3; }   // type 0: dial, 1: response
@@ -16,6 +17,10 @@ use crate::scope;
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/autonat/1.0.0");
 
+/// Maximum number of addresses from a request that are dialled, all at once: two transports in two IP
+/// families.
+const AUTONAT_V1_DIALS: usize = 4;
+
 /// The statuses other than OK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DialBackError {
@@ -24,9 +29,12 @@ pub enum DialBackError {
     BadRequest = 200,
 }
 
-/// The addresses to dial for a request. All of them have an IP address of the client's connections. Of any other address only
-/// the port counts, which a router may forward. `seen`: the address of a connection. go-libp2p relies on its being
-/// dialled, since it names none until several peers have observed one.
+/// Returns the addresses to dial for a request.
+///
+/// All results have an IP address of the client's connections. Of a requested address with another IP
+/// address, only the port is used, since a router may forward it. `seen` is the remote address of a
+/// connection. go-libp2p relies on it being dialled, because it lists no address until several peers have
+/// observed one.
 pub fn targets(
     request: &[u8],
     seen: &Multiaddr,
@@ -47,12 +55,13 @@ pub fn targets(
             }
         }
     }
-    targets.truncate(limits::AUTONAT_V1_DIALS);
+    targets.truncate(AUTONAT_V1_DIALS);
     targets.extend(target(seen.as_ref(), true, policy).filter(|seen| !targets.contains(seen)));
     if targets.is_empty() { Err(DialBackError::Unreached) } else { Ok(targets) }
 }
 
-/// `is_own`: the address must name the client's IP address itself.
+/// Parses a requested address, and gives it an observed IP address of the client. If `is_own`, it must have
+/// that IP address already.
 fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> {
     let mut addr = Multiaddr::try_from(bytes.to_vec()).ok()?;
     let named = scope::ip_of(&addr)?;
@@ -66,7 +75,7 @@ fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> 
     addr.replace(0, |_| Some((*ip).into())).filter(|addr| policy.networks.may_dial_peer(addr))
 }
 
-/// `result`: the address at which the client was reached.
+/// Encodes the response. `result` is the address at which the client was reached.
 pub fn response(result: Result<Multiaddr, DialBackError>) -> Vec<u8> {
     let mut message = Vec::new();
     let mut inner = Vec::new();

@@ -1,10 +1,12 @@
-//! Spaces out reactions that may trigger themselves. Pure.
+//! Backoff for reactions that may trigger themselves, such as a renewal whose response looks like another
+//! restart of the gateway.
 
 use std::time::{Duration, Instant};
 
 use warren_base::backoff::Backoff;
 
-/// Spaces out reactions: the first one comes at once, and those that follow each other are further and further apart.
+/// Spaces out reactions: the first is immediate, and those that follow in quick succession are delayed more
+/// and more.
 ///
 /// Some gateways have a clock that is random, counts milliseconds or runs backwards. Each of their responses looks like a
 /// restart, whose renewals cause more responses.
@@ -15,15 +17,15 @@ pub(super) struct Spacing {
 }
 
 impl Spacing {
-    /// With the shortest and the longest pause.
+    /// Creates a spacing from the shortest and the longest pause.
     pub(super) fn new([first, most]: [Duration; 2]) -> Self {
         Self { pauses: Backoff { first, most }, last: None }
     }
 
-    /// When to react to an event that is noticed now.
-    pub(super) fn reaction_to(&mut self, now: Instant) -> Instant {
+    /// Records an event that is noticed now, and returns when to react to it.
+    pub(super) fn schedule(&mut self, now: Instant) -> Instant {
         let (at, pause) = match self.last {
-            // That reaction is still to come.
+            // The previous reaction is still pending, and covers this event too.
             Some((at, pause)) if now < at => (at, pause),
             Some((at, pause)) if now < at + 2 * pause => (now.max(at + pause), self.pauses.after(pause)),
             _ => (now, self.pauses.first),
@@ -41,18 +43,18 @@ mod tests {
     fn reactions_that_follow_each_other_are_further_and_further_apart() {
         let [first, longest] = [10, 1800].map(Duration::from_secs);
         let (start, mut spacing) = (Instant::now(), Spacing::new([first, longest]));
-        assert_eq!(spacing.reaction_to(start), start, "at once");
+        assert_eq!(spacing.schedule(start), start, "at once");
         let mut last = start;
         let mut pauses = Vec::new();
         for _ in 0..12 {
-            let at = spacing.reaction_to(last);
-            assert_eq!(spacing.reaction_to(last), at, "one reaction to all events until then");
+            let at = spacing.schedule(last);
+            assert_eq!(spacing.schedule(last), at, "one reaction to all events until then");
             pauses.push(at - last);
             last = at;
         }
         assert_eq!(pauses[..3], [first, 2 * first, 4 * first]);
         assert_eq!(pauses[11], longest);
         let later = last + 3 * longest;
-        assert_eq!(spacing.reaction_to(later), later, "an event after a long time");
+        assert_eq!(spacing.schedule(later), later, "an event after a long time");
     }
 }

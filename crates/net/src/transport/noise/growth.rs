@@ -1,6 +1,7 @@
-//! Makes a connection's first large message wait while the memory is exhausted.
+//! Delays a connection's first large Noise message while memory is exhausted.
 //!
-//! libp2p's Noise grows its buffer to twice the largest message, and never shrinks it. warren's own messages are small.
+//! libp2p's Noise grows its buffer to twice the largest message, and never shrinks it. warren's own messages
+//! are small. The parent module passes all received bytes through [`Growth`], and asks it before each read.
 
 use std::{
     task::{Context, Poll, ready},
@@ -13,26 +14,33 @@ use warren_base::{
     memory::{self, Usage, limits::RETRY},
 };
 
-use crate::transport::limits::NOISE_LARGE_BYTES;
+use crate::transport::limits;
 
-/// Follows the lengths in front of the received messages.
+/// Noise messages of more bytes than this may have to wait for free memory. An envelope or a yamux frame is
+/// always smaller.
+const NOISE_LARGE_BYTES: usize = 2 * limits::YAMUX_FRAME_BYTES;
+
+/// Parses the two-byte lengths in front of the received messages, to notice when Noise's buffer is about to
+/// grow.
 #[derive(Default)]
 pub(super) struct Growth {
-    /// The first byte of a length.
-    high: Option<u8>,
-    /// Of the present message: its length, and the bytes that have not arrived.
+    /// The first byte of a length whose second byte has not arrived yet.
+    length_high_byte: Option<u8>,
+    /// The length of the current message.
     length: usize,
+    /// The number of bytes of the current message that have not arrived yet.
     missing: usize,
-    /// A large message has arrived, so the buffer has grown.
-    is_over: bool,
+    /// Whether a large message has arrived completely. The buffer has then grown, and nothing is delayed any
+    /// more.
+    has_grown: bool,
     pause: Option<Delay>,
 }
 
 impl Growth {
-    /// Ready when the connection may be read.
+    /// Returns `Ready` when the connection may be read.
     pub(super) fn poll_allowed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let is_exhausted = |usage: Option<Usage>| usage.is_some_and(|usage| usage.is_exhausted());
-        // Many connections can grow between two regular measurements.
+        // Memory is also measured afresh, because many connections can grow between two regular measurements.
         while self.is_growing()
             && (is_exhausted(memory::usage(Instant::now())) || is_exhausted(memory::measure()))
         {
@@ -42,27 +50,29 @@ impl Growth {
         Poll::Ready(())
     }
 
+    /// Tracks the message boundaries in bytes that were just read.
     pub(super) fn on_read(&mut self, mut bytes: &[u8]) {
         while memory::IS_BUILT
-            && !self.is_over
+            && !self.has_grown
             && let [first, ..] = *bytes
         {
             let count = self.missing.clamp(1, bytes.len());
             bytes = &bytes[count..];
             if self.missing > 0 {
                 self.missing -= count;
-                self.is_over = self.missing == 0 && self.is_growing();
-            } else if let Some(high) = self.high.take() {
+                self.has_grown = self.missing == 0 && self.is_growing();
+            } else if let Some(high) = self.length_high_byte.take() {
                 self.length = u16::from_be_bytes([high, first]).into();
                 self.missing = self.length;
             } else {
-                self.high = Some(first);
+                self.length_high_byte = Some(first);
             }
         }
     }
 
+    /// Whether the first large message is being received.
     fn is_growing(&self) -> bool {
-        !self.is_over && self.length > NOISE_LARGE_BYTES
+        !self.has_grown && self.length > NOISE_LARGE_BYTES
     }
 }
 

@@ -1,4 +1,8 @@
-//! One connection as values: bytes and times go in, frames come out. Streams read and write here. No clock, no socket.
+//! The state machine of one yamux connection.
+//!
+//! [`Muxer`](super::Muxer) passes received bytes and the time to [`Core`], and takes the frames to send from
+//! it. Streams read and write through it by their IDs. It does no I/O and reads no clock; it only stores and
+//! wakes the wakers of waiting tasks.
 
 mod pieces;
 mod stream;
@@ -26,60 +30,69 @@ use crate::{
 pub(super) struct Core {
     is_client: bool,
     streams: FlatMap<u32, StreamState>,
-    /// The number of the next stream that this node opens. `None`: there are no more.
+    /// The ID of the next stream that this node opens. `None` if the IDs are used up.
     next_id: Option<u32>,
     /// Streams that the peer opened and this node has not accepted yet.
     arrivals: VecDeque<u32>,
-    /// Streams that the peer opened beyond the limit, until their reset is sent.
+    /// Streams for which a reset waits to be sent: those that the peer opened beyond the limit, and unknown
+    /// ones to which it sent data.
     refused: Vec<u32>,
-    pace: Option<Bucket>,
+    /// The rate limiter for the streams that the peer opens.
+    stream_rate: Option<Bucket>,
     input: ReadState,
-    /// The stream of the last frame, of the others and of the bulk streams. They take turns.
-    turns: [u32; 2],
-    /// The value of a ping that is to be answered. Of several, the last.
+    /// The IDs of the ordinary stream and of the bulk stream that sent last. Within each kind, streams take
+    /// turns.
+    last_sender: [u32; 2],
+    /// The value of the latest ping that still has to be answered.
     pong: Option<u32>,
-    /// A ping of this node is to be sent.
+    /// Whether a ping of this node waits to be sent.
     has_ping: bool,
-    /// The connection has ended, or is about to: what was received can still be read.
-    is_over: bool,
-    /// The peer is to learn that, after everything else.
-    farewell: bool,
+    /// Whether the connection is closed or closing. Received data can still be read.
+    is_closed: bool,
+    /// Whether a GoAway frame has to be sent after all other frames.
+    must_send_go_away: bool,
     /// Whether the budget of unread bytes is scarce.
     pub(super) is_crowded: bool,
-    /// What the budget allows for the windows of all bulk streams. Unit: bytes.
+    /// The bytes that the budget allows for the windows of all bulk streams together.
     pub(super) bulk_room: usize,
     /// When bytes were last received.
     received: Option<Instant>,
     round_trip: RoundTrip,
-    /// The task that sends and receives. The first caller with work for it wakes it.
+    /// The task that sends and receives. The first caller with work for that task wakes it.
     driver: Option<Waker>,
-    /// Waits for a stream that the peer opens.
+    /// The task that waits for an inbound stream.
     acceptor: Option<Waker>,
-    /// Waits until there is room for one more stream.
+    /// The task that waits for room to open a stream.
     opener: Option<Waker>,
 }
 
-/// Measured by one ping, when the first stream becomes bulk and before it fills any queue.
+/// The measurement of the round-trip time, which sizes the windows of bulk streams. One ping is sent when the
+/// first stream becomes bulk, before that stream can fill any queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RoundTrip {
+    /// No stream has become bulk yet.
     Unneeded,
+    /// The ping is queued when bytes are next received, since only then the core learns the time.
     Wanted,
+    /// The ping was queued at this time.
     Asked(Instant),
     Known(Duration),
 }
 
-/// What is being received.
+/// The part of a frame that is being received.
 enum ReadState {
-    /// So many bytes of a header.
+    /// A header, and the number of its bytes that have arrived.
     Header([u8; HEADER_BYTES], usize),
+    /// The payload of a data frame, of which `left` bytes are still to come.
     Data {
         stream: u32,
         left: u32,
-        /// No more data follows on this stream.
+        /// Whether the frame has the FIN flag.
         is_last: bool,
     },
 }
 
+/// The state between two frames.
 const EMPTY: ReadState = ReadState::Header([0; HEADER_BYTES], 0);
 
 impl Core {
@@ -90,13 +103,13 @@ impl Core {
             next_id: Some(if is_client { 1 } else { 2 }),
             arrivals: VecDeque::new(),
             refused: Vec::new(),
-            pace: None,
+            stream_rate: None,
             input: EMPTY,
-            turns: [0; 2],
+            last_sender: [0; 2],
             pong: None,
             has_ping: false,
-            is_over: false,
-            farewell: false,
+            is_closed: false,
+            must_send_go_away: false,
             is_crowded: false,
             bulk_room: 0,
             received: None,
@@ -107,15 +120,15 @@ impl Core {
         }
     }
 
-    /// Memory of the unread data. Unit: bytes.
+    /// Returns the bytes of memory that the unread and unsent data of all streams takes.
     pub(super) fn unread(&self) -> usize {
         self.streams.values().map(StreamState::unread).sum()
     }
 
-    /// Handles received bytes. Returns the number of frames that began.
+    /// Handles received bytes. Returns the number of frame headers that were completed.
     ///
     /// # Errors
-    /// If the peer ends the connection, or violates the protocol. [`Self::end`] has to follow.
+    /// If the peer closes the connection or violates the protocol. The caller must then call [`Self::end`].
     pub(super) fn receive(&mut self, now: Instant, mut bytes: &[u8]) -> Result<usize, Error> {
         self.received = Some(now);
         if bulk::IS_BUILT && self.round_trip == RoundTrip::Wanted {
@@ -167,7 +180,9 @@ impl Core {
                 Ok(())
             }
             Kind::Ping => {
-                if let (true, RoundTrip::Asked(asked)) = (bulk::IS_BUILT, self.round_trip) {
+                if bulk::IS_BUILT
+                    && let RoundTrip::Asked(asked) = self.round_trip
+                {
                     self.round_trip = RoundTrip::Known(now.saturating_duration_since(asked));
                 }
                 Ok(())
@@ -177,7 +192,8 @@ impl Core {
         }
     }
 
-    /// Frames for a stream that this node does not have are ignored: it may have ended here while they were on their way.
+    /// Handles the header of a data frame or a window update. Frames for an unknown stream are no error,
+    /// since the stream may have been closed here while they were on their way.
     fn on_stream(&mut self, now: Instant, header: Header) -> Result<(), Error> {
         let Header { kind, flags, stream: id, length } = header;
         if flags & SYN != 0 {
@@ -195,7 +211,8 @@ impl Core {
                     promised,
                 })?;
             } else if !self.refused.contains(&id) && self.refused.len() < limits::YAMUX_STREAMS {
-                // It has ended here. The peer is notified, or it would wait for the room to send more.
+                // The stream is closed here. It is reset, or the peer would wait for a window update for
+                // ever.
                 self.refused.push(id);
             }
             self.input = ReadState::Data { stream: id, left: length, is_last };
@@ -204,7 +221,7 @@ impl Core {
         if let Some(stream) = self.streams.get_mut(&id)
             && kind == Kind::WindowUpdate
         {
-            stream.add_credit(length);
+            stream.grow_send_window(length);
             wake(&mut stream.writer);
         }
         if is_last {
@@ -218,7 +235,7 @@ impl Core {
         if !is_theirs || self.streams.contains_key(&id) {
             return Err(Error::Stream(id));
         }
-        self.pace = Some(STREAM_PACE.take(self.pace, now).ok_or(Error::Pace)?);
+        self.stream_rate = Some(STREAM_PACE.take(self.stream_rate, now).ok_or(Error::Pace)?);
         if self.streams.len() < limits::YAMUX_STREAMS {
             self.streams.insert(id, StreamState::inbound());
             self.arrivals.push_back(id);
@@ -227,7 +244,7 @@ impl Core {
             logs::debug!("refused a stream: its connection has {} already", limits::YAMUX_STREAMS);
             self.refused.push(id);
         } else {
-            // The peer does not even read that it is refused.
+            // The peer keeps opening streams without reading the resets.
             return Err(Error::Pace);
         }
         Ok(())
@@ -242,7 +259,7 @@ impl Core {
         }
     }
 
-    /// What the stream received before can still be read.
+    /// Handles a reset. The data that the stream received before can still be read.
     fn on_rst(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.end_sending();
@@ -251,7 +268,7 @@ impl Core {
         }
         wake(&mut stream.reader);
         wake(&mut stream.writer);
-        // One that this node has not accepted yet need not be.
+        // A stream that this node has not accepted yet is simply forgotten.
         let is_new = self.arrivals.contains(&id);
         self.arrivals.retain(|arrival| *arrival != id);
         if is_new || stream.is_done() {
@@ -259,10 +276,11 @@ impl Core {
         }
     }
 
-    /// The next frame to send. Waits for one, until [`Self::close`] was called and all is sent.
+    /// Polls for the next frame to send. Returns `None` when the connection is closed and all frames are
+    /// sent.
     pub(super) fn poll_frame(&mut self, cx: &Context<'_>) -> Poll<Option<Vec<u8>>> {
         let frame = self.next_frame();
-        if frame.is_none() && !self.is_over {
+        if frame.is_none() && !self.is_closed {
             return wait(&mut self.driver, cx);
         }
         Poll::Ready(frame)
@@ -279,19 +297,20 @@ impl Core {
             return Some(Header { kind: Kind::Data, flags: RST, stream, length: 0 }.encode().into());
         }
         let waiting = self.streams.iter().filter(|(_, stream)| stream.has_frame(self.is_crowded));
-        // The next one after the last of its kind, around the circle of numbers.
+        // Round robin by ID, starting after the stream of the same kind that sent last. Bulk streams go last.
         let next = waiting.map(|(id, stream)| (*id, bulk::IS_BUILT && stream.demand.is_some())).min_by_key(
-            |&(id, is_bulk)| (is_bulk, id.wrapping_sub(self.turns[usize::from(is_bulk)]).wrapping_sub(1)),
+            |&(id, is_bulk)| {
+                (is_bulk, id.wrapping_sub(self.last_sender[usize::from(is_bulk)]).wrapping_sub(1))
+            },
         );
-        let Some(((id, is_bulk), stream)) =
-            next.and_then(|next| Some((next, self.streams.get_mut(&next.0)?)))
-        else {
-            let is_last = std::mem::take(&mut self.farewell);
+        let Some((id, is_bulk)) = next else {
+            let is_last = std::mem::take(&mut self.must_send_go_away);
             return is_last.then(|| Header::of_connection(Kind::GoAway, 0, NORMAL).encode().into());
         };
-        self.turns[usize::from(is_bulk)] = id;
+        let stream = self.streams.get_mut(&id)?;
+        self.last_sender[usize::from(is_bulk)] = id;
         let frame = stream.next_frame(id, self.is_crowded);
-        // Its writer has room again.
+        // The stream's queue has room again.
         wake(&mut stream.writer);
         if stream.is_done() {
             self.remove(id);
@@ -299,28 +318,30 @@ impl Core {
         Some(frame)
     }
 
-    /// Ends the connection after all that was written. Streams can still read what was received.
+    /// Closes the connection after all written data is sent. Streams can still read what was received.
     pub(super) fn close(&mut self) {
-        if !self.is_over {
-            self.farewell = true;
+        if !self.is_closed {
+            self.must_send_go_away = true;
             self.finish();
         }
     }
 
-    /// Ends the connection at once.
+    /// Closes the connection at once, and discards all that waits to be sent.
     pub(super) fn end(&mut self) {
         for stream in self.streams.values_mut() {
             stream.end_sending();
         }
         self.pong = None;
         self.has_ping = false;
-        self.farewell = false;
+        self.must_send_go_away = false;
         self.refused.clear();
         self.finish();
     }
 
+    /// Marks the connection as closed, forgets the streams that no caller holds and that have nothing to
+    /// send, and wakes the waiting readers, writers and openers.
     fn finish(&mut self) {
-        self.is_over = true;
+        self.is_closed = true;
         for id in std::mem::take(&mut self.arrivals) {
             self.streams.remove(&id);
         }
@@ -333,18 +354,23 @@ impl Core {
         wake(&mut self.opener);
     }
 
-    /// A stream that the peer opened. It belongs to the caller until [`Self::abandon`].
+    /// Polls for a stream that the peer has opened. The caller owns the stream until it calls
+    /// [`Self::abandon`].
     pub(super) fn poll_inbound(&mut self, cx: &Context<'_>) -> Poll<Result<u32, Error>> {
         match self.arrivals.pop_front() {
             Some(id) => Poll::Ready(Ok(id)),
-            None if self.is_over => Poll::Ready(Err(Error::Closed)),
+            None if self.is_closed => Poll::Ready(Err(Error::Closed)),
             None => wait(&mut self.acceptor, cx),
         }
     }
 
-    /// A new stream, when there is room for one more. The peer learns of it by its first frame. Likewise.
+    /// Opens a stream as soon as the limit allows. The peer learns of the stream with its first frame. The
+    /// caller owns the stream until it calls [`Self::abandon`].
     pub(super) fn poll_outbound(&mut self, cx: &Context<'_>) -> Poll<Result<u32, Error>> {
-        let Some(id) = self.next_id.filter(|_| !self.is_over) else { return Poll::Ready(Err(Error::Closed)) };
+        if self.is_closed {
+            return Poll::Ready(Err(Error::Closed));
+        }
+        let Some(id) = self.next_id else { return Poll::Ready(Err(Error::Closed)) };
         if self.streams.len() >= limits::YAMUX_STREAMS {
             return wait(&mut self.opener, cx);
         }
@@ -353,6 +379,7 @@ impl Core {
         Poll::Ready(Ok(id))
     }
 
+    /// Makes a stream bulk: it sends after the other streams, and its window may grow.
     pub(super) fn mark_bulk(&mut self, id: u32) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.demand.get_or_insert_default();
@@ -362,26 +389,30 @@ impl Core {
         }
     }
 
+    /// Whether any stream of this connection has ever been bulk.
     pub(super) fn has_had_bulk(&self) -> bool {
         self.round_trip != RoundTrip::Unneeded
     }
 
-    /// 0 bytes are the end of the stream, unless `buf` is empty.
+    /// Reads from a stream. A count of 0 means the end of the stream, unless `buf` is empty.
     pub(super) fn poll_read(&mut self, id: u32, cx: &Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
-        let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.beyond_usual()).sum());
-        let Some(stream) = self.streams.get_mut(&id).filter(|_| !buf.is_empty()) else {
+        if buf.is_empty() {
             return Poll::Ready(Ok(0));
-        };
+        }
+        let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
+        let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.excess_window()).sum());
+        let Some(stream) = self.streams.get_mut(&id) else { return Poll::Ready(Ok(0)) };
         let count = stream.read(buf);
         if count > 0 {
-            if let (true, Some(demand), RoundTrip::Known(round_trip), Some(now)) =
-                (bulk::IS_BUILT, &mut stream.demand, self.round_trip, self.received)
+            if bulk::IS_BUILT
+                && let Some(demand) = &mut stream.demand
+                && let RoundTrip::Known(round_trip) = self.round_trip
+                && let Some(now) = self.received
             {
                 demand.on_read(count, round_trip, now);
-                stream.grown = demand.window().min(room) as u32;
+                stream.bulk_window = demand.window().min(room) as u32;
             }
-            if stream.due(self.is_crowded) > 0 {
+            if stream.window_update(self.is_crowded) > 0 {
                 wake(&mut self.driver);
             }
             return Poll::Ready(Ok(count));
@@ -389,15 +420,15 @@ impl Core {
         match stream.receiving {
             Receiving::Ended => Poll::Ready(Ok(0)),
             Receiving::Discarded => Poll::Ready(Err(reset("the stream was not read in time"))),
-            Receiving::Open if self.is_over => Poll::Ready(Err(reset("the connection is closed"))),
+            Receiving::Open if self.is_closed => Poll::Ready(Err(reset("the connection is closed"))),
             Receiving::Open => wait(&mut stream.reader, cx),
         }
     }
 
     pub(super) fn poll_write(&mut self, id: u32, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let stream = self.streams.get_mut(&id).filter(|stream| stream.sending == Sending::Open);
-        let Some(stream) = stream.filter(|_| !self.is_over) else {
-            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        let stream = match self.streams.get_mut(&id) {
+            Some(stream) if stream.sending == Sending::Open && !self.is_closed => stream,
+            _ => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         };
         let count = stream.write(bytes, self.is_crowded);
         if count == 0 && !bytes.is_empty() {
@@ -407,7 +438,7 @@ impl Core {
         Poll::Ready(Ok(count))
     }
 
-    /// Ends the writing direction, after the written data.
+    /// Closes the writing direction of a stream, after the written data.
     pub(super) fn close_stream(&mut self, id: u32) {
         if let Some(stream) = self.streams.get_mut(&id)
             && stream.sending == Sending::Open
@@ -417,7 +448,7 @@ impl Core {
         }
     }
 
-    /// The user has dropped the stream.
+    /// Handles that the user has dropped the stream.
     pub(super) fn abandon(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.abandon();
@@ -428,7 +459,8 @@ impl Core {
         }
     }
 
-    /// Discards the unread data of the stream with most, and resets it. `false`: there is none.
+    /// Resets the stream that holds the most data, and discards that data. Returns `false` if no stream holds
+    /// any.
     pub(super) fn end_largest_stream(&mut self) -> bool {
         let largest = self.streams.iter_mut().max_by_key(|(_, stream)| stream.unread());
         let Some((id, stream)) = largest.filter(|(_, stream)| stream.unread() > 0) else { return false };

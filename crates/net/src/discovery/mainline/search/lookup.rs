@@ -1,28 +1,52 @@
-//! The walk towards a slot: which nodes it believes, what it does about silent ones, and whether it came near. Pure.
+//! The lookup stage of a [`Search`], which iteratively finds the nodes closest to a slot.
+//!
+//! It decides which nodes to trust, what to do about silent ones, and whether the lookup got near the slot. A
+//! *holder* is a node that can store values, and a *host* is a bootstrap node.
 
 use std::{net::SocketAddr, time::Instant};
 
-use super::{FARTHEST, Near, Search, Stage, State};
+use super::{Candidate, FARTHEST, Search, Stage, State};
 use crate::discovery::mainline::{
-    contacts::{Contacts, Prospect, Send},
+    contacts::{Contacts, Prospect, SendDatagram},
     krpc::{Answer, Query},
     limits,
     node_id::{self, Id},
 };
 
+/// Number of queries with which a lookup searches a wider area.
+const MAINLINE_WIDER: usize = 3;
+
+/// Number of closest answering nodes by which a lookup is judged. Closer nodes that stay silent are asked a
+/// second time.
+const MAINLINE_WITNESSES: usize = 3;
+
+/// How many fewer bits the last of the [`MAINLINE_WITNESSES`] may share with the slot than the eighth closest
+/// named node does. This allows for a DHT in which one node in twenty stores values.
+const MAINLINE_SLACK_BITS: u32 = 3;
+
+/// A node whose ID shares this many bits with a slot is assumed to have chosen it, and is ignored. Among 16
+/// million nodes, one slot in 256 has such a node by chance, and does without it.
+const MAINLINE_CHOSEN_BITS: u32 = 32;
+
+/// A node that answers with a changed ID that shares this many bits with the slot is treated as a crawler.
+/// One in 1,024 of the nodes that take a new ID comes this close by chance.
+const MAINLINE_CHANGED_BITS: u32 = 10;
+
 impl Search {
-    /// Begins a lookup at the holders so far, the closest known nodes and the hosts.
+    /// Starts a lookup from the current holders, the closest known nodes and the hosts.
     pub(in super::super) fn look_up(&mut self, contacts: &Contacts, now: Instant) {
         // A late answer has to be compared with the ID under which its node was named.
         self.near.retain(|near| near.token.is_some() || matches!(near.state, State::Asked(_)));
         self.begin(Stage::Lookup, now, &|_, _, _| true);
         self.near.retain(|near| near.state != State::Done);
-        self.near
-            .iter_mut()
-            .for_each(|near| (near.is_alive, near.is_probed, near.has_value) = (false, false, false));
+        for near in &mut self.near {
+            near.is_alive = false;
+            near.is_probed = false;
+            near.has_value = false;
+        }
         self.found = None;
         self.wider = None;
-        self.tries = self.tries + 1;
+        self.tries += 1;
         contacts.for_each_seed(now, &mut |id, addr| {
             if !contacts.hosts.contains(&addr) {
                 self.add(Some(id), addr, limits::MAINLINE_SEEDS);
@@ -33,15 +57,16 @@ impl Search {
         }
     }
 
-    /// Adds a node to a lookup, which keeps the `most` closest that it has yet to ask. A host has no `id`.
+    /// Adds a node to a running lookup, which keeps the `most` closest nodes that it has not asked yet. A
+    /// host has no `id`.
     pub(in super::super) fn add(&mut self, id: Option<Id>, addr: SocketAddr, most: usize) {
-        let is_chosen = id.is_some_and(|id| self.shared_bits(id) >= limits::MAINLINE_CHOSEN_BITS);
+        let is_chosen = id.is_some_and(|id| self.shared_bits(id) >= MAINLINE_CHOSEN_BITS);
         if self.stage != Stage::Lookup || is_chosen || self.near.iter().any(|near| near.addr == addr) {
             return;
         }
         let state = State::Due;
         let is_guide = id.is_none();
-        let near = Near {
+        let near = Candidate {
             distance: FARTHEST,
             addr,
             state,
@@ -63,26 +88,30 @@ impl Search {
         });
     }
 
-    /// Drops a node if it answers as a crawler does: under an ID beside whichever slot is asked for, and not the one under
-    /// which it was named. Returns whether it did. A crawler keeps no value, and names only its like.
+    /// Removes a node that answers like a crawler: with an ID next to the requested slot, instead of the ID
+    /// under which it was named. Returns whether the node was removed. A crawler stores no values, and names
+    /// only other crawlers.
     pub(in super::super) fn drop_crawler(&mut self, from: SocketAddr, id: Id) -> bool {
         let distance = node_id::distance(id, &self.target);
-        let has_moved = |near: &Near| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
-        let at = self
-            .near
-            .iter()
-            .position(has_moved)
-            .filter(|_| self.shared_bits(id) >= limits::MAINLINE_CHANGED_BITS);
-        at.map(|at| self.near.remove(at)).is_some()
+        let has_moved =
+            |near: &Candidate| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
+        if let Some(at) = self.near.iter().position(has_moved)
+            && self.shared_bits(id) >= MAINLINE_CHANGED_BITS
+        {
+            self.near.remove(at);
+            return true;
+        }
+        false
     }
 
-    /// Asks the closest nodes whose answers are late for nodes only. Some ignore a get, and yet lead further.
-    pub(super) fn probe(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+    /// Sends `find_node` to the closest nodes whose answers are late. Some nodes ignore a get, but still name
+    /// closer nodes.
+    pub(super) fn probe(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let mut alive = [0; 2];
         for near in &mut self.near {
             let closer = &mut alive[usize::from(near.addr.is_ipv6())];
             *closer += usize::from(near.is_alive);
-            if *closer < limits::MAINLINE_WITNESSES
+            if *closer < MAINLINE_WITNESSES
                 && !(near.is_alive || near.is_probed || near.is_guide)
                 && matches!(near.state, State::Asked(query) if contacts.prospect_of(query, now) == Prospect::Late)
                 && contacts.may_repeat(near.addr, now)
@@ -93,29 +122,32 @@ impl Search {
         }
     }
 
-    /// A node has answered another query than the one that this search waits for. Its get may just have been lost.
-    pub(super) fn on_sign_of_life(&mut self, from: SocketAddr, answer: &Answer<'_>) {
+    /// Handles an answer to a query other than the one that this search waits for. A probed node is asked
+    /// again, since its get may just have been lost.
+    pub(super) fn on_other_answer(&mut self, from: SocketAddr, answer: &Answer<'_>) {
         if let Some(near) = self.near.iter_mut().find(|near| near.addr == from)
             && !std::mem::replace(&mut near.is_alive, true)
             && near.is_probed
             && self.stage == Stage::Lookup
         {
-            (near.state, near.is_neighbour) = (State::Due, near.names_further(answer, &self.target));
+            near.state = State::Due;
+            near.is_neighbour = near.names_further(answer, &self.target);
         }
     }
 
-    /// Each node names the same closest nodes, which may be dead. The next closest are around IDs that differ from the target
-    /// in one bit, at the end of the prefix that the closest nodes share with it.
-    pub(super) fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+    /// Searches a wider area, since all nodes name the same closest nodes, which may be dead. The next
+    /// closest are found around IDs that differ from the target in one bit, at the end of the prefix that the
+    /// closest nodes share with it.
+    pub(super) fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let Some(edge) = self.near.iter().take(limits::MAINLINE_ENOUGH).next_back() else { return };
-        let mut bit = (node_id::shared_bits(&edge.distance) as usize).max(limits::MAINLINE_WIDER - 1);
-        for near in self.near.iter().cycle().take(self.near.len() * limits::MAINLINE_WIDER) {
+        let mut bit = (node_id::shared_bits(&edge.distance) as usize).max(MAINLINE_WIDER - 1);
+        for near in self.near.iter().cycle().take(self.near.len() * MAINLINE_WIDER) {
             if contacts.is_good(near.addr) && contacts.prospect(near.addr, now) == Prospect::Ready {
                 let mut around = self.target;
                 around[bit / 8] ^= 0x80 >> (bit % 8);
                 let wider = self.wider.get_or_insert_default();
                 wider.extend(contacts.ask(near.addr, &Query::FindNode(around), self.target, now, send));
-                if wider.len() == limits::MAINLINE_WIDER {
+                if wider.len() == MAINLINE_WIDER {
                     return;
                 }
                 bit = bit.saturating_sub(1);
@@ -123,9 +155,9 @@ impl Search {
         }
     }
 
-    /// Sends the value to the closest holders as they are found, since the last seconds of a lookup pass in waiting for dead
-    /// nodes. [`Stage::Store`] sends it again, with a greater `seq` if one has turned up.
-    pub(super) fn store_early(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+    /// Sends the value to the closest holders as they are found, since a lookup spends its last seconds
+    /// waiting for dead nodes. [`Stage::Store`] sends it again, with a greater `seq` if necessary.
+    pub(super) fn store_early(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let Some(put) = &mut self.put else { return };
         for near in self.near.iter_mut().filter(|near| near.token.is_some()).take(limits::MAINLINE_ENOUGH) {
             if let Some(token) = &near.token
@@ -156,11 +188,11 @@ impl Search {
                 if named <= limits::MAINLINE_CLOSEST {
                     edge = bits;
                     has_arrived = has_arrived || near.is_alive && near.is_neighbour;
-                } else if near.is_alive && (!has_arrived || bits + limits::MAINLINE_SLACK_BITS < edge) {
+                } else if near.is_alive && (!has_arrived || bits + MAINLINE_SLACK_BITS < edge) {
                     return false;
                 }
                 holders += usize::from(near.is_alive && near.token.is_some());
-                if holders == limits::MAINLINE_WITNESSES {
+                if holders == MAINLINE_WITNESSES {
                     break;
                 }
             }
@@ -168,10 +200,15 @@ impl Search {
         })
     }
 
-    /// Notes how a lookup has ended. If it stayed far from the slot, the next one asks the silent nodes again.
-    pub(super) fn judge(&mut self, is_far: bool, contacts: &mut Contacts) {
+    /// Records the result of a lookup. If it stayed far from the slot, the next one asks the silent nodes
+    /// again.
+    pub(super) fn finish_lookup(&mut self, is_far: bool, contacts: &mut Contacts) {
         self.far_lookups = if is_far { self.far_lookups.saturating_add(1) } else { 0 };
-        self.near.iter().filter(|near| is_far && !near.is_alive).for_each(|near| contacts.pardon(near.addr));
+        if is_far {
+            for near in self.near.iter().filter(|near| !near.is_alive) {
+                contacts.clear_back_off(near.addr);
+            }
+        }
     }
 
     fn shared_bits(&self, id: Id) -> u32 {

@@ -1,4 +1,4 @@
-//! The peers of received announcements: limited in number, and removed when they expire.
+//! The cache of peers learnt from mDNS announcements. It is limited in size, and its records expire.
 
 use std::{
     net::IpAddr,
@@ -193,7 +193,9 @@ impl LanPeer {
     /// If the list is full, removes the address that expires first.
     fn make_space(&mut self) {
         let first = self.addrs.iter().enumerate().min_by_key(|(_, record)| record.expires).map(|(at, _)| at);
-        if let Some(first) = first.filter(|_| self.addrs.len() >= limits::MDNS_PEER_ADDRESSES) {
+        if let Some(first) = first
+            && self.addrs.len() >= limits::MDNS_PEER_ADDRESSES
+        {
             self.addrs.swap_remove(first);
         }
     }

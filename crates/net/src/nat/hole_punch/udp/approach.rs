@@ -1,15 +1,21 @@
-//! Punching without a relay, and so without an agreed moment.
+//! Hole punching without a relay, called an *approach*. The peers have learnt each other's NATs in another
+//! way, such as through the mainline DHT, so they cannot agree on a moment to dial. Instead, the caller first
+//! only opens its NAT ([`Stage::Open`]), and each peer dials once it knows that the other's NAT is open
+//! ([`Stage::Go`]).
 //!
 //! ```text
 //!   caller  Open: openers ─▶ ╳                         Go: dials ──────▶
 //!   callee                      ◀────── Go: dials
 //! ```
-//! A Linux gateway with nothing but `masquerade` takes a packet that nobody asked for as its own. For the next 30 s,
-//! packets from the home to that sender leave from another port. So nothing may arrive at a gateway before its home has
-//! sent: an *opener* has a TTL that passes this node's NATs, and ends before the peer's.
+//! A Linux gateway with only a `masquerade` rule records an unsolicited packet as a connection to itself. For
+//! the next 30 s, packets from the home to that sender leave from a different port. So nothing may arrive at
+//! a gateway before its home has sent a packet. An *opener* is a packet whose TTL lets it pass this node's
+//! NATs, but expires before the peer's.
 //!
-//! A TTL of 2 passes one NAT. Whether a greater one is safe, a *scout* finds out: a packet from another port, whose
-//! arrival costs nothing. A gateway that takes it as its own answers that the port is closed.
+//! A TTL of 2 passes one NAT. A *scout* tests whether a higher TTL is safe. It is sent from another port, so
+//! its arrival does no harm, and a gateway that it reaches responds that the port is closed.
+//!
+//! If one NAT uses a new port for each destination, the peers also *guess* ports; see the module `guess`.
 
 mod guess;
 #[cfg(test)]
@@ -17,7 +23,7 @@ mod tests;
 
 use std::{
     net::{SocketAddr, UdpSocket},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libp2p::{
@@ -34,82 +40,124 @@ use crate::{
     transport::egress::UplinkTable,
 };
 
-/// A peer to punch a path to. Its addresses have been checked against scope and hearsay.
+/// Maximum number of simultaneous approaches. Each holds a socket for a second. A further one evicts the
+/// oldest.
+const APPROACHES: usize = 16;
+
+/// Duration of a tick, the unit of an approach's schedule. Longer than a round trip to a gateway within
+/// [`APPROACH_HOPS`].
+const APPROACH_TICK: Duration = Duration::from_millis(500);
+
+/// Maximum TTL of an opener. Enough to pass the NATs of a container, a home and a carrier.
+const APPROACH_HOPS: u8 = 4;
+
+/// Number of ticks for which the NAT is kept open for a peer that has not responded yet.
+const APPROACH_OPEN: u32 = 120;
+
+/// Number of ticks between openers. Some NATs keep an unanswered mapping for only 10 s.
+const APPROACH_REOPEN: u32 = 10;
+
+/// Number of ticks during which a peer is dialled, and a guess may start, once the peer's NAT is open.
+const APPROACH_GO: u32 = 40;
+
+/// Number of ticks between dials. QUIC retransmits its packets for this long.
+const APPROACH_REDIAL: u32 = 20;
+
+/// Number of ticks for which a guess waits for this node's own dial, which would make the guess unnecessary.
+const APPROACH_OWN_DIAL: u32 = 4;
+
+/// Number of ticks for which a guess waits for the caller's dial. The caller has yet to learn that it may
+/// dial.
+const APPROACH_CALLERS_DIAL: u32 = 20;
+
+/// Number of ticks after the first dial at which an approach is abandoned.
+const APPROACH_END: u32 = 100;
+
+/// A request to punch a path to a peer. The caller must have checked that the addresses are credible and may
+/// be dialled.
 #[derive(Clone, Copy)]
 pub struct Approach {
     pub peer: PeerId,
     /// This node's NAT, as the peer knows it.
     pub own: Option<Nat>,
+    /// The peer's IPv4 NAT.
     pub other: Option<Nat>,
-    /// The peer's QUIC socket behind a firewall.
+    /// The peer's IPv6 QUIC address, which may be behind a firewall.
     pub ipv6: Option<SocketAddr>,
-    /// The same at both ends.
+    /// Identifies the packets of a guess. Both peers must use the same token.
     pub token: PunchToken,
-    /// Whether the peer is trusted to name an address for thousands of probes.
+    /// Whether the peer is trusted enough to send thousands of probes to the address that it states.
     pub may_guess: bool,
     pub stage: Stage,
 }
 
-/// What is known of the peer's NAT.
+/// Whether the peer's NAT is ready for this node's packets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// Nothing: no packet may arrive there.
+    /// The peer's NAT may still be closed. This node only opens its own, and no packet may reach the peer's.
     Open,
-    /// It is open towards this node.
+    /// The peer's NAT is open towards this node, so this node may dial.
     Go,
 }
 
-/// The approaches under way, the oldest first, and those that succeeded a moment ago.
+/// The approaches in progress, oldest first, and those that succeeded a moment ago.
 #[derive(Default)]
 pub struct Approaches(Vec<Attempt>);
 
+/// The state of one approach.
 struct Attempt {
     approach: Approach,
     schedule: Schedule,
     /// The next tick.
     due: Instant,
-    /// The TTL of openers.
+    /// The TTL of openers, or 0 before the first tick.
     hops: u8,
-    /// The socket of a scout that is on its way, with a TTL of one more.
+    /// The socket of the scout in flight, whose TTL is `hops + 1`.
     scout: Option<UdpSocket>,
-    /// A guess has begun. Dropping this ends it.
+    /// The handle of the guess, once one has started. Dropping it cancels the guess.
     guess: Option<async_channel::Sender<()>>,
 }
 
-/// What is to be done at which tick. Pure.
+/// Decides what an approach does at each tick. It does no I/O.
 #[derive(Default)]
 struct Schedule {
-    /// Ticks for which the NAT is still kept open.
-    open: u32,
+    /// Remaining ticks for which this node's NAT is kept open.
+    open_ticks: u32,
     /// Ticks since [`Stage::Go`].
     go: Option<u32>,
-    /// There was an [`Stage::Open`], so the peer had its `Go` first.
+    /// Whether this node went through [`Stage::Open`], which means that the peer reached `Go` first.
     is_caller: bool,
-    /// The peer is connected. What it still sends, and a late `Go`, belong to this approach.
-    is_met: bool,
+    /// Whether the peer is connected. The approach is kept for a while, so that a late `Go` does not start a
+    /// new one.
+    is_connected: bool,
 }
 
-/// The work of one tick.
+/// The actions that are due at one tick.
 #[derive(Default)]
-struct Steps {
+struct TickActions {
+    /// Send openers.
     opens: bool,
+    /// Dial the peer.
     dials: bool,
+    /// Start a guess, if one is allowed.
     guesses: bool,
+    /// The approach has timed out.
     has_missed: bool,
 }
 
 impl Traversal {
-    /// STUN's verdict on the NAT of IPv4.
+    /// Returns this node's IPv4 NAT, if STUN has classified it.
     pub fn nat(&self) -> Option<Nat> {
         self.hole_punch.udp.nat
     }
 
-    /// Begins an approach, or takes it to its next stage. The next [`Self::poll_approaches`] sends the first packets.
+    /// Starts an approach, or advances it to its next stage. The next [`Self::poll_approaches`] sends the
+    /// first packets.
     pub fn approach(&mut self, approach: Approach, now: Instant) {
         self.approaches.add(approach, now);
     }
 
-    /// Does what is due.
+    /// Runs the ticks that are due, and removes finished approaches.
     pub fn poll_approaches(
         &mut self,
         now: Instant,
@@ -118,10 +166,10 @@ impl Traversal {
     ) {
         self.approaches.0.retain_mut(|attempt| {
             if attempt.due <= now {
-                attempt.due = now + limits::APPROACH_TICK;
+                attempt.due = now + APPROACH_TICK;
                 attempt.tick(&mut self.hole_punch.udp, now, metrics, actions);
             }
-            attempt.schedule.open > 0 || attempt.schedule.go.is_some()
+            attempt.schedule.open_ticks > 0 || attempt.schedule.go.is_some()
         });
     }
 }
@@ -131,26 +179,34 @@ impl Approaches {
         self.0.iter().map(|attempt| attempt.due).min()
     }
 
-    /// There is a connection, which ends an approach unless it is relayed. Returns whether it took a punched path.
+    /// Handles a new connection, which completes the approach to `peer` unless it is relayed. Returns whether
+    /// the connection uses a punched path.
     pub fn on_connected(&mut self, peer: PeerId, addr: &Multiaddr, metrics: &mut impl PunchCounter) -> bool {
-        let attempt = self.0.iter_mut().find(|attempt| attempt.approach.peer == peer);
-        let Some(attempt) = attempt.filter(|_| !scope::is_circuit(addr)) else { return false };
-        let is_there = |to: SocketAddr| scope::ip_of(addr) == Some(to.ip());
-        let is_punched = scope::is_quic(addr) && attempt.approach.targets().any(is_there);
-        // A guess counts itself.
-        if attempt.guess.take().is_none() && is_punched && !attempt.schedule.is_met {
+        if scope::is_circuit(addr) {
+            return false;
+        }
+        let Some(attempt) = self.0.iter_mut().find(|attempt| attempt.approach.peer == peer) else {
+            return false;
+        };
+        let is_target = |to: SocketAddr| scope::ip_of(addr) == Some(to.ip());
+        let is_punched = scope::is_quic(addr) && attempt.approach.targets().any(is_target);
+        // A guess records its own outcome in the metrics.
+        let was_guessing = attempt.guess.take().is_some();
+        if !was_guessing && is_punched && !attempt.schedule.is_connected {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
         }
-        attempt.schedule = Schedule { go: Some(limits::APPROACH_GO), is_met: true, ..Schedule::default() };
+        attempt.schedule = Schedule { go: Some(APPROACH_GO), is_connected: true, ..Schedule::default() };
         is_punched
     }
 
     pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
-        self.0.retain(|attempt| !(attempt.schedule.is_met && attempt.approach.peer == *peer));
+        self.0.retain(|attempt| !(attempt.schedule.is_connected && attempt.approach.peer == *peer));
     }
 
+    /// Adds an approach, or updates the existing one for the same peer.
     fn add(&mut self, mut approach: Approach, now: Instant) {
-        // Each packet to a new destination has taken a port since the latest one was seen, so none can be predicted.
+        // Treat sequential NATs as random: each packet to a new destination has taken a port since the last
+        // observation, so prediction would fail.
         for nat in [&mut approach.own, &mut approach.other].into_iter().flatten() {
             if let Nat::Sequential { last, .. } = *nat {
                 *nat = Nat::Random { ip: *last.ip() };
@@ -163,7 +219,8 @@ impl Approaches {
                 attempt.approach = approach;
                 return attempt.schedule.enter(approach.stage);
             }
-            // A member may also ring as a stranger does, and that card may have lost its addresses as hearsay.
+            // An untrusted request does not replace a trusted one. A trusted peer may also call in the way
+            // that strangers do, and the addresses of such a call may have been dropped as unverified.
             if attempt.approach.may_guess && !approach.may_guess {
                 return;
             }
@@ -172,7 +229,7 @@ impl Approaches {
         if approach.targets().next().is_none() {
             return;
         }
-        if self.0.len() >= limits::APPROACHES {
+        if self.0.len() >= APPROACHES {
             self.0.remove(0);
         }
         let mut schedule = Schedule::default();
@@ -182,11 +239,11 @@ impl Approaches {
 }
 
 impl Approach {
-    /// Where openers go: nowhere if both NATs have random ports.
+    /// Returns the destinations of openers and dials. There is none for IPv4 if both NATs have random ports.
     fn targets(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         let ipv4 = match self.other {
             Some(Nat::EndpointIndependent { addr, .. }) => Some(addr.into()),
-            // Any port opens a filter that looks at addresses only.
+            // Any port will do to open a filter that checks only IP addresses.
             Some(other) if Nat::can_punch(self.own, self.other) != Some(false) => {
                 Some((other.ip(), PUNCH_LEAST_PORT).into())
             }
@@ -195,13 +252,14 @@ impl Approach {
         [ipv4, self.ipv6].into_iter().flatten()
     }
 
-    /// Whether the peer's port of IPv4 is unknown.
-    fn is_hidden(&self) -> bool {
+    /// Whether the peer's external IPv4 port is unknown.
+    fn is_port_unknown(&self) -> bool {
         !matches!(self.other, Some(Nat::EndpointIndependent { .. }))
     }
 }
 
 impl Attempt {
+    /// Sends the openers, and starts the dials and the guess, that are due at this tick.
     fn tick(
         &mut self,
         udp: &mut UdpPunch,
@@ -210,15 +268,16 @@ impl Attempt {
         actions: &mut Vec<Action>,
     ) {
         let Approach { peer, may_guess, .. } = self.approach;
-        let steps = self.schedule.tick(self.approach.is_hidden());
-        let goes_further = self.scout(&udp.uplinks);
+        let steps = self.schedule.tick(self.approach.is_port_unknown());
+        let has_raised_ttl = self.scout(&udp.uplinks);
         let mut addrs = Vec::new();
         for to in self.approach.targets() {
-            if steps.opens || goes_further {
+            if steps.opens || has_raised_ttl {
                 udp.send_opener(to, self.hops);
             }
-            if steps.dials && to.is_ipv4() && self.approach.is_hidden() {
-                // A filter may be further away than openers go.
+            if steps.dials && to.is_ipv4() && self.approach.is_port_unknown() {
+                // The port is unknown, so send an opener with a full TTL: a filter may be beyond the reach of
+                // the others.
                 udp.send_opener(to, u8::MAX);
             } else if steps.dials {
                 addrs.push(quic_addr(to));
@@ -240,7 +299,8 @@ impl Attempt {
         }
     }
 
-    /// Raises the TTL to that of a scout that no gateway has refused, and sends the next one. Returns whether it rose.
+    /// Raises the openers' TTL to that of the last scout, if no gateway rejected it, and sends the next
+    /// scout. Returns whether the TTL was raised.
     fn scout(&mut self, uplinks: &UplinkTable) -> bool {
         if self.hops == 0 {
             self.hops = limits::OPENER_HOPS;
@@ -254,12 +314,15 @@ impl Attempt {
             self.scout = None;
             return false;
         }
-        // Twice, since a lost scout looks like a free way.
-        self.scout = self.scout.take().filter(|scout| {
-            self.hops < limits::APPROACH_HOPS
+        // Send the scout twice, since a lost one would wrongly suggest that the TTL is safe.
+        if let Some(scout) = &self.scout {
+            let is_sent = self.hops < APPROACH_HOPS
                 && scout.set_ttl(u32::from(self.hops) + 1).is_ok()
-                && (0..2).all(|_| scout.send(&[0]).is_ok())
-        });
+                && (0..2).all(|_| scout.send(&[0]).is_ok());
+            if !is_sent {
+                self.scout = None;
+            }
+        }
         true
     }
 }
@@ -267,43 +330,46 @@ impl Attempt {
 impl UdpPunch {
     fn send_opener(&self, to: SocketAddr, hops: u8) {
         if let Some(openers) = &self.openers {
-            // This node may lack the IP family.
+            // Sending fails if this node lacks the IP family.
             let _ = openers.send_opener(to, hops);
         }
     }
 }
 
 impl Schedule {
+    /// Enters a stage. Repeating `Open` extends it; repeating `Go` has no effect while dials are still being
+    /// made.
     fn enter(&mut self, stage: Stage) {
         match stage {
-            _ if self.is_met => {}
-            // An opener that is due stays so, however often this comes.
+            _ if self.is_connected => {}
+            // The remainder keeps the timing of the next opener, however often this stage is repeated.
             Stage::Open => {
-                self.open = limits::APPROACH_OPEN + self.open % limits::APPROACH_REOPEN;
+                self.open_ticks = APPROACH_OPEN + self.open_ticks % APPROACH_REOPEN;
                 self.is_caller = true;
             }
-            Stage::Go if self.go.is_some_and(|ticks| ticks < limits::APPROACH_GO) => {}
-            // If the dials fail, only silence lets both gateways forget a port that was given away.
-            Stage::Go => (self.open, self.go) = (limits::APPROACH_GO, Some(0)),
+            Stage::Go if self.go.is_some_and(|ticks| ticks < APPROACH_GO) => {}
+            // Stop the openers when the dials stop. If the dials fail, only silence lets both gateways forget
+            // an occupied port.
+            Stage::Go => {
+                self.open_ticks = APPROACH_GO;
+                self.go = Some(0);
+            }
         }
     }
 
-    /// `is_hidden`: only the peer can dial.
-    fn tick(&mut self, is_hidden: bool) -> Steps {
-        let opens = self.open > 0 && self.open.is_multiple_of(limits::APPROACH_REOPEN);
-        self.open = self.open.saturating_sub(1);
-        let Some(ticks) = self.go else { return Steps { opens, ..Steps::default() } };
-        self.go = (ticks < limits::APPROACH_END).then_some(ticks + 1);
-        let wait = if is_hidden && !self.is_caller {
-            limits::APPROACH_CALLERS_DIAL
-        } else {
-            limits::APPROACH_OWN_DIAL
-        };
-        Steps {
+    /// Advances by one tick, and returns the actions that are due. If the peer's port is unknown, only the
+    /// peer can dial.
+    fn tick(&mut self, is_port_unknown: bool) -> TickActions {
+        let opens = self.open_ticks > 0 && self.open_ticks.is_multiple_of(APPROACH_REOPEN);
+        self.open_ticks = self.open_ticks.saturating_sub(1);
+        let Some(ticks) = self.go else { return TickActions { opens, ..TickActions::default() } };
+        self.go = (ticks < APPROACH_END).then_some(ticks + 1);
+        let wait = if is_port_unknown && !self.is_caller { APPROACH_CALLERS_DIAL } else { APPROACH_OWN_DIAL };
+        TickActions {
             opens,
-            dials: ticks < limits::APPROACH_GO && ticks.is_multiple_of(limits::APPROACH_REDIAL),
-            guesses: (wait..limits::APPROACH_GO).contains(&ticks),
-            has_missed: self.go.is_none() && !self.is_met,
+            dials: ticks < APPROACH_GO && ticks.is_multiple_of(APPROACH_REDIAL),
+            guesses: (wait..APPROACH_GO).contains(&ticks),
+            has_missed: self.go.is_none() && !self.is_connected,
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Handles signs that the gateway has lost mappings before their time. A sign only causes a renewal.
+//! The part of [`GatewayCore`] that handles signs that the gateway has lost mappings early. The signs are
+//! unreliable, so they only cause a renewal.
 
 use std::time::{Duration, Instant};
 
@@ -9,8 +10,8 @@ use crate::nat::{
 };
 
 impl GatewayCore {
-    /// A multicast packet from the gateway, which may announce a restart. Any host can forge it, so it only causes a
-    /// renewal, and not too often.
+    /// Handles a multicast packet from the gateway, which may announce a restart. Any host can forge such a
+    /// packet, so it only causes a rate-limited renewal.
     pub(in super::super) fn handle_announcement(&mut self, bytes: &[u8], now: Instant) {
         let epoch = match (pcp::decode(bytes), natpmp::decode(bytes)) {
             (Some(pcp::Reply::Announced { epoch }), _) | (_, Some(natpmp::Reply::Address { epoch, .. })) => {
@@ -19,8 +20,8 @@ impl GatewayCore {
             _ => return,
         };
         let soon = 2 * limits::PORTMAP_ANNOUNCED;
-        let is_news = self.resume.is_some() || !self.epoch.fits(epoch, now);
-        if self.announced.is_some_and(|at| now < at + soon) || !is_news {
+        let suggests_restart = self.resume.is_some() || !self.epoch.is_consistent(epoch, now);
+        if self.announced.is_some_and(|at| now < at + soon) || !suggests_restart {
             return;
         }
         self.announced = Some(now);
@@ -31,31 +32,34 @@ impl GatewayCore {
         self.renew_all(now + wait, None);
     }
 
-    /// Renews all mappings. Other hosts can cause doubts, so these renewals are further and further apart.
-    pub(in super::super) fn handle_doubt(&mut self, doubt: Suspicion, now: Instant) {
-        match doubt {
+    /// Schedules a renewal of all mappings. Other hosts can cause suspicions, so these renewals back off.
+    pub(in super::super) fn handle_suspicion(&mut self, suspicion: Suspicion, now: Instant) {
+        match suspicion {
             Suspicion::Unreached(ip) if Some(ip) != self.report.external => return,
-            Suspicion::Unreached(_) => self.on_swept(),
+            Suspicion::Unreached(_) => self.on_lost_early(),
             Suspicion::Relayed | Suspicion::Restarted => {}
         }
         // Relayed peers are common, and must not delay the reaction to better evidence.
-        let spacing = if doubt == Suspicion::Relayed { &mut self.relayed } else { &mut self.restarts };
-        let at = spacing.reaction_to(now);
+        let spacing = if suspicion == Suspicion::Relayed { &mut self.relayed } else { &mut self.restarts };
+        let at = spacing.schedule(now);
         self.renew_all(at, None);
     }
 
-    /// A mapping has ended before its time, and may do so again.
-    pub(super) fn on_swept(&mut self) {
+    /// Shortens the renewal interval of all mappings, because the gateway has dropped one early and may do so
+    /// again.
+    pub(super) fn on_lost_early(&mut self) {
         self.report.ends_early = true;
         for mapping in &mut self.mappings {
-            mapping.trust = limits::PORTMAP_SWEPT;
+            mapping.renewal_limit = limits::PORTMAP_SWEPT;
         }
     }
 
-    /// The longest time until the next renewal of a mapping. It grows by an eighth with each one.
-    pub(super) fn extend_trust(&mut self, index: usize) -> Duration {
-        let trust = self.mappings[index].trust;
-        self.mappings[index].trust = (trust + trust / 8).min(limits::PORTMAP_LEASE_MAX);
-        trust
+    /// Returns the maximum time until a mapping's next renewal, and lengthens it by an eighth for the one
+    /// after.
+    pub(super) fn next_renewal_limit(&mut self, index: usize) -> Duration {
+        let renewal_limit = self.mappings[index].renewal_limit;
+        self.mappings[index].renewal_limit =
+            (renewal_limit + renewal_limit / 8).min(limits::PORTMAP_LEASE_MAX);
+        renewal_limit
     }
 }

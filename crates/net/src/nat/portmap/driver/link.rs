@@ -1,4 +1,5 @@
-//! The sockets for one gateway.
+//! The I/O for one gateway: executes the actions of a [`GatewayCore`], and feeds it the gateway's responses,
+//! its multicast announcements and the results of UPnP jobs.
 
 use std::{
     io,
@@ -18,22 +19,26 @@ use super::super::{
 };
 use crate::{nat::limits, transport::readiness::Polled};
 
+/// A [`GatewayCore`] with its sockets and its running UPnP job.
 pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,
-    /// Connected to the gateway.
+    /// The socket for PCP and NAT-PMP, connected to the gateway.
     socket: Receiver,
-    /// The socket for announcements of a restart. `None`: another program uses the port exclusively.
+    /// The socket for announcements of a restart. `None` if it failed, for example because another program
+    /// uses the port exclusively.
     announcements: Option<Receiver>,
     gateway: IpAddr,
     /// The socket for the gateway's SSDP notifications, once UPnP has worked.
     notifications: Option<Receiver>,
-    presence: upnp::Presence,
+    last_notifications: upnp::LastNotifications,
     /// The network in which to search for UPnP.
     network: upnp::Network,
+    /// The UPnP service that was found, while no job is using it.
     service: Option<upnp::Service>,
     job: Option<BoxFuture<'static, JobResult>>,
 }
 
+/// The UPnP service to use for the next job, and the outcome of this one.
 type JobResult = (Option<upnp::Service>, Result<upnp::Done, upnp::Failure>);
 
 impl GatewayLink {
@@ -64,7 +69,7 @@ impl GatewayLink {
             announcements,
             gateway: gateway.ip(),
             notifications: None,
-            presence: upnp::Presence::default(),
+            last_notifications: upnp::LastNotifications::default(),
             network,
             service: None,
             job: None,
@@ -91,7 +96,7 @@ impl GatewayLink {
         events
     }
 
-    /// Ready when the core has handled an input.
+    /// Passes one input to the core. Ready if there was one.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut buffer = [0; limits::PORTMAP_DATAGRAM_BYTES];
         if let Some(job) = &mut self.job
@@ -122,8 +127,8 @@ impl GatewayLink {
             return Poll::Ready(());
         }
         if let Some(datagram) = receive(&mut self.notifications, cx, &mut buffer) {
-            if self.presence.is_news(datagram) {
-                self.core.handle_doubt(Suspicion::Restarted, Instant::now());
+            if self.last_notifications.suggests_restart(datagram) {
+                self.core.handle_suspicion(Suspicion::Restarted, Instant::now());
             }
             return Poll::Ready(());
         }
@@ -131,8 +136,8 @@ impl GatewayLink {
     }
 }
 
-/// A socket for what the gateway sends to a multicast group. Several programs on this machine may have one (RFC 6886,
-/// section 3.2.1).
+/// Opens a socket that receives what the gateway sends to a multicast group. Several programs on this machine
+/// may have one (RFC 6886, section 3.2.1).
 fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
     let open = || {
         let socket = Socket::new(Domain::for_address(group), Type::DGRAM, None)?;
@@ -152,22 +157,24 @@ fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
     open().inspect_err(log_failure).ok()
 }
 
-/// The next datagram of a subscription, which ends with its first error.
+/// Returns the next datagram of a subscription, if one is ready. An error closes the subscription.
 fn receive<'a>(from: &mut Option<Receiver>, cx: &mut Context<'_>, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
     let Poll::Ready(result) = from.as_mut()?.poll(cx, buffer) else { return None };
-    let (len, _) = result
-        .inspect_err(|error| {
-            log_failure(error);
+    match result {
+        Ok((len, _)) => Some(&buffer[..len]),
+        Err(error) => {
+            log_failure(&error);
             *from = None;
-        })
-        .ok()?;
-    Some(&buffer[..len])
+            None
+        }
+    }
 }
 
 fn log_failure(error: &io::Error) {
     logs::debug!("cannot receive the gateway's announcements: {error}");
 }
 
+/// A UDP socket that can be polled for datagrams.
 struct Receiver(Polled<UdpSocket>);
 
 impl Receiver {

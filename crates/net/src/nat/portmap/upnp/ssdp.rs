@@ -1,10 +1,11 @@
-//! The search for the gateway's descriptions (UPnP Device Architecture 1.1, section 1.3).
+//! SSDP, the discovery protocol of UPnP: searches for the URLs of the gateway's device descriptions (UPnP
+//! Device Architecture 1.1, section 1.3), and detects restarts from its notifications.
 
 use std::{
     collections::VecDeque,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_io::Async;
@@ -29,21 +30,28 @@ const TARGETS: [&str; 7] = [
     "ssdp:all",
 ];
 
-/// The number of types in the first search. All devices respond to the others, so these are left to the second one.
+/// Number of leading [`TARGETS`] that only gateways have. The first search uses just these, since all devices
+/// respond to the others.
 const SPECIFIC: usize = 5;
 
-/// A search under way. Its results are the addresses of the gateway's descriptions, of which most have no service that
-/// maps ports: the gateway may be a printer server, too.
+/// Extra wait for a search without responses, if an earlier search had none either. Devices that ignore `MX`
+/// may wait up to 5 s.
+const UPNP_SEARCH_LATE: Duration = Duration::from_secs(5);
+
+/// A search in progress. It yields the URLs of the gateway's descriptions. Most of them have no service that
+/// maps ports: the gateway may be a print server, too.
 pub(super) struct Search {
     network: Network,
     socket: Async<UdpSocket>,
-    /// Searches sent.
+    /// Number of search rounds so far.
     sent: usize,
-    /// When to send the next one, or to end.
+    /// When to start the next round, or to finish.
     due: Instant,
+    /// Number of datagrams read.
     received: usize,
-    /// Descriptions that were found, and those of them that were not returned yet.
+    /// All descriptions that were found.
     found: Vec<Url>,
+    /// The descriptions that have not been returned yet.
     queue: VecDeque<Url>,
 }
 
@@ -62,7 +70,7 @@ impl Search {
         Ok(Self { network, socket, sent: 0, due: Instant::now(), received: 0, found, queue })
     }
 
-    /// The next description; `None` at the end of the search.
+    /// Waits for the URL of the next description. Returns `None` at the end of the search.
     pub(super) async fn next(&mut self) -> io::Result<Option<Url>> {
         loop {
             self.receive()?;
@@ -82,11 +90,11 @@ impl Search {
             let (targets, wait) = match self.sent {
                 0 => (&TARGETS[..SPECIFIC], limits::UPNP_SEARCH_AGAIN),
                 1 => (&TARGETS[..], limits::UPNP_SEARCH - limits::UPNP_SEARCH_AGAIN),
-                2 if self.network.is_slow && self.found.is_empty() => (&[][..], limits::UPNP_SEARCH_LATE),
+                2 if self.network.is_slow && self.found.is_empty() => (&[][..], UPNP_SEARCH_LATE),
                 _ => return Ok(None),
             };
             self.send(targets).await;
-            self.sent = self.sent + 1;
+            self.sent += 1;
             self.due = now + wait;
         }
     }
@@ -127,16 +135,19 @@ impl Search {
         Ok(())
     }
 
-    /// A gateway with two addresses may respond from the other one. Such a response only names a port and a path to try at
-    /// the gateway, without a query, and cannot crowd out those from the gateway's known address.
+    /// Queues the description that a response points to.
+    ///
+    /// A gateway with two addresses may respond from the other one. Such a response only provides a port and
+    /// a path to try at the gateway, must have no query, and cannot crowd out responses from the gateway's
+    /// known address.
     fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
         let Some(location) = location(datagram) else { return };
-        let most = match from == self.network.gateway.ip() {
-            true => limits::UPNP_LOCATIONS,
-            false if gateway_type(datagram, "ST").is_some() && !location.contains('?') => {
-                limits::UPNP_OTHER_LOCATIONS
-            }
-            false => return,
+        let most = if from == self.network.gateway.ip() {
+            limits::UPNP_LOCATIONS
+        } else if gateway_type(datagram, "ST").is_some() && !location.contains('?') {
+            limits::UPNP_OTHER_LOCATIONS
+        } else {
+            return;
         };
         let Some(url) = Url::on(self.network.own, self.network.gateway, &location) else {
             return logs::debug!("ignored the description of {from} at {location:?}");
@@ -148,14 +159,14 @@ impl Search {
     }
 }
 
-/// The location and the boot ID in the gateway's latest notification of each type (section 1.2). Pure.
+/// The location and the boot ID from the gateway's latest notification of each type (section 1.2).
 #[derive(Default)]
-pub(in super::super) struct Presence([[Option<String>; 2]; SPECIFIC]);
+pub(in super::super) struct LastNotifications([[Option<String>; 2]; SPECIFIC]);
 
-impl Presence {
-    /// Whether a notification suggests a restart: it is the first one, follows a goodbye, or differs from the known ones.
-    /// A gateway may have a description for each version.
-    pub(in super::super) fn is_news(&mut self, datagram: &[u8]) -> bool {
+impl LastNotifications {
+    /// Records a notification, and returns whether it suggests a restart: it is the first one, follows a
+    /// goodbye, or differs from all known ones. A gateway may have a description for each version.
+    pub(in super::super) fn suggests_restart(&mut self, datagram: &[u8]) -> bool {
         let Some(kind) = gateway_type(datagram, "NT") else { return false };
         let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
         // A goodbye has no location.
@@ -163,21 +174,21 @@ impl Presence {
             *self = Self::default();
             return false;
         }
-        let is_news = !self.0.contains(&latest);
+        let suggests_restart = !self.0.contains(&latest);
         self.0[kind] = latest;
-        is_news
+        suggests_restart
     }
 }
 
-/// The place in [`TARGETS`] of a field's type, if only gateways have it.
+/// Returns the index in [`TARGETS`] of the type in a header field, if it is a type that only gateways have.
 fn gateway_type(datagram: &[u8], field: &str) -> Option<usize> {
     let kind = head::field(datagram, field)?;
     TARGETS[..SPECIFIC].iter().position(|target| *target == kind)
 }
 
-/// The `LOCATION` in a response to a search.
+/// Returns the `LOCATION` of a successful response to a search.
 fn location(datagram: &[u8]) -> Option<String> {
-    (head::status(datagram)? == 200).then(|| head::field(datagram, "Location"))?
+    if head::status(datagram)? == 200 { head::field(datagram, "Location") } else { None }
 }
 
 #[cfg(test)]
@@ -200,8 +211,8 @@ mod tests {
 
     #[test]
     fn only_a_changed_notification_of_a_gateway_is_news() {
-        let mut presence = Presence::default();
-        for (kind, fields, is_news) in [
+        let mut last_notifications = LastNotifications::default();
+        for (kind, fields, suggests_restart) in [
             (TARGETS[0], "LOCATION: a", true),
             (TARGETS[2], "LOCATION: a", false),
             ("urn:x:Print:1", "LOCATION: b", false),
@@ -214,7 +225,11 @@ mod tests {
             (TARGETS[1], "LOCATION: c", false),
         ] {
             let datagram = format!("NOTIFY * HTTP/1.1\r\nNT: {kind}\r\n{fields}\r\n\r\n");
-            assert_eq!(presence.is_news(datagram.as_bytes()), is_news, "{datagram}");
+            assert_eq!(
+                last_notifications.suggests_restart(datagram.as_bytes()),
+                suggests_restart,
+                "{datagram}"
+            );
         }
     }
 

@@ -1,16 +1,24 @@
-//! Makes the dials of an address cheap at which nobody has answered several of them. Pure.
+//! Reduces the traffic of dials to a *silent* address, at which several dials in a row went unanswered.
 //!
-//! A dial repeats its first datagram of 1,200 bytes five times. To a silent address it sends that datagram once. If a
-//! warren was there before, it sends only *knocks*: short packets with a connection ID that this warren has issued. The
-//! warren answers them with a stateless reset, also after a restart. Any datagram from the address lets the dial go on.
+//! A normal dial repeats its first datagram of 1,200 bytes five times. To a silent address it sends that
+//! datagram once. If a warren node was there before, the dial sends only *knocks*: short packets with a
+//! connection ID that this node has issued. The node answers a knock with a stateless reset, even after a
+//! restart. Any datagram from the address lets the dial continue normally.
+//!
+//! The core keeps one [`SilentAddresses`] for its socket, and `connection/silence.rs` applies the
+//! [`Restraint`].
 
 use std::{net::SocketAddr, time::Instant};
 
 use super::filter::ID_BYTES;
 use crate::transport::limits;
 
-/// The beginning of a packet with a short header, up to the end of the connection ID.
-pub(super) type Door = [u8; 1 + ID_BYTES];
+/// Maximum number of addresses of closed connections and unanswered dials that a socket remembers, at 48
+/// bytes each.
+const QUIC_SILENT_ADDRESSES: usize = 32;
+
+/// The start of a knock: a short packet header, up to the end of the connection ID.
+pub(super) type KnockHeader = [u8; 1 + ID_BYTES];
 
 /// The addresses of the latest connections and dials that have ended, the oldest first.
 #[derive(Default)]
@@ -18,45 +26,64 @@ pub(super) struct SilentAddresses(Vec<Address>);
 
 struct Address {
     remote: SocketAddr,
-    door: Option<Door>,
-    /// Unanswered dials in a row.
+    /// Known if a warren node was connected at this address.
+    knock_header: Option<KnockHeader>,
+    /// The number of unanswered dials in a row.
     misses: u32,
 }
 
-/// What a dial may send until the address answers.
+/// A limit on what a dial may send until the address answers.
 #[derive(Clone, Copy)]
 pub(super) enum Restraint {
+    /// The first datagram of the handshake, without retransmissions.
     OneDatagram,
     Nothing,
-    Knocks { door: Door, since: Instant, due: Instant },
+    /// Only knocks, at growing intervals. The dial began at `since`, and the next knock is due at `due`.
+    Knocks {
+        knock_header: KnockHeader,
+        since: Instant,
+        due: Instant,
+    },
 }
 
 impl SilentAddresses {
-    pub(super) fn on_ended(&mut self, remote: SocketAddr, door: Option<Door>, is_unanswered: bool) {
-        if door.is_none() && !is_unanswered {
+    /// Records that a connection or a dial to `remote` has ended. The oldest address is forgotten if the list
+    /// is full.
+    pub(super) fn on_ended(
+        &mut self,
+        remote: SocketAddr,
+        knock_header: Option<KnockHeader>,
+        is_unanswered: bool,
+    ) {
+        if knock_header.is_none() && !is_unanswered {
             return;
         }
         let known = self.position(remote).map(|at| self.0.remove(at));
-        let mut address = known.unwrap_or(Address { remote, door, misses: 0 });
-        address.door = door.or(address.door);
+        let mut address = known.unwrap_or(Address { remote, knock_header, misses: 0 });
+        address.knock_header = knock_header.or(address.knock_header);
         address.misses = address.misses.wrapping_add(is_unanswered.into());
-        if self.0.len() == limits::QUIC_SILENT_ADDRESSES {
+        if self.0.len() == QUIC_SILENT_ADDRESSES {
             self.0.remove(0);
         }
         self.0.push(address);
     }
 
-    /// Returns whether dials of the sender may be restrained.
+    /// Records that `from` has sent a datagram. Returns whether the address counted as silent, so that dials
+    /// to it may be restrained.
     pub(super) fn on_datagram(&mut self, from: SocketAddr) -> bool {
         let address = self.0.iter_mut().find(|address| address.misses > 0 && address.remote == from);
         address.is_some_and(|address| std::mem::take(&mut address.misses) >= limits::QUIC_SILENT_DIALS)
     }
 
+    /// Returns the restraint for a new dial of `remote`, or `None` if the address is not silent.
     pub(super) fn restraint(&self, remote: SocketAddr, now: Instant) -> Option<Restraint> {
-        let Address { door, misses, .. } = self.0[self.position(remote)?];
-        (misses >= limits::QUIC_SILENT_DIALS).then_some(match door {
-            Some(door) if !misses.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
-                Restraint::Knocks { door, since: now, due: now }
+        let Address { knock_header, misses, .. } = self.0[self.position(remote)?];
+        if misses < limits::QUIC_SILENT_DIALS {
+            return None;
+        }
+        Some(match knock_header {
+            Some(knock_header) if !misses.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
+                Restraint::Knocks { knock_header, since: now, due: now }
             }
             _ => Restraint::OneDatagram,
         })

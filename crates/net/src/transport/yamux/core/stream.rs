@@ -1,4 +1,6 @@
-//! The state of one stream.
+//! The state of one yamux stream: its buffers, the flow control in both directions, and how far it is closed.
+//!
+//! The connection's `Core` owns one [`StreamState`] for each stream.
 
 use std::{collections::VecDeque, mem, task::Waker};
 
@@ -8,45 +10,47 @@ use super::{
 };
 use crate::{limits::YAMUX_WINDOW, transport::limits, unread::bulk::Demand};
 
-/// Bytes of the largest data frame.
+/// Size of the largest data frame that is sent, in bytes.
 const FRAME_BYTES: usize = HEADER_BYTES + limits::YAMUX_FRAME_BYTES;
 
 pub(super) struct StreamState {
-    /// Received and not read yet.
+    /// The data that was received and not read yet.
     unread: Pieces,
-    /// Bytes that the peer may still send.
-    promised: u32,
-    /// Only a bulk stream has one.
+    /// The number of bytes that the peer may still send.
+    receive_window: u32,
+    /// Estimates the window that the reader needs. Only a bulk stream has this.
     pub(super) demand: Option<Demand>,
-    /// The window that follows from it. Unit: bytes.
-    pub(super) grown: u32,
+    /// The window that follows from `demand` and the budget, in bytes. It is 0 for an ordinary stream.
+    pub(super) bulk_window: u32,
     pub(super) receiving: Receiving,
-    /// Written and not sent yet: data frames, each with room for its header.
+    /// The data frames that wait to be sent, each with room for its header.
     unsent: VecDeque<Vec<u8>>,
-    /// Bytes that the peer still accepts.
-    credit: u32,
+    /// The number of bytes that the peer still accepts.
+    send_window: u32,
     pub(super) sending: Sending,
-    /// SYN or ACK, until the first frame carries it.
-    greeting: u16,
-    /// The stream was dropped. It stays until the rest is sent.
+    /// The flag for this end's first frame, SYN or ACK. It is 0 once that frame is sent.
+    opening_flag: u16,
+    /// Whether the user has dropped the stream. The state is kept until the remaining frames are sent.
     pub(super) is_dropped: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
 }
 
+/// The state of the receiving direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Receiving {
     Open,
     /// The peer sends no more.
     Ended,
-    /// This node discarded unread data, for want of room.
+    /// This node has discarded unread data, because the budget was exceeded.
     Discarded,
 }
 
+/// The state of the sending direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sending {
     Open,
-    /// This flag, FIN or RST, follows the unsent data.
+    /// This flag, FIN or RST, is sent after the remaining data.
     Ending(u16),
     Ended,
 }
@@ -55,14 +59,14 @@ impl StreamState {
     pub(super) fn outbound() -> Self {
         StreamState {
             unread: Pieces::default(),
-            promised: YAMUX_WINDOW,
+            receive_window: YAMUX_WINDOW,
             demand: None,
-            grown: 0,
+            bulk_window: 0,
             receiving: Receiving::Open,
             unsent: VecDeque::new(),
-            credit: YAMUX_WINDOW,
+            send_window: YAMUX_WINDOW,
             sending: Sending::Open,
-            greeting: SYN,
+            opening_flag: SYN,
             is_dropped: false,
             reader: None,
             writer: None,
@@ -70,28 +74,29 @@ impl StreamState {
     }
 
     pub(super) fn inbound() -> Self {
-        StreamState { greeting: ACK, ..StreamState::outbound() }
+        StreamState { opening_flag: ACK, ..StreamState::outbound() }
     }
 
-    /// Memory of the data that this node or the peer has not read. Unit: bytes.
+    /// Returns the bytes of memory that the unread and the unsent data take.
     pub(super) fn unread(&self) -> usize {
-        // Each call of each stream asks all of them, and most have nothing to send.
+        // This runs for all streams at each call of any stream, and most have nothing to send.
         self.unread.memory()
             + if self.unsent.is_empty() { 0 } else { self.unsent.iter().map(Vec::capacity).sum() }
     }
 
-    /// What the peer can make it hold beyond the usual window. Unit: bytes.
-    pub(super) fn beyond_usual(&self) -> usize {
-        (self.promised as usize + self.unread.len()).saturating_sub(YAMUX_WINDOW as usize)
+    /// Returns how many bytes beyond the usual window the peer can make this stream hold.
+    pub(super) fn excess_window(&self) -> usize {
+        (self.receive_window as usize + self.unread.len()).saturating_sub(YAMUX_WINDOW as usize)
     }
 
-    /// A data frame begins. `Err`: the peer may only send so many bytes.
+    /// Deducts the length of a new data frame from the receive window. If the frame is too long, returns the
+    /// remaining window as the error.
     pub(super) fn begin_data(&mut self, length: u32) -> Result<(), u32> {
-        self.promised = self.promised.checked_sub(length).ok_or(self.promised)?;
+        self.receive_window = self.receive_window.checked_sub(length).ok_or(self.receive_window)?;
         Ok(())
     }
 
-    /// Some of the bytes of a data frame.
+    /// Buffers a part of a data frame's payload, unless the stream no longer receives.
     pub(super) fn receive(&mut self, bytes: &[u8]) {
         if self.receiving != Receiving::Open || self.is_dropped {
             return;
@@ -99,12 +104,12 @@ impl StreamState {
         self.unread.push(bytes);
     }
 
-    /// Some of the unread data. 0: there is none.
+    /// Moves unread data to `buf`, and returns the number of bytes. Returns 0 if there is no data.
     pub(super) fn read(&mut self, buf: &mut [u8]) -> usize {
         self.unread.read(buf)
     }
 
-    /// Discards the unread data, and everything that follows.
+    /// Discards all buffered and future data, and resets the stream.
     pub(super) fn discard(&mut self) {
         self.unread = Pieces::default();
         self.unsent = VecDeque::new();
@@ -112,10 +117,11 @@ impl StreamState {
         self.sending = Sending::Ending(RST);
     }
 
-    /// Accepts some of `bytes`. 0: the stream has to wait.
+    /// Queues as much of `bytes` as the peer's window and the queue allow, and returns the number of bytes.
+    /// With 0, the writer has to wait. `is_crowded` means that the budget is scarce.
     pub(super) fn write(&mut self, bytes: &[u8], is_crowded: bool) -> usize {
         let frames = if is_crowded { 1 } else { limits::YAMUX_FRAMES };
-        let accepted = bytes.len().min(self.credit as usize);
+        let accepted = bytes.len().min(self.send_window as usize);
         let mut rest = &bytes[..accepted];
         while !rest.is_empty() {
             let room = self.unsent.back().map_or(0, |frame| FRAME_BYTES - frame.len());
@@ -133,22 +139,23 @@ impl StreamState {
             }
         }
         let count = accepted - rest.len();
-        self.credit -= count as u32;
+        self.send_window -= count as u32;
         count
     }
 
-    /// The peer accepts more.
-    pub(super) fn add_credit(&mut self, bytes: u32) {
-        self.credit = self.credit.saturating_add(bytes);
+    /// Handles a window update from the peer.
+    pub(super) fn grow_send_window(&mut self, bytes: u32) {
+        self.send_window = self.send_window.saturating_add(bytes);
     }
 
-    /// Sends no other frame.
+    /// Closes the sending direction without a FIN or RST, and discards the unsent data.
     pub(super) fn end_sending(&mut self) {
         self.sending = Sending::Ended;
         self.unsent = VecDeque::new();
     }
 
-    /// The user drops the stream: what was written is still sent, and then the peer learns of the end.
+    /// Handles that the user has dropped the stream. Written data is still sent, followed by FIN if the peer
+    /// has finished too, and otherwise by RST. Nothing is sent for a stream that the peer has never heard of.
     pub(super) fn abandon(&mut self) {
         self.is_dropped = true;
         self.reader = None;
@@ -156,39 +163,43 @@ impl StreamState {
         self.unread = Pieces::default();
         if self.sending == Sending::Open {
             self.sending = match self.receiving {
-                _ if self.greeting == SYN && self.unsent.is_empty() => Sending::Ended,
+                _ if self.opening_flag == SYN && self.unsent.is_empty() => Sending::Ended,
                 Receiving::Ended => Sending::Ending(FIN),
                 _ => Sending::Ending(RST),
             };
         }
     }
 
-    /// Whether it can be forgotten.
+    /// Whether the stream is dropped and has nothing left to send, so that it can be removed.
     pub(super) fn is_done(&self) -> bool {
         self.is_dropped && self.sending == Sending::Ended && self.unsent.is_empty()
     }
 
-    /// What the peer should be promised. Not before it is half of the usual window: each promise costs a frame.
-    pub(super) fn due(&self, is_crowded: bool) -> u32 {
+    /// Returns the size of the window update that is due, in bytes. Returns 0 while that is less than half of
+    /// the ordinary window, because each update costs a frame.
+    pub(super) fn window_update(&self, is_crowded: bool) -> u32 {
         if self.receiving != Receiving::Open || self.is_dropped {
             return 0;
         }
         let window = if is_crowded { limits::YAMUX_WINDOW_CROWDED } else { YAMUX_WINDOW };
-        let held = self.promised.saturating_add(self.unread.len() as u32);
-        let due = window.max(self.grown).saturating_sub(held);
-        if due < window / 2 { 0 } else { due }
+        let held = self.receive_window.saturating_add(self.unread.len() as u32);
+        let window_update = window.max(self.bulk_window).saturating_sub(held);
+        if window_update < window / 2 { 0 } else { window_update }
     }
 
-    /// Whether there is a [`Self::next_frame`].
+    /// Whether [`Self::next_frame`] has something to send.
     pub(super) fn has_frame(&self, is_crowded: bool) -> bool {
-        !self.unsent.is_empty() || matches!(self.sending, Sending::Ending(_)) || self.due(is_crowded) > 0
+        !self.unsent.is_empty()
+            || matches!(self.sending, Sending::Ending(_))
+            || self.window_update(is_crowded) > 0
     }
 
+    /// Returns the next frame to send: a window update, else data, else the closing flag.
     pub(super) fn next_frame(&mut self, id: u32, is_crowded: bool) -> Vec<u8> {
-        let flags = mem::take(&mut self.greeting);
-        let length = self.due(is_crowded);
+        let flags = mem::take(&mut self.opening_flag);
+        let length = self.window_update(is_crowded);
         if length > 0 {
-            self.promised += length;
+            self.receive_window += length;
             return Header { kind: Kind::WindowUpdate, flags, stream: id, length }.encode().into();
         }
         let mut header = Header { kind: Kind::Data, flags, stream: id, length: 0 };

@@ -1,4 +1,8 @@
-//! What a connection sends while its peer is silent: the pings and nudges of its [`Rhythm`], or what a [`Restraint`] allows.
+//! Decides what a connection sends while its peer is silent.
+//!
+//! An established connection sends the keep-alives of its [`Rhythm`]: QUIC pings, and one-byte *nudges* that
+//! only keep a NAT open (see `rhythm.rs`). A dial of an address that has long been silent sends only what its
+//! [`Restraint`] allows, such as short *knocks* (see `core/silent.rs`).
 
 use std::time::Instant;
 
@@ -10,29 +14,33 @@ use crate::{
     transport::{
         limits,
         quic::{
-            core::silent::{Door, Restraint, SilentAddresses},
+            core::silent::{KnockHeader, Restraint, SilentAddresses},
             rhythm::{Due, KeepAlive, Rhythm},
         },
     },
 };
 
-/// RFC 9000, section 18.2.
+/// The ID of the transport parameter `max_idle_timeout` (RFC 9000, section 18.2).
 const MAX_IDLE_TIMEOUT: u64 = 1;
 
+/// The state of a connection's keep-alives and knocks.
 pub(in crate::transport::quic::core) struct Silence {
-    /// What this end has offered.
+    /// The keep-alive schedule that this end has offered.
     offer: Rhythm,
+    /// Restricts what is sent until the peer answers.
     restraint: Option<Restraint>,
     /// `None` during the handshake.
     keep_alive: Option<KeepAlive>,
-    /// The frames that had arrived when the peer was last heard.
+    /// The number of frames that had arrived when the peer was last heard.
     frames: u64,
-    /// The PATH_CHALLENGE frames that had arrived by then.
+    /// The number of PATH_CHALLENGE frames that had arrived by then.
     challenges: u64,
+    /// Whether a nudge waits to be sent.
     is_nudging: bool,
-    /// The peer's offer shows that it is a warren, which answers knocks.
-    has_door: bool,
-    door: Option<Door>,
+    /// Whether the peer's offer shows that it is a warren node, which answers knocks.
+    answers_knocks: bool,
+    /// The start of a packet that was sent to such a peer, from which later dials can make knocks.
+    knock_header: Option<KnockHeader>,
 }
 
 impl Silence {
@@ -44,24 +52,26 @@ impl Silence {
             frames: 0,
             challenges: 0,
             is_nudging: false,
-            has_door: false,
-            door: None,
+            answers_knocks: false,
+            knock_header: None,
         }
     }
 }
 
 impl ConnectionState {
-    /// The handshake is complete.
+    /// Starts the keep-alive timers when the handshake is complete, on the schedule that follows from both
+    /// offers.
     pub(super) fn begin_keep_alive(&mut self) {
         let theirs = self.offered_idle_ms().map_or(Rhythm::Usual, Rhythm::of_offer);
         let has_nat = !self.quic.local_ip().is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
         let rhythm = self.silence.offer.agree(theirs);
         let is_dialler = self.quic.side().is_client();
-        self.silence.has_door = theirs != Rhythm::Usual;
+        self.silence.answers_knocks = theirs != Rhythm::Usual;
         self.silence.keep_alive = Some(KeepAlive::new(rhythm, is_dialler, has_nat, self.received));
     }
 
-    /// quinn-proto shows the peer's parameters only in their encoding.
+    /// Returns the idle timeout that the peer has offered, in milliseconds. quinn-proto exposes the peer's
+    /// parameters only in encoded form, so they are parsed here.
     fn offered_idle_ms(&self) -> Option<u64> {
         let mut bytes = Vec::new();
         self.quic.crypto_session().transport_parameters().ok()??.write(&mut bytes);
@@ -77,22 +87,28 @@ impl ConnectionState {
         }
     }
 
-    /// A datagram was handled. Anybody on the path can forge one, so only its frames show that the peer is there.
-    pub(super) fn listen(&mut self, now: Instant) {
+    /// Lifts any restraint and updates the keep-alive timers after a datagram was handled. Anybody on the
+    /// path can forge a datagram, so only newly decrypted frames prove that the peer is alive.
+    pub(super) fn note_received(&mut self, now: Instant) {
         let Silence { keep_alive, frames, challenges, restraint, .. } = &mut self.silence;
         *restraint = None;
-        if let Some(keep_alive) = keep_alive.as_mut().filter(|keep_alive| keep_alive.is_listening(now)) {
+        if let Some(keep_alive) = keep_alive
+            && keep_alive.is_update_due(now)
+        {
             let received = self.quic.stats().frame_rx;
             let count = received.acks + received.ping + received.stream + received.datagram;
-            if std::mem::replace(frames, count) != count {
+            if *frames != count {
+                *frames = count;
                 keep_alive.on_heard(now);
             }
-            if std::mem::replace(challenges, received.path_challenge) != received.path_challenge {
+            if *challenges != received.path_challenge {
+                *challenges = received.path_challenge;
                 keep_alive.on_moved(now);
             }
         }
     }
 
+    /// Returns when the next knock or keep-alive action is due.
     pub(super) fn silence_deadline(&self) -> Option<Instant> {
         match self.silence.restraint {
             Some(Restraint::Knocks { due, .. }) => Some(due),
@@ -100,13 +116,17 @@ impl ConnectionState {
         }
     }
 
+    /// Performs the keep-alive action that is due, if any.
     pub(super) fn poll_keep_alive(&mut self, now: Instant) {
-        let keep_alive = self.silence.keep_alive.as_mut().filter(|_| self.lost.is_none());
-        match keep_alive.and_then(|keep_alive| keep_alive.poll(now, self.quic.rtt())) {
+        if self.lost.is_some() {
+            return;
+        }
+        let Some(keep_alive) = &mut self.silence.keep_alive else { return };
+        match keep_alive.poll(now, self.quic.rtt()) {
             Some(Due::Nudge) => self.silence.is_nudging = true,
             Some(Due::Ping) => self.quic.ping(),
             Some(Due::Lost) => {
-                // As after the idle timeout of QUIC, the peer is told nothing.
+                // As after QUIC's own idle timeout, the peer is not notified.
                 self.silence.restraint = Some(Restraint::Nothing);
                 self.set_lost(ConnectionError::TimedOut);
                 self.close();
@@ -115,28 +135,41 @@ impl ConnectionState {
         }
     }
 
-    /// The next datagrams of QUIC, or a nudge or a knock. `buf` is empty.
+    /// Writes the next QUIC datagrams, a nudge or a knock into `buf`, which must be empty.
     pub(super) fn next_datagrams(
         &mut self,
         now: Instant,
         segments: usize,
         buf: &mut Vec<u8>,
     ) -> Option<Transmit> {
-        let Silence { restraint, keep_alive, is_nudging, has_door, door, .. } = &mut self.silence;
+        let Silence { restraint, keep_alive, is_nudging, answers_knocks, knock_header, .. } =
+            &mut self.silence;
         let size = match restraint {
-            Some(Restraint::Knocks { door, since, due }) if *due <= now && self.lost.is_none() => {
+            Some(Restraint::Knocks { knock_header, since, due }) if *due <= now && self.lost.is_none() => {
                 *due = now + (now - *since) + limits::QUIC_PING_AGAIN;
-                buf.extend_from_slice(door);
+                buf.extend_from_slice(knock_header);
                 limits::QUIC_KNOCK_BYTES
             }
             Some(Restraint::Knocks { .. } | Restraint::Nothing) => return None,
-            _ if std::mem::take(is_nudging) => limits::QUIC_NUDGE_BYTES,
+            _ if *is_nudging => {
+                *is_nudging = false;
+                limits::QUIC_NUDGE_BYTES
+            }
             _ => {
                 let transmit = self.quic.poll_transmit(now, segments, buf)?;
-                *restraint = restraint.and(Some(Restraint::Nothing));
-                keep_alive.iter_mut().for_each(|keep_alive| keep_alive.on_sent(now));
-                if *has_door && door.is_none() {
-                    *door = buf.first_chunk().copied().filter(|door: &Door| door[0] & 0x80 == 0);
+                // `Restraint::OneDatagram` is used up by this transmission.
+                if restraint.is_some() {
+                    *restraint = Some(Restraint::Nothing);
+                }
+                if let Some(keep_alive) = keep_alive {
+                    keep_alive.on_sent(now);
+                }
+                if *answers_knocks && knock_header.is_none() {
+                    // Only a packet with a short header is suitable.
+                    *knock_header = buf
+                        .first_chunk()
+                        .copied()
+                        .filter(|knock_header: &KnockHeader| knock_header[0] & 0x80 == 0);
                 }
                 return Some(transmit);
             }
@@ -151,15 +184,17 @@ impl ConnectionState {
         })
     }
 
-    /// The address has answered. Returns whether this is a dial that has waited for that.
+    /// Lifts the restraint because the address has answered. Returns whether this is a dial that has waited
+    /// for that.
     pub(in crate::transport::quic::core) fn end_restraint(&mut self) -> bool {
         self.lost.is_none() && self.silence.restraint.take().is_some()
     }
 
+    /// Records in `silent` how the connection has ended, for later dials of the same address.
     pub(in crate::transport::quic::core) fn note_end(&self, silent: &mut SilentAddresses) {
         let is_unanswered = self.quic.side().is_client()
-            && self.datagram == 0
+            && self.last_datagram_bytes == 0
             && matches!(self.lost, Some(ConnectionError::TimedOut));
-        silent.on_ended(self.remote, self.silence.door, is_unanswered);
+        silent.on_ended(self.remote, self.silence.knock_header, is_unanswered);
     }
 }

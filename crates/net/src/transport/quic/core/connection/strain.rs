@@ -1,4 +1,7 @@
-//! Reads the gauge of a connection whenever that is awake anyway.
+//! Feeds the counters of a connection to its [`Gauge`], and reports the symptoms of a poor path that the
+//! gauge finds.
+//!
+//! The gauge is read only when the connection is polled for sending anyway, so it needs no timer.
 
 use std::{
     sync::{
@@ -14,22 +17,29 @@ use quinn_proto::{ConnectionError, Transmit};
 use super::ConnectionState;
 use crate::transport::{
     gauge::{Gauge, Strain, Strains, Symptom},
-    limits::{FULL_DATAGRAM_BYTES, LARGE_DATAGRAM_BYTES},
+    limits::FULL_DATAGRAM_BYTES,
     quic::congestion::Congestion,
 };
 
-pub(super) struct Watch {
+/// Datagrams of at least this many bytes show that data is waiting, since a sender with a backlog fills them
+/// to within a few bytes of its MTU. Acknowledgements, chat messages and keystrokes make smaller datagrams.
+const LARGE_DATAGRAM_BYTES: usize = 1100;
+
+/// The gauge of one connection, with the counters that quinn-proto does not keep.
+pub(super) struct PathMonitor {
     gauge: Gauge,
     peer: PeerId,
     strains: Strains,
+    /// Whether the connection's packets currently vanish. It is shared with the reports.
     is_void: Arc<AtomicBool>,
-    /// The bytes in large datagrams. Both totals wrap.
+    /// The bytes that were sent and received in large datagrams. Both totals wrap.
     large_sent: u32,
     large_received: u32,
+    /// When a datagram of at least [`FULL_DATAGRAM_BYTES`] was last sent.
     last_full_sent: Option<Instant>,
 }
 
-impl Watch {
+impl PathMonitor {
     pub(super) fn on_received(&mut self, datagram_bytes: usize) {
         if datagram_bytes >= LARGE_DATAGRAM_BYTES {
             self.large_received = self.large_received.wrapping_add(datagram_bytes as u32);
@@ -48,8 +58,9 @@ impl Watch {
 }
 
 impl ConnectionState {
+    /// Starts reporting this connection's symptoms to `strains`.
     pub(in crate::transport::quic) fn watch(&mut self, peer: PeerId, strains: Strains) {
-        self.watch = Some(Watch {
+        self.watch = Some(PathMonitor {
             gauge: Gauge::new(self.received),
             peer,
             strains,
@@ -60,6 +71,7 @@ impl ConnectionState {
         });
     }
 
+    /// Updates `is_void`, and at the end of a period reports the symptom if there is one.
     pub(super) fn read_gauge(&mut self, now: Instant) {
         let Some(watch) = &mut self.watch else { return };
         let was_void = watch.is_void.load(Relaxed);
@@ -79,19 +91,22 @@ impl ConnectionState {
         let stays_void = was_void
             && watch.last_full_sent.is_some()
             && Congestion::last_full_acknowledgement(&self.quic) <= watch.last_full_sent;
-        if !stays_void && watch.gauge.is_passing(counters) {
+        if !stays_void && watch.gauge.is_delivering(counters) {
             watch.is_void.store(false, Relaxed);
         }
         if watch.gauge.is_due(now)
-            && let Some(symptom) = watch.gauge.read(counters, now)
+            && let Some(symptom) = watch.gauge.end_period(counters, now)
         {
             watch.is_void.store(stays_void || symptom == Symptom::Void, Relaxed);
             self.report(symptom);
         }
     }
 
-    /// A reset shows that the peer has given the connection up, and that its word of that has not arrived. If large
-    /// packets vanish on the way here, this node sees no other symptom.
+    /// Handles the loss of the connection.
+    ///
+    /// A stateless reset shows that the peer has given up the connection, and that its notice of that has not
+    /// arrived. This is reported, because it is the only symptom that this node sees if large packets vanish
+    /// on their way here.
     pub(super) fn on_lost(&mut self, reason: ConnectionError) {
         if matches!(reason, ConnectionError::Reset) && self.lost.is_none() {
             self.report(Symptom::Void);
@@ -100,7 +115,7 @@ impl ConnectionState {
     }
 
     fn report(&self, symptom: Symptom) {
-        if let Some(Watch { peer, strains, is_void, .. }) = &self.watch {
+        if let Some(PathMonitor { peer, strains, is_void, .. }) = &self.watch {
             let ip = self.remote.ip().to_canonical();
             strains.report(Strain { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
         }
