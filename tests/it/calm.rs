@@ -59,11 +59,35 @@ fn a_file_has_a_bar_while_it_is_sent() {
 }
 
 #[test]
-fn the_help_begins_with_the_everyday_commands() {
+fn the_help_describes_the_everyday_commands_of_this_build() {
     let help = finish(&Dir::new(), &["--help"]).stdout;
-    let (_, commands) = help.split_once("\nCommands:\n").expect("a list");
-    let words: Vec<&str> = commands.split_whitespace().collect();
-    assert_eq!(words[..4], ["Rooms", "invite,", "join,", "rooms,"]);
+    let (_, rest) = help.split_once("\nCommands:\n").expect("a list");
+    let (list, end) = rest.split_once("\n\n").expect("a text after the list");
+    let mut names = Vec::new();
+    for row in list.lines() {
+        let (name, _description) = row.trim().split_once("  ").expect("a name and a description");
+        names.push(name);
+    }
+    assert_eq!(names[0], "run", "{help}");
+    for (name, is_built) in [
+        ("status", cfg!(feature = "control")),
+        ("up", cfg!(feature = "pairing")),
+        ("msg", cfg!(all(feature = "control", feature = "mail"))),
+        ("send-file", cfg!(all(feature = "control", feature = "transfers"))),
+    ] {
+        assert_eq!(names.contains(&name), is_built, "'{name}' in {help}");
+    }
+    assert!(end.contains("--help-all") && help.lines().count() < 24, "{help}");
+}
+
+#[test]
+#[cfg(feature = "control")]
+fn the_whole_help_compares_the_commands_that_send() {
+    let help = finish(&Dir::new(), &["--help-all"]).stdout;
+    let (_, section) = help.split_once("\nWhich command sends a message:\n").expect("a section");
+    for name in ["'send'", "'pub'", "'msg'"] {
+        assert!(section.contains(name), "{help}");
+    }
 }
 
 #[test]

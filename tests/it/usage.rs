@@ -295,7 +295,9 @@ fn help_mentions_every_option() {
     for word in ["--help", "help", "-h", "--help-all"] {
         let ended = finish(&dir, &[word]);
         assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{word}");
-        for subcommand in ["run", "relay", "id", "nat", "ctl"] {
+        let listed: &[&str] =
+            if word == "--help-all" { &["run", "relay", "id", "nat", "ctl"] } else { &["run", "id"] };
+        for &subcommand in listed {
             assert!(
                 ended.stdout.split([' ', ',', '\n']).any(|name| name == subcommand),
                 "{word}: {subcommand}"

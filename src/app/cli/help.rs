@@ -1,4 +1,8 @@
-//! A grammar as its help, and as a description for the man page. Pure.
+//! Renders a [`Grammar`] as the text of `--help` and `--help-all`, and as the description from which the man
+//! page is generated.
+//!
+//! `--help` always fits one screen. If the whole help is longer, `--help` shows only the everyday commands or
+//! options, and points to `--help-all`.
 
 use argh::{CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo, SubCommandInfo};
 
@@ -6,17 +10,18 @@ use super::{
     grammar::{Grammar, Group},
     spec::{Spec, Times},
 };
+use crate::base::features;
 
 /// The column at which descriptions begin.
 const INDENT: usize = 26;
 
-/// The same for the commands of a group.
-const GROUP_INDENT: usize = 12;
+/// The column at which descriptions begin in the list of commands of a short help.
+const COMMAND_INDENT: usize = 13;
 
-/// Columns of the help.
+/// Maximum width of the help, in columns.
 const WIDTH: usize = 80;
 
-/// Lines of `--help`. A terminal has 24, and the next prompt takes one.
+/// Maximum number of lines of `--help`. A terminal has 24, and the next prompt takes one.
 const HEIGHT: usize = 23;
 
 /// The groups of commands with their headings, in the order of the help.
@@ -28,21 +33,58 @@ const GROUPS: [(Group, &str); 5] = [
     (Group::Node, "Node"),
 ];
 
-/// What the program's own help ends with.
+/// The commands that `warren --help` describes: the name, whether this build can serve the command, and a
+/// description that fits one line. A further row would exceed [`HEIGHT`].
+const EVERYDAY_COMMANDS: [(&str, bool, &str); 15] = [
+    ("run", true, "Join rooms and chat"),
+    ("up", features::PAIRING.is_built, "Run a node as a service; accepts an invitation or a pairing code"),
+    ("down", features::PAIRING.is_built, "Stop that service"),
+    ("status", features::CONTROL.is_built, "Show what works, and what to do"),
+    ("invite", features::CONTROL.is_built, "Print an invitation to a room"),
+    ("join", features::CONTROL.is_built, "Join a room, by its name or by an invitation"),
+    ("rooms", features::CONTROL.is_built, "List the rooms and their members"),
+    ("send", features::CONTROL.is_built, "Send a message to a room"),
+    ("msg", features::MAIL.is_built, "Send a message to one peer"),
+    ("send-file", features::TRANSFERS.is_built, "Send files or folders to one peer"),
+    ("pair", features::PAIRING.is_built, "Pair with another machine by a short code"),
+    ("allow", features::PAIRING.is_built, "Grant permissions to a peer, such as port 22 for ssh"),
+    ("ssh", features::CONTROL.is_built, "Log in to a peer with OpenSSH"),
+    ("relay", features::RELAY_SERVER.is_built, "Run a public node that helps others connect"),
+    ("id", true, "Show this machine's peer ID"),
+];
+
+/// The end of `warren --help`.
+const MORE_HELP: &str = "
+'warren --help-all' lists all commands, with examples.
+'warren COMMAND --help' shows the options of a command.
+";
+
+/// The section of `warren --help-all` that compares the commands that send a message. The names are quoted,
+/// because scripts read each indented word of that help as a command.
+const WAYS_TO_SEND: &str = "
+Which command sends a message:
+  'send' sends chat text to a room, through the running node.
+  'pub'  sends to a room from a script: text, or data under a subject. It waits
+         for a receiver, and runs a node for a public room if none is running.
+  'msg'  sends to one peer instead of a room. The node keeps the message until
+         that peer has it.
+";
+
+/// The end of `warren --help-all`.
 const EXAMPLES: &str = "
 Examples:
-  warren up                       make this machine a lasting node
+  warren up                       run this machine's node as a service
   warren pair --allow 22          print a code that gives ssh to another machine
   warren invite --private family  print an invitation to a room
   warren up CODE|'INVITATION'     use either on the other machine
   warren run                      chat
   warren status                   show what works, and what to do
-  warren ssh --help               more about a command; --help-all has all
+  warren ssh --help               show the options of a command
 ";
 
-/// The whole help if it fits a screen or `wants_all`, and otherwise its everyday part.
+/// Returns the whole help if `wants_all` or if it fits a screen, and otherwise its everyday part.
 ///
-/// `name`: the words that lead to the subcommand, as `warren ctl send`.
+/// `name` is the command line up to the subcommand, such as `warren ctl send`.
 pub(super) fn text(name: &str, grammar: &Grammar, wants_all: bool) -> String {
     let whole = page(name, grammar, true);
     if wants_all || whole.lines().count() <= HEIGHT { whole } else { page(name, grammar, false) }
@@ -66,14 +108,34 @@ fn page(name: &str, grammar: &Grammar, is_whole: bool) -> String {
         let term = if operand.field == "room" { "room, --room <name>" } else { operand.field };
         row(&mut text, &mut heading, term, operand.help);
     }
-    if is_whole || commands.is_empty() || !grammar.name.is_empty() {
-        list_options(&mut text, grammar, is_whole);
+    let is_program = grammar.name.is_empty();
+    if is_program && !is_whole {
+        list_everyday_commands(&mut text, &commands);
+        return text + MORE_HELP;
     }
+    list_options(&mut text, grammar, is_whole);
     list_commands(&mut text, &commands, is_whole);
-    if grammar.name.is_empty() { text + EXAMPLES } else { text }
+    if is_program {
+        if features::CONTROL.is_built {
+            text += WAYS_TO_SEND;
+        }
+        text += EXAMPLES;
+    }
+    text
 }
 
-/// The short help has the options that are marked as everyday ones, or all if none is marked.
+/// Appends a row for each of the [`EVERYDAY_COMMANDS`] that this build has.
+fn list_everyday_commands(text: &mut String, commands: &[Grammar]) {
+    *text += "\nCommands:\n";
+    for (name, is_built, description) in EVERYDAY_COMMANDS {
+        if is_built && commands.iter().any(|command| command.name == name && command.missing.is_none()) {
+            wrap(text, &format!("  {name}"), description, COMMAND_INDENT);
+        }
+    }
+}
+
+/// Appends the options. The short help has only those that are marked as everyday options, or all options if
+/// none is marked.
 fn list_options(text: &mut String, grammar: &Grammar, is_whole: bool) {
     let has_all = is_whole || grammar.specs.iter().all(|spec| !spec.is_everyday);
     let mut heading = "Options";
@@ -93,7 +155,8 @@ fn list_options(text: &mut String, grammar: &Grammar, is_whole: bool) {
     }
 }
 
-/// The short help has a row for each group, with the names of the commands that this build has.
+/// Appends the subcommands by group. The whole help describes each one. The short help of `warren ctl` has one
+/// row for each group, with the names of the commands that this build has.
 fn list_commands(text: &mut String, commands: &[Grammar], is_whole: bool) {
     if !is_whole && !commands.is_empty() {
         *text += "\nCommands:\n";
@@ -108,18 +171,18 @@ fn list_commands(text: &mut String, commands: &[Grammar], is_whole: bool) {
             }
         }
         if !names.is_empty() {
-            wrap(text, &format!("  {title}"), &names.join(", "), GROUP_INDENT);
+            wrap(text, &format!("  {title}"), &names.join(", "), COMMAND_INDENT);
         }
     }
 }
 
-/// A description up to its first aside: what stands in brackets, or after a semicolon, a colon or a full stop.
+/// Returns the beginning of a description, up to the first parenthesis, semicolon, colon or full stop.
 pub(super) fn brief(about: &str) -> &str {
     let is_aside = |pair: &[u8]| matches!(pair, [b' ', b'('] | [b';' | b':' | b'.', b' ']);
     about[..about.as_bytes().windows(2).position(is_aside).unwrap_or(about.len())].trim_end_matches('.')
 }
 
-/// Appends a row of a list, below the heading if that is not there yet.
+/// Appends a row of a list. A pending `heading` is written first, and then cleared.
 fn row(text: &mut String, heading: &mut &str, term: &str, description: &str) {
     if !heading.is_empty() {
         *text += &format!("\n{}:\n", std::mem::take(heading));
@@ -138,7 +201,9 @@ fn wrap(text: &mut String, term: &str, description: &str, indent: usize) {
             column = 0;
         }
         let spaces = indent.checked_sub(column).unwrap_or(1);
-        (0..spaces).for_each(|_| text.push(' '));
+        for _ in 0..spaces {
+            text.push(' ');
+        }
         text.push_str(word);
         column += spaces + word.len();
     }
@@ -146,7 +211,8 @@ fn wrap(text: &mut String, term: &str, description: &str, indent: usize) {
 }
 
 impl Grammar {
-    /// For the generator of the man page. It leaks its result, since argh wants static data.
+    /// Describes the grammar for the generator of the man page. The result is leaked, since argh needs static
+    /// data.
     pub(crate) fn info(&self) -> CommandInfoWithArgs {
         let optionality = |spec: &Spec| match spec.times {
             Times::Once => Optionality::Required,

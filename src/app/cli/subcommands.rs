@@ -35,8 +35,8 @@ macro_rules! arguments_with_peers {
 }
 
 arguments! {
-    /// Make this machine a lasting node. It remembers its rooms, joins no public one, and runs as a service: the machine's with sudo, and
-    /// otherwise your own. Two homes meet through a relay or the DHT. The command can be repeated.
+    /// Run this machine's node as a service. It remembers its rooms, joins no public one, and is a system service with sudo, and
+    /// otherwise a user service. Two homes meet through a relay or the DHT. The command can be repeated.
     struct Up = subcommand("up").with_help_word().needs(features::PAIRING);
 
     /// the name that others see (default: the host's name)
@@ -265,16 +265,16 @@ arguments_with_peers! {
     /// fail unless the room is a private room of the node
     no_public_rooms: bool = switch();
 
-    /// end after so many messages
+    /// exit after so many messages
     count: Option<String> = value("count").short('n').everyday();
 
-    /// end after this time; the exit code is 1 if fewer messages than --count came
+    /// exit after this time; the exit code is 1 if fewer messages than --count came
     timeout: Option<String> = value("seconds").everyday();
 
     /// begin this far in the past, as 2h, 3d or 30m
     since: Option<String> = value("time").everyday();
 
-    /// begin with the retained value of each subject; see `warren pub --retain`
+    /// begin with the retained message of each subject; see `warren pub --retain`
     last: bool = switch().everyday();
 
     /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
@@ -311,7 +311,7 @@ arguments_with_peers! {
 }
 
 arguments! {
-    /// Print a line that lets others into a room. They give it to 'warren up', or paste it into a chat.
+    /// Print an invitation to a room. Others give it to 'warren up', or paste it into a chat.
     struct Invite = subcommand("invite").in_group(Group::Rooms).needs(features::CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
@@ -332,7 +332,7 @@ arguments! {
     /// the holder's node keeps what is said for those that are away, and cannot read it
     keeper: bool = switch().everyday();
 
-    /// the holders are leaves of this node; they write only below their nicknames, and --as names their group
+    /// the holders are leaves of this node; they write only under their nicknames, and --as names their group
     leaf: bool = switch().everyday();
 
     /// for holders with a new key at each start; they are members while they run and the invitation is open
@@ -341,7 +341,7 @@ arguments! {
     /// print JSON
     json: bool = switch().everyday();
 
-    /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' ends a single one
+    /// revoke all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' revokes a single one
     revoke: bool = switch().everyday();
 
     /// socket of the node (default: as for `warren status`)
@@ -363,7 +363,7 @@ arguments! {
     /// what to call the other machine (default: its nickname or host name)
     name: Option<String> = value("name").everyday();
 
-    /// give it a right, as 22, 53/udp, files or operator; may be repeated
+    /// grant it a permission, as 22, 53/udp, files or operator; may be repeated
     allow: Vec<String> = value("right").everyday();
 
     /// also admit it to this private room, which is made if there is none of that name

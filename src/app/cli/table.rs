@@ -27,7 +27,7 @@ options! {
     /// host name of that page, as raspberrypi.local, or the URL of a proxy in front of it; may be repeated
     web_host: Vec<String> = value("name").needs(features::WEB);
 
-    /// let that page pair and grant rights from other machines, too (default: only from loopback)
+    /// let that page pair and grant permissions from other machines, too (default: only from loopback)
     web_grants: bool = switch().needs(features::PAIRING);
 
     /// run as a service, until a signal stops the node; standard input is not read

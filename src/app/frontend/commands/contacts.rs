@@ -46,7 +46,7 @@ pub(super) const CONTACTS: Row = command("contacts", contacts)
 
 pub(super) const ALLOW: Row = command("allow", allow)
     .takes(&[
-        switch("undo", "withdraw these rights instead, or all of them"),
+        switch("undo", "revoke these permissions instead, or all of them"),
         PEER,
         RIGHTS.times(Times::Many),
     ])
@@ -54,7 +54,7 @@ pub(super) const ALLOW: Row = command("allow", allow)
     .shell(
         Group::Machines,
         "allow",
-        "Give rights to a peer, or list them. 'warren allow laptop 22' opens a port at once, and after restarts.",
+        "Grant permissions to a peer, or list them. 'warren allow laptop 22' opens a port at once, and after restarts.",
     )
     .says(NO_RIGHTS);
 

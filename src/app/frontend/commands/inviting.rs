@@ -37,7 +37,7 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     .shell(
         Group::Rooms,
         "revoke",
-        "End one invitation to a private room. Those who came by it stay members, unless it is ephemeral.",
+        "Revoke one invitation to a private room. Those who came by it stay members, unless it is ephemeral.",
     )
     .says("revoked the invitation {invitationId} to {room}");
 

@@ -27,13 +27,13 @@ pub(super) const APPROVE: Row = command("approve", approve)
     .takes(&[
         option("room", "name", "name of the room (default: the one in which it waits)").fills("room"),
         switch("force", "replace a leaf of the same name although it is online").fills("force"),
-        operand("peer", "name or peer ID of the board").fills("nick"),
+        operand("peer", "name or peer ID of the device").fills("nick"),
     ])
     .lists(change_of_leaves)
     .shell(
         Group::Rooms,
         "approve",
-        "Admit a board that waits at this hub. It replaces a leaf of the same name.",
+        "Admit a device that waits at this hub. It replaces a leaf of the same name.",
     );
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
@@ -42,7 +42,7 @@ pub(super) const ROLLOUT: Row = command("rollout", rollout)
         operand("value", "room and subject, as plant/all/config").fills("value"),
     ])
     .lists(holders)
-    .shell(Group::Scripts, "rollout", "List which leaves have a retained value. Ask their hub.");
+    .shell(Group::Scripts, "rollout", "List which leaves have a retained message. Ask their hub.");
 
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))

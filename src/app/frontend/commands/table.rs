@@ -38,7 +38,7 @@ pub(super) const SEND: Row = command("send", |f| {
 .shell(
     Group::Messages,
     "send",
-    "Send a message: the given words, or else each line of standard input that is not empty.",
+    "Send a message to a room: the given words, or else each line of standard input that is not empty.",
 )
 .says("sent to {@room}")
 .tells("");
