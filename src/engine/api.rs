@@ -1,8 +1,10 @@
-//! The interface of a node. A frontend sends [`Command`]s, receives one [`Answer`] to each, and subscribes to [`Event`]s.
-//! That is its only way to a running node.
+//! The interface between a running node and its frontends, such as the terminal, the control socket and MQTT.
 //!
-//! Code that reads an answer calls a method of [`Handle`] that returns its type. Those for commands are in [`typed`], and
-//! those for requests that no user can give are in [`internal`].
+//! A frontend holds a [`Handle`], through which it sends [`Command`]s, receives one [`Answer`] for each, and
+//! subscribes to [`Event`]s. It has no other access to the node. Each handle is one *client* of the node.
+//!
+//! Code that needs the content of an answer calls a typed method of [`Handle`]. The methods for commands are in
+//! [`typed`], and the methods for requests that no user can give are in [`internal`].
 
 pub(crate) mod advice;
 mod attachments;
@@ -99,32 +101,34 @@ use crate::{
 /// The channel for the answer to a command.
 pub(crate) type AnswerSender = Sender<Result<Answer, Refusal>>;
 
-/// A frontend's handle of the node. Cheap to clone; a clone is another client.
+/// A frontend's handle to the node. It is cheap to clone, and each clone counts as a separate client.
 #[derive(Clone)]
 pub struct Handle {
     requests: requests::RequestSender,
-    /// Separate from the requests, which may wait behind a message for a slow peer.
+    /// Stops the node. This is a separate channel, because requests may wait behind a message for a slow peer.
     stop: Sender<()>,
-    /// Separate for the same reason: metrics are of interest just then.
+    /// Requests metrics. This is a separate channel, because metrics matter most while requests are blocked.
     snapshots: SnapshotSender,
     event_bus: EventBus,
-    /// The standing faults, which outlast the node.
+    /// The active faults. The list outlives the node.
     pub(crate) faults: FaultList,
-    /// Its client is an operator, which may do less than the page.
+    /// Whether the client is an operator: a peer that controls this node, and may do less than the web page.
     is_operator: bool,
-    /// Its client is a page that may pair and grant rights.
+    /// Whether the client is a web page that may pair and grant permissions.
     may_grant: bool,
-    /// Its client may have got its rights under 0.2, which let it neither grant rights nor download files.
+    /// Whether the client's access may date from 0.2, when it included neither granting permissions nor
+    /// downloading files.
     is_limited: bool,
-    /// Its client may edit, delete and take back the node's lines. No right from before 0.4 includes that.
+    /// Whether the client may edit, delete and unsend the node's messages. Access from before 0.4 does not
+    /// include that.
     may_edit: bool,
-    /// Bytes of the largest body that the node holds.
+    /// Maximum size of a large payload that the node holds, in bytes.
     largest_body: usize,
     /// The address at which the node serves its pages, and the origin of the first `--web-host`.
     pub(crate) pages: Arc<OnceLock<(SocketAddr, Option<String>)>>,
 }
 
-/// The node's side of all handles.
+/// The node's end of the channels that all handles share.
 #[derive(Debug)]
 pub struct Inbox {
     pub requests: Requests,
@@ -133,7 +137,7 @@ pub struct Inbox {
 }
 
 impl Handle {
-    /// Returns a handle, and the node's side of it.
+    /// Creates the first handle, and the inbox from which the node reads.
     pub fn new(event_bus: EventBus) -> (Self, Inbox) {
         let (requests, requests_in) = requests::queue(limits::SENDS);
         let (stop, stop_in) = async_channel::bounded(1);
@@ -157,7 +161,7 @@ impl Handle {
         )
     }
 
-    /// The handle of a page or an operator that has only the rights of 0.2, if `is_limited`.
+    /// If `is_limited`, restricts the handle of a web page or an operator to the permissions of 0.2.
     pub(crate) fn limited(self, is_limited: bool) -> Self {
         Handle { is_limited, ..self }
     }
@@ -173,12 +177,12 @@ impl Handle {
         self.requests.closed().await;
     }
 
-    /// A room that the node is in, or the first one, with whether it is private. This does not wait for the node.
+    /// Returns a joined room (by default the first), and whether it is private. This does not wait for the node.
     pub(crate) fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
         self.event_bus.room(room)
     }
 
-    /// Whether a command that names no room may use the first one. This does not wait for the node.
+    /// Fails if a command that names no room may not default to the first. This does not wait for the node.
     pub(crate) fn check_default(&self) -> Result<(), Refusal> {
         self.event_bus.check_default()
     }
@@ -188,17 +192,18 @@ impl Handle {
         matches!(self.room(Some(room)), Some((_, true)))
     }
 
-    /// What the node is in a room, if it is a leaf there. This does not wait for the node.
+    /// Returns the node's state as a leaf of `room`, if it is one. This does not wait for the node.
     pub(crate) fn leaf(&self, room: &Room) -> Option<LeafRoom> {
         self.event_bus.leaf().filter(|leaf| leaf.room == *room)
     }
 
-    /// A handle for a task of the node itself. The node ends when all other handles are gone.
+    /// Returns a handle for one of the node's own tasks. That handle does not keep the node running: the node
+    /// stops when all other handles are dropped.
     pub(crate) fn internal(&self) -> Self {
         Handle { stop: async_channel::bounded(1).0, ..self.clone() }
     }
 
-    /// The names by which members know this node's user. This does not wait for the node.
+    /// Returns the user's nickname and roster name. This does not wait for the node.
     pub(crate) fn own_names(&self) -> [Option<Nick>; 2] {
         self.event_bus.own_names()
     }
@@ -208,42 +213,43 @@ impl Handle {
         self.subscribe_limited(limits::EVENT_BYTES)
     }
 
-    /// The same with a lower limit, for one of several readers: at most `bytes` bytes of events wait for it.
+    /// Like [`Self::subscribe`], but queues at most `bytes` bytes of events. Use it for one of many readers.
     pub fn subscribe_limited(&self, bytes: usize) -> EventReader {
         self.event_bus.subscribe(bytes, self.requests.client())
     }
 }
 
 impl Handle {
-    /// The handle of an operator on another machine, as its clones are.
+    /// Marks this handle and its clones as those of an operator on another machine.
     pub(crate) fn for_operator(self) -> Self {
         Handle { is_operator: true, may_edit: false, ..self }
     }
 
-    /// The handle of a page that may change the node's lines only if `may_edit`.
+    /// Sets whether the client, a web page, may edit and delete the node's messages.
     pub(crate) fn editing(self, may_edit: bool) -> Self {
         Handle { may_edit, ..self }
     }
 
-    /// The handle of a page that may pair and grant rights, if `may_grant` or if it could before.
+    /// Lets the client, a web page, pair and grant permissions if `may_grant` and the handle is not limited.
+    /// This never revokes that permission.
     pub(crate) fn granting(self, may_grant: bool) -> Self {
         Handle { may_grant: self.may_grant || may_grant && !self.is_limited, ..self }
     }
 
-    /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.
+    /// Sets whether new readers skip [`Event::History`], until their client chooses otherwise.
     pub(crate) fn set_live_default(&self, is_live: bool) {
         self.event_bus.set_live_default(is_live);
     }
 
-    /// Subscribes another client, whose handle is returned, to the events that `wants` selects. It gets messages only by
-    /// following their room.
+    /// Creates a new client that is subscribed to the events that `wants` selects. The client receives the
+    /// messages of a room only if it follows that room.
     pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (Handle, EventReader) {
         let client = self.clone();
         let events = self.event_bus.subscribe_to(CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));
         (client, events)
     }
 
-    /// Ends the events of those of them that follow a room.
+    /// Closes the event streams from [`Self::subscribe_to`] that follow `room`.
     pub(crate) fn end_followers(&self, room: &Room) {
         self.event_bus.end_followers(room);
     }
@@ -255,7 +261,7 @@ impl Handle {
         answer.recv().await.unwrap_or(Err(Refusal::Ended))
     }
 
-    /// Sends a command and returns the receiver of its answer, so that a frontend can send the next command earlier.
+    /// Queues a command and returns the receiver of its answer, so that a frontend can pipeline commands.
     /// Answers arrive in the order of the commands.
     pub(crate) fn enqueue(
         &self,
@@ -264,7 +270,7 @@ impl Handle {
         self.enqueue_as(command, false)
     }
 
-    /// The same for a frontend whose users may be on other machines: see [`Request::is_remote`].
+    /// Like [`Self::enqueue`], for a frontend whose users may be on other machines. See [`Request::is_remote`].
     pub(crate) async fn enqueue_as(
         &self,
         command: Command,
@@ -283,7 +289,8 @@ impl Handle {
                 let is_remote = is_remote && !(self.may_grant && command.grants());
                 Queued::Command(Request { command, mode, answer, client, is_remote })
             }
-            // Remote clients may publish large values, and `prepare` has refused the chores that they may not do.
+            // No further check is needed: remote clients may publish large payloads, and `prepare` has rejected
+            // the file operations that they may not use.
             Ok(Prepared::Held(room, body, data)) => {
                 let send = BodyCommand::Send(room, body, data);
                 Queued::Internal(InternalRequest::Body(send, mode, answer), client)
@@ -298,7 +305,7 @@ impl Handle {
         Ok(receiver)
     }
 
-    /// Why this client may not give a command that is open to other remote clients.
+    /// Returns a refusal if this client may not give a command that other remote clients may give.
     fn missing_right(&self, command: &Command) -> Option<Refusal> {
         match command {
             Command::Mainline(_) if features::MAINLINE.is_built && self.is_operator => {
@@ -321,12 +328,12 @@ impl Handle {
     }
 }
 
-/// Answers a command. Its client may be gone, and that is fine.
+/// Sends the answer to a command. The answer is dropped if the client is gone.
 pub(crate) fn reply(to: &AnswerSender, result: Result<Answer, Refusal>) {
     let _ = to.try_send(result);
 }
 
-/// Sends an answer when the writes to a file so far are on the disk, or else why they are not.
+/// Sends an answer once all pending writes to `file` are on disk, or a refusal if writing has failed.
 pub(crate) fn reply_when_stored(to: AnswerSender, answer: Answer, file: &StateFile) {
     file.when_written(Box::new(move |failure| {
         reply(&to, failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))));

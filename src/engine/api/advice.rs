@@ -1,4 +1,8 @@
-//! One sentence on what to do: why no peer is there, what does not work, and what others need. Pure.
+//! Chooses the one sentence of advice that `status` shows: why no peer is connected, what is broken, or what
+//! others need in order to connect.
+//!
+//! The caller collects the facts, so this module does no I/O. A *named host* is a bootstrap peer, relay or STUN
+//! server from the configuration.
 
 use std::{fmt, net::IpAddr};
 
@@ -14,23 +18,23 @@ use crate::{
     },
 };
 
-/// How the advice begins when all is well.
+/// The beginning of the advice when nothing is wrong.
 pub(crate) const NOTHING_TO_DO: &str = "nothing to do";
 
-/// What the advice depends on.
+/// The facts about a node from which the advice is chosen.
 #[derive(Clone, Debug)]
 pub struct Picture<'a> {
     pub named: &'a [NamedHost],
     /// The first room.
     pub room: Option<&'a Room>,
-    /// Other members of all rooms.
+    /// The number of other members in all rooms.
     pub members: usize,
-    /// Connected peers.
+    /// The number of connected peers.
     pub peers: usize,
     pub verdict: Reachability,
-    /// Relays at which this node has a reservation.
+    /// The number of relays at which this node has a reservation.
     pub reservations: usize,
-    /// This node is a relay.
+    /// Whether this node is a relay.
     pub is_relay: bool,
     /// The port that the router has to forward, if no peer outside can dial this node.
     pub forwarding: Option<Forwarding>,
@@ -46,7 +50,7 @@ pub struct Forwarding {
     pub own: Option<IpAddr>,
     /// The external address.
     pub external: Option<IpAddr>,
-    /// There is another NAT behind the router.
+    /// Whether there is another NAT between the router and the Internet.
     pub is_double: bool,
     pub tcp: Option<u16>,
     pub udp: Option<u16>,
@@ -54,7 +58,7 @@ pub struct Forwarding {
 }
 
 impl Picture<'_> {
-    /// What to do first.
+    /// Returns the most urgent advice.
     pub fn advice(&self) -> String {
         let is_in = |state| move |host: &&NamedHost| host.state == state;
         let is_peer = |host: &&NamedHost| host.kind != HostKind::Stun;
@@ -62,7 +66,7 @@ impl Picture<'_> {
         if let Some(forwarding) = self.forwarding.as_ref().filter(|_| self.is_relay) {
             return format!("nobody outside can dial this relay: {forwarding}");
         }
-        // Without a STUN server a node still finds its peers.
+        // A peer that is down matters more than a STUN server, without which a node still finds its peers.
         if let Some(host) = down().find(is_peer).or_else(|| down().next()) {
             return remedy(host);
         }
@@ -89,6 +93,7 @@ impl Picture<'_> {
         }
     }
 
+    /// Returns the advice for a node that has found other members.
     fn reach(&self) -> String {
         match self.verdict {
             Reachability::Unreachable if self.reservations == 0 => {
@@ -116,7 +121,7 @@ pub(crate) struct WaysIn<'a> {
 }
 
 impl WaysIn<'_> {
-    /// Says what to do, or returns `None` if one of the ways works.
+    /// Returns advice, or `None` if one of the ways works.
     pub(crate) fn advice(&self) -> Option<String> {
         let is_dialable =
             self.has_open_port && matches!(self.verdict, Reachability::Reachable | Reachability::Unknown);
@@ -152,7 +157,7 @@ fn being_dialled(host: &NamedHost) -> String {
     format!("{} {} is being dialled: wait", host.kind.option(), host.addr)
 }
 
-/// What to do about a host that does not work.
+/// Returns the advice for a named host that is down.
 pub(crate) fn remedy(host: &NamedHost) -> String {
     let what = format!("{} {}", host.kind.option(), host.addr);
     let Some(cause) = &host.cause else { return format!("{what} does not work") };
@@ -175,7 +180,7 @@ pub(crate) fn remedy(host: &NamedHost) -> String {
             )
         }
         DialOutcome::Denied => format!("{what} does not work ({why}): look at the log of that machine"),
-        // Silence does not tell where the packets are lost.
+        // A missing answer does not show where the packets are lost.
         outcome => format!(
             "{what} does not {} ({why}): check that it runs, and that its firewall and this network let that port pass",
             if outcome == DialOutcome::NoAnswer { "answer" } else { "work" }
@@ -184,6 +189,7 @@ pub(crate) fn remedy(host: &NamedHost) -> String {
 }
 
 impl Forwarding {
+    /// Takes the addresses from a router's report. The caller fills in the ports and the peer ID.
     pub fn at(router: &RouterReport) -> Self {
         Forwarding {
             router: router.gateway,
@@ -194,7 +200,7 @@ impl Forwarding {
         }
     }
 
-    /// `None` if the router maps ports by itself, or none is needed.
+    /// Like [`Self::at`], but returns `None` if the router maps ports by itself or no mapping is needed.
     pub fn needed(router: &RouterReport) -> Option<Self> {
         let all = [&router.pcp, &router.natpmp, &router.upnp];
         let is_manual = all.iter().all(|support| matches!(support, Support::Silent | Support::Refused(_)));
@@ -202,7 +208,7 @@ impl Forwarding {
             .then(|| Self::at(router))
     }
 
-    /// Where peers reach this machine.
+    /// Returns the address at which peers reach this machine once the port is forwarded.
     fn address(&self) -> Option<Multiaddr> {
         let addr = Multiaddr::from(self.external?);
         let addr = match (self.tcp, self.udp) {

@@ -1,4 +1,8 @@
-//! Commands that read or write a file of the node's machine. The client's own task waits for a thread, so nobody else waits.
+//! Runs the commands that the client's own task handles instead of the node ([`Chore`]): attaching, saving and
+//! downloading files, and searching.
+//!
+//! File I/O runs on a separate thread for which only that task waits, so it blocks neither the node nor other
+//! clients.
 
 use std::{
     fs::{self, File},
@@ -24,14 +28,15 @@ use crate::{
 };
 
 impl Message {
-    /// What tells an attachment from others of its name.
+    /// Returns the first six hex digits of the ID, which distinguish attachments of the same name.
     pub(crate) fn handle(&self) -> String {
         format!("{:06x}", u32::from_be_bytes([0, self.id[0], self.id[1], self.id[2]]))
     }
 }
 
 impl Handle {
-    /// Returns what is left for the node. `is_remote`: the client has no rights on this machine.
+    /// Runs a chore, and returns what remains for the node to do. If `is_remote`, the client may not name
+    /// paths of this machine.
     pub(super) fn do_chore(&self, chore: Chore, is_remote: bool) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let answer = match chore {
@@ -85,6 +90,7 @@ fn no_thread(why: io::Error) -> Refusal {
     Refusal::File(format!("cannot start a thread: {why}; try again later"))
 }
 
+/// Reads a file of at most `most` bytes, and returns the command that sends it as an attachment.
 fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
     let file = files::locked::check(&os_text::decode(path)).and_then(files::open).map_err(|e| refuse(&e))?;
@@ -107,7 +113,7 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
     Ok(Command::SendLarge { room, data, media_type: media_type.into(), name: archive::name_of(path) })
 }
 
-/// Writes a new file, and returns its path. A name that is taken gets a number.
+/// Writes a body to a new file, and returns the path. If the name is taken, a number is added.
 fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
     for attempt in 1..=FILE_NAME_TRIES {
         let text = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
@@ -116,7 +122,7 @@ fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => continue,
             file => file?,
         };
-        // The first error says more than one of the removal.
+        // Report the write error even if removing the partial file fails, too.
         fill(file, &path, body).inspect_err(|_| drop(fs::remove_file(&path)))?;
         return Ok(text);
     }
@@ -130,14 +136,14 @@ fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
     durable::settle(&file, path)
 }
 
-/// `all`: the node's transfers.
+/// Reads one part of the received file `number`, from `offset` on. `all` lists the node's transfers.
 fn part_of(all: &[Transfer], number: u64, offset: u64) -> Result<Answer, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot read file {number}: {why}"));
     let found =
         all.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
     let transfer = found.ok_or_else(|| refuse(&"this node has not received it whole"))?;
     let path = os_text::decode(&transfer.path);
-    // A link could lead to any file of the node's user.
+    // Symbolic links are rejected, because one could lead to any file of the node's user.
     if !fs::symlink_metadata(&path).is_ok_and(|about| about.is_file() && about.len() == transfer.size) {
         return Err(refuse(&"it is a folder, or was moved or changed; look on the node's machine"));
     }

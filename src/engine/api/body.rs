@@ -1,8 +1,9 @@
-//! The bytes of a large value.
+//! The *body* of a large payload: the bytes that do not fit a message, which carries only a reference to them.
 //!
-//! A body is cut into pieces of [`limits::BODY_PIECE_BYTES`]. Its hash is the SHA-256 of the SHA-256 of each piece, so a piece is
-//! verified by itself. In a private room each piece is encrypted first: by ChaCha20 as RFC 8439 uses it in its AEAD, with the
-//! piece's number as the nonce. It needs no tag, since the author has signed the hash.
+//! A body is cut into pieces of [`limits::BODY_PIECE_BYTES`]. Its hash is the SHA-256 of the pieces' SHA-256
+//! hashes, so each piece can be verified by itself. In a private room, each piece is encrypted before it is
+//! hashed: with ChaCha20 as in the AEAD of RFC 8439, and with the piece's number as the nonce. No authentication
+//! tag is needed, since the author has signed the hash.
 
 use std::{fmt, io, sync::Arc};
 
@@ -20,40 +21,42 @@ use crate::{
     engine::limits,
 };
 
-/// A whole, verified large value. A clone is cheap. The node counts its memory, and cannot evict it, while a clone lives.
+/// A complete, verified large payload. It is cheap to clone. While a clone exists, the node counts the body's
+/// memory and cannot evict it.
 #[derive(Clone)]
 pub(crate) struct Body {
     pub(crate) pieces: Arc<Pieces>,
     pub(super) key: Option<[u8; 32]>,
 }
 
-/// A body as peers exchange it.
+/// A body as peers exchange it, which in a private room means encrypted.
 pub(crate) struct Pieces {
     pub(crate) id: BodyId,
-    /// The SHA-256 of each piece.
+    /// The SHA-256 hashes of the pieces, concatenated.
     pub(crate) hashes: Vec<u8>,
-    /// Empty if they are in a file.
+    /// The pieces, concatenated. Empty if they are stored in `file`.
     pub(crate) bytes: Vec<u8>,
     pub(crate) file: Option<DriveFile>,
 }
 
-/// What a `Handle` asks of the node's bodies. No frontend can spell these.
+/// A request from a `Handle` to the node's store of bodies. Users cannot give these commands.
 #[derive(Clone, Debug)]
 pub(crate) enum BodyCommand {
-    /// Answer with `Answer::Body` when the node has it. With `false`, no peer is asked for it.
+    /// Answer with `Answer::Body` when the node has the body. The flag says whether to fetch it from peers.
     Get(Room, Large, bool),
-    /// Make room for a body, and hold it. With the hash of its subject if it is retained, or else 0.
+    /// Free space for a body, and hold it. The number is the hash of the subject if the message is retained,
+    /// and otherwise 0.
     Hold(Room, Body, u64),
-    /// Answer when a held body is on the disk, if the node syncs and the disk works.
+    /// Answer when a held body is on disk, if the node syncs its writes and the disk works.
     Store(Room, Body),
-    /// Count a value that is too large. It has no answer.
+    /// Count a payload that was rejected as too large. This command has no answer.
     Refused,
     /// Publish the reference to a body that the node holds.
     Send(Room, Body, Data),
 }
 
 impl Body {
-    /// One without its key, which only the reference has.
+    /// Creates a body without a key. Only the message that refers to the body has the key.
     pub(crate) fn new(pieces: Arc<Pieces>) -> Self {
         Body { pieces, key: None }
     }
@@ -66,11 +69,11 @@ impl Body {
         self.key.is_some()
     }
 
-    /// So many bytes of the clear text from an offset on: fewer only at the end.
-    /// Multiples of [`limits::BODY_PIECE_BYTES`] are the fastest.
+    /// Reads `most` bytes of plaintext from `offset` on, or fewer at the end of the body.
+    /// Reading is fastest in multiples of [`limits::BODY_PIECE_BYTES`].
     ///
     /// # Errors
-    /// Its file cannot be read, or was damaged since it was verified.
+    /// Fails if the body's file cannot be read, or was damaged since it was verified.
     pub(crate) fn read(&self, offset: usize, most: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
         let (Body { pieces, key }, wanted) = (self.clone(), most.min(self.len().saturating_sub(offset)));
         Box::pin(async move {
@@ -89,7 +92,7 @@ impl Body {
     }
 }
 
-/// Without its bytes and its key.
+/// Shows only the size, and neither the bytes nor the key.
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.len())
@@ -97,13 +100,13 @@ impl fmt::Debug for Body {
 }
 
 impl Pieces {
-    /// A body without any piece yet. `None`: these are not the hashes of its pieces.
+    /// Creates a body that has no pieces yet. Returns `None` if `hashes` does not match `id`.
     pub(crate) fn new(id: BodyId, hashes: Vec<u8>) -> Option<Self> {
         let is_right = hashes.len() == Self::hash_bytes(id) && sha256(&hashes) == id.hash;
         is_right.then_some(Pieces { id, hashes, bytes: Vec::new(), file: None })
     }
 
-    /// Bytes of the hashes of a body's pieces.
+    /// Returns the total size of the hashes of a body's pieces.
     pub(crate) fn hash_bytes(id: BodyId) -> usize {
         id.size.div_ceil(limits::BODY_PIECE_BYTES) * size_of_val(&id.hash)
     }
@@ -112,10 +115,11 @@ impl Pieces {
         self.id.size.div_ceil(limits::BODY_PIECE_BYTES)
     }
 
-    /// A piece, whose number is below [`Self::count`].
+    /// Returns a piece. `number` must be less than [`Self::count`].
     ///
     /// # Errors
-    /// [`io::ErrorKind::TimedOut`] if its disk is silent; [`io::ErrorKind::InvalidData`] if its file is damaged.
+    /// [`io::ErrorKind::TimedOut`] if the disk does not respond, and [`io::ErrorKind::InvalidData`] if the file
+    /// is damaged.
     pub(crate) async fn piece(&self, number: usize) -> io::Result<Vec<u8>> {
         let start = number * limits::BODY_PIECE_BYTES;
         let length = self.length(number);
@@ -127,7 +131,7 @@ impl Pieces {
         if self.has(number, &piece) { Ok(piece) } else { Err(io::ErrorKind::InvalidData.into()) }
     }
 
-    /// Whether these bytes are the piece of that number.
+    /// Whether `piece` has the hash and the length of the piece with this number.
     pub(crate) fn has(&self, number: usize, piece: &[u8]) -> bool {
         self.hashes.as_chunks().0.get(number) == Some(&sha256(piece)) && piece.len() == self.length(number)
     }
@@ -158,7 +162,7 @@ pub(super) mod cipher {
             let nonce = Nonce::assume_unique_for_key(nonce);
             LessSafeKey::new(key).seal_in_place_separate_tag(nonce, Aad::empty(), piece)
         });
-        // Only other lengths of key or piece could fail. Even then no clear text must leave the node.
+        // Sealing fails only for lengths of key or piece that cannot occur. Even then, no plaintext may leak.
         if sealed.is_err() {
             piece.fill(0);
         }

@@ -1,4 +1,7 @@
-//! What the event bus does for the MQTT server: that reader gets whole envelopes, and the node does not end before it.
+//! The parts of the event bus that serve the MQTT server (the *broker*).
+//!
+//! Unlike other readers, the broker receives whole envelopes, can read parts of a room's log again, and can
+//! delay the node's shutdown until it has finished.
 
 use std::ops::Range;
 
@@ -16,7 +19,8 @@ use crate::base::{
 };
 
 impl EventBus {
-    /// The node is to end. Returns whether it has to wait for a reader, which then stops it again.
+    /// Announces that the node is about to stop. Returns whether the node must wait for a reader, which will
+    /// then stop the node again.
     pub(crate) fn announce_end(&self) -> bool {
         let mut is_held = false;
         self.each(&mut |reader| {
@@ -49,8 +53,8 @@ impl Handle {
 }
 
 impl EventReader {
-    /// This reader shows the messages of one room to its users. Once it follows the room, it gets each message as a
-    /// `WholeEnvelope`, also its client's own.
+    /// Makes this the broker's reader for `room`. Once it follows the room, it receives each message as a
+    /// `WholeEnvelope`, including those of its own client.
     pub(crate) fn attend(&self, room: Room) {
         let queue = &mut self.0.lock().queue;
         queue.is_listening = true;
@@ -60,7 +64,8 @@ impl EventReader {
         queue.is_broker = true;
     }
 
-    /// Whether the node is to end. From the first call on, it waits for [`Self::release`] before it does.
+    /// Whether the node wants to stop and is waiting for this reader. From the first call on, the node does not
+    /// stop before [`Self::release`].
     pub(crate) fn is_awaited(&self) -> bool {
         let hold = &mut self.0.lock().queue.hold;
         if *hold == Hold::None {
@@ -69,12 +74,12 @@ impl EventReader {
         *hold == Hold::Waiting
     }
 
-    /// Whether retained values of its room may have changed without an event, since the previous call.
+    /// Whether the room's retained messages may have changed without an event since the previous call.
     pub(crate) fn take_earlier(&self) -> bool {
         std::mem::take(&mut self.0.lock().queue.has_earlier)
     }
 
-    /// Asks for a page of a room's log. A request that the node has not taken yet is dropped.
+    /// Requests a page of a room's log. This replaces any request that the node has not taken yet.
     pub(crate) fn read_log(&self, room: Room, offsets: Range<u64>) -> Receiver<LogPage> {
         let (answer, page) = async_channel::bounded(1);
         let queue = &mut self.0.lock().queue;
@@ -83,6 +88,7 @@ impl EventReader {
         page
     }
 
+    /// Lets the node stop without waiting for this reader.
     pub(crate) fn release(&self) {
         self.0.lock().queue.hold = Hold::None;
     }

@@ -1,4 +1,8 @@
-//! The commands of users, who may give them, and their answers.
+//! The commands that users and programs give to a node, and the answers to them.
+//!
+//! Frontends build a [`Command`] and send it through a `Handle`, and `node/commands.rs` dispatches it.
+//! [`Command::is_open`] and [`Command::grants`] decide which commands remote clients may give: the web page,
+//! and *operators*, which are peers that may control this node.
 
 mod mode;
 
@@ -36,14 +40,14 @@ use crate::{
     net::{nat::report::NatInfo, transport::traffic::Bytes},
 };
 
-/// Which messages from before a frontend wants.
+/// Selects which messages of the history a frontend wants.
 #[derive(Clone, Debug)]
 pub enum Earlier {
-    /// Chat.
+    /// Chat messages.
     Conversation,
     /// Data under these subjects.
     Data(Pattern),
-    /// The last value of each of these subjects, if it is retained.
+    /// The retained message of each of these subjects.
     Last(Pattern),
 }
 
@@ -52,7 +56,7 @@ impl Earlier {
         match (self, content.data()) {
             (Earlier::Conversation, data) => data.is_none(),
             (Earlier::Data(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
-            // An empty one deletes the last.
+            // An empty payload deletes the retained message.
             (Earlier::Last(pattern), Some(data)) => {
                 !data.bytes.is_empty() && pattern.matches(data.subject.as_str())
             }
@@ -65,82 +69,88 @@ impl Earlier {
 /// [`InternalRequest`](super::internal::InternalRequest).
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
-    /// Send a message to a room, or to the first room joined. Data that does not fit an envelope becomes a large value.
+    /// Send a message to a room, or to the first room joined. Data that does not fit an envelope is sent as a
+    /// large payload.
     Send { room: Option<Room>, content: Content },
-    /// Send messages that each fit an envelope, up to the first one that is refused. After [`SEND_LINES_TIME`](crate::engine::api::limits::SEND_LINES_TIME) it ends early.
+    /// Send messages that each fit an envelope, and stop at the first that is refused. The command also stops
+    /// after [`SEND_LINES_TIME`](crate::engine::api::limits::SEND_LINES_TIME).
     SendLines { room: Option<Room>, lines: Vec<Content> },
-    /// Send data of any size as a large value, with a media type and a file name, which may be empty.
+    /// Send data of any size as a large payload. The media type and the file name may be empty.
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
-    /// One of these three in another mode than the usual one. A `Handle` unwraps it.
+    /// A sending command with a mode other than the default. The `Handle` unwraps it before queueing it.
     InMode(SendMode, Box<Command>),
-    /// Answer, edit or delete a chat line.
+    /// Reply to, edit or delete a chat message.
     Revise(Box<LineWish>),
-    /// A part of a large value, in JSON lines.
+    /// Upload or read a part of a large payload over JSON lines.
     Part(Part),
-    /// What a `Handle` does with a file, or in many steps. The node never gets one.
+    /// A file operation or a search, which the `Handle` runs itself. It never reaches the node.
     Chore(Chore),
-    /// Return the rows of a QR code that the frontend has computed, in the order of all answers.
+    /// Echo the rows of a QR code that the frontend has computed, so that they stay in order with other answers.
     Qr(Vec<String>),
-    /// List the lines that wait in the outbox.
+    /// List the messages that wait in the outbox.
     Outbox,
-    /// Take a line out of the outbox: the one with this ID, or else the latest for a room.
+    /// Remove a message from the outbox: the one with this ID, or else the latest for the room.
     Unsend { room: Option<Room>, id: Option<u64> },
-    /// Tell a room that the user is typing.
+    /// Notify a room that the user is typing.
     Typing(Room),
     /// Join a room.
     Join(Room),
     /// Join the room of an invitation, and dial the members that it names.
     Accept(Invitation),
-    /// Return an invitation to a room, or to the first one joined. With a role to a private one, which is made if there is none
-    /// of that name. `name`: what the roster calls those who come by it.
+    /// Return an invitation to a room, or to the first room joined. With a `role`, the room is private, and is
+    /// created if it does not exist. `name` is the roster name for devices that join by the invitation.
     Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName>, terms: Terms },
-    /// End all open invitations to a private room, or have no keeper keep it any more.
+    /// Revoke all open invitations to a private room. With `keepers`, dismiss the room's keepers instead: the
+    /// nodes that store its messages without being able to read them.
     Revoke { room: Option<Room>, keepers: bool },
-    /// Remove a device or a person from a private room. `is_forced`: also an owner with whom old nodes would stay.
+    /// Remove a device or a person from a private room. If `is_forced`, remove an owner even though nodes of
+    /// old versions cannot follow that change.
     Remove { room: Option<Room>, peer: PeerName, is_forced: bool },
     /// List or change who may read a private room, or the first one joined.
     Roster(Option<Room>, IfPrivate<RosterCommand>),
     /// Leave a room.
     Leave(Room),
-    /// Be in a room until the client that asks for it disconnects.
+    /// Join a room only until the requesting client disconnects.
     Visit {
         room: Room,
-        /// The peer that an invitation says can be found in the mainline DHT.
+        /// The inviting peer, if its invitation says that it can be found in the mainline DHT.
         inviter: Option<PeerId>,
-        /// The client reads nothing there.
+        /// Whether the client only sends, and reads nothing in the room.
         sends_only: bool,
-        /// The client does not mean a public room of this name.
+        /// Whether to fail unless the room is private.
         is_private_only: bool,
-        /// The subject under which the client will publish. A hub answers whether a leaf gets it.
+        /// The subject under which the client will publish. A hub reports whether any leaf would receive it.
         subject: Option<Subject>,
     },
-    /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
-    /// it sends itself, as `Event::Said`, in the order of all messages. `live`: whether it does without
-    /// `Event::History`; `None` leaves that as it is.
+    /// Register the client as a receiver, so that a message that reaches only this client counts as delivered.
+    ///
+    /// With `own`, the client also receives its own messages as `Event::Said`, in order with all others. With
+    /// `keep`, it counts as a receiver of its own messages. `live` sets whether it skips `Event::History`, and
+    /// `None` leaves that unchanged.
     Listen { own: bool, live: Option<bool>, keep: bool },
     /// Dial an address once.
     Connect(Multiaddr),
     /// Close all connections to a peer.
     Disconnect(PeerId),
-    /// Close all connections to the peer that a name means.
+    /// Close all connections to the peer with this name.
     DisconnectNamed(PeerName),
     /// Do not show the messages of a peer any more.
     Mute(PeerName),
-    /// Show them from now on.
+    /// Show the messages of a muted peer again.
     Unmute(PeerName),
     /// List the muted peers.
     Muted,
-    /// Write to one peer, or list such messages.
+    /// Send or list direct messages.
     Mail(MailCommand),
     /// Send, accept or list files.
     File(FileCommand, UploadDetails),
-    /// List or change contacts and rights.
+    /// List or change contacts and permissions.
     Contact(ContactCommand),
     /// Use a service of a peer, or offer one.
     Tunnel(TunnelCommand),
-    /// Return the peer that a name means, as it does for a direct message.
+    /// Resolve a name to a peer, in the same way as for a direct message.
     WhoIs(PeerName),
-    /// Open a pairing, or with `None` only end the one that this client has. `Event::Pairing` follows.
+    /// Start a pairing, whose outcome follows as `Event::Pairing`. `None` only cancels this client's pairing.
     Pair(Option<Box<PairWish>>),
     /// Change the nickname.
     Nick(Nick),
@@ -150,13 +160,16 @@ pub(crate) enum Command {
     Rooms,
     /// List the members and leaves of one room, or of all, with their state.
     Devices(Option<Room>),
-    /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
+    /// Return the latest messages of a room, or of the first room joined. `before` is in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
-    /// Receive the messages and gaps of a room, or of the first one joined, as `Event::At`, at the client's own pace.
-    /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
-    /// `is_joined`: in JSON, the lines of an envelope may be one event.
+    /// Receive the messages and gaps of a room, or of the first room joined, as `Event::At`, at the client's
+    /// own pace.
+    ///
+    /// With `has_last`, the client also receives the retained messages from before `start`: first those that
+    /// the node has, and others as they arrive. With `is_joined`, the messages of one envelope may be one event
+    /// in JSON.
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
-    /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
+    /// Wait until the neighbours in a room have the latest `lines` messages that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
     /// Fail if the node has dropped messages that this client has queued in a room.
     ConfirmQueued(Room),
@@ -164,13 +177,13 @@ pub(crate) enum Command {
     WhoAmI,
     /// Return the counters.
     Stats,
-    /// [`Command::WhoAmI`] and [`Command::Stats`] in one, and what works and what does not.
+    /// Return the answers to [`Command::WhoAmI`] and [`Command::Stats`], with a diagnosis.
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.
     Nat,
-    /// Turn the mainline DHT on or off, and remember that. The page may give it, and operators may not.
+    /// Turn the mainline DHT on or off, and store that choice. The web page may do this, but operators may not.
     Mainline(bool),
-    /// Return what the user has chosen.
+    /// Return whether the user has turned the mainline DHT on or off.
     MainlineChoice,
     /// Read the configuration file again.
     Reload,
@@ -179,14 +192,15 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether it changes who is a contact, or has a right or a name. Operators never may do that. Of removals, only the
-    /// node can tell which do: those of owners.
+    /// Whether the command changes contacts, permissions or roster names, which operators may never do.
+    ///
+    /// This is true for every removal, because only the node can tell which ones do: the removals of owners.
     pub(crate) fn grants(&self) -> bool {
         match self {
             Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
             Command::Pair(_) => true,
             _ if !features::PRIVATE.is_built => false,
-            // The contact `hub` may have rights.
+            // Accepting a leaf's invitation sets the contact `hub`, which may have permissions.
             Command::Accept(invitation) => invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf),
             Command::Invite { terms: Terms { is_leaf: true, .. }, .. }
             | Command::Invite { name: Some(_), .. }
@@ -201,7 +215,8 @@ impl Command {
         }
     }
 
-    /// Whether the page and operators may give it. A command that is not listed is for the node's own machine alone.
+    /// Whether the web page and operators may give the command. Commands that are not listed here are
+    /// restricted to clients on the node's machine.
     pub(crate) fn is_open(&self) -> bool {
         if let Command::Contact(_) | Command::Accept(_) | Command::Invite { .. } | Command::Roster(..) = self
         {
@@ -264,24 +279,24 @@ impl Command {
 pub(crate) enum Answer {
     /// The command is done, or in progress.
     Done,
-    /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
-    /// of the gossip data.
+    /// The message was accepted: gossipsub sends it to at least one peer, or another client of this node
+    /// receives it. The ID is the SHA-256 of the gossip data.
     Sent { room: Room, id: MessageId },
     /// To `Command::Visit`.
     Visiting {
         /// Where the node queues messages for the room, or why it does not.
         queue: Result<Storage, &'static str>,
         no_leaf: Option<NoLeaf>,
-        /// At a leaf: why it has no link although it has reached its hub.
+        /// At a leaf: why the leaf has no link although it has reached its hub.
         hub_refusal: Option<String>,
     },
-    /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
+    /// To `Command::SendLines`: the IDs of the messages that were sent, and why the next one was not.
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
-    /// To `Command::Revise`, before its line is known.
+    /// To the first step of `Command::Revise`: the message that was found.
     Found(Box<FoundLine>),
-    /// To `Command::Revise`: the answer to its message, and the text that the line had.
+    /// To `Command::Revise`: the answer to sending the reply or correction, and the original text.
     Revised { answer: Box<Answer>, original: String },
-    /// To a message for the outbox, and to `Command::Unsend`.
+    /// To a message that went into the outbox, and to `Command::Unsend`.
     Line(Box<OutboxLine>),
     /// To `Command::Outbox`.
     Outbox(Vec<OutboxLine>),
@@ -293,9 +308,9 @@ pub(crate) enum Answer {
     Bytes(Vec<u8>),
     /// To `Command::Qr`: the rows, with `1` for a dark module.
     Qr(Vec<String>),
-    /// To `Command::Peers`, with the bytes from and to each.
+    /// To `Command::Peers`, with the bytes received from and sent to each peer.
     Peers { peers: Vec<PeerInfo>, traffic: Vec<Bytes> },
-    /// To `Command::Rooms`, with what this node is in each private one, and with the links of each.
+    /// To `Command::Rooms`, with this node's role in each private room, and each room's links to a hub or leaves.
     Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>>, links: Vec<RoomLinks> },
     /// To `Command::Devices`.
     Devices(Vec<DeviceStatus>),
@@ -303,17 +318,17 @@ pub(crate) enum Answer {
     History(Room, Vec<Message>),
     /// To `Chore::Search` and `InternalRequest::Scan`.
     Search(Box<Search>),
-    /// To `Command::Follow`: the cursor from which the events go on.
+    /// To `Command::Follow`: the cursor from which the events continue.
     Following(Room, Cursor),
     /// To `Command::WhoAmI`.
     WhoAmI(WhoAmI),
-    /// To `Command::File`: the transfer that was meant, or all, the oldest first.
+    /// To `Command::File`: the affected transfer, or all transfers, the oldest first.
     Transfers(Vec<Transfer>),
     /// To `Command::Stats`.
     Stats {
         stats: Box<Stats>,
         traffic: Bytes,
-        /// The lines that the gaps of each room have reported.
+        /// The number of messages that were reported as lost in each room.
         lost: Vec<(Room, u64)>,
         reaches: Vec<(Room, Reach)>,
         /// `None`: the mainline DHT is off.
@@ -325,9 +340,9 @@ pub(crate) enum Answer {
         stats: Box<Stats>,
         diagnosis: Diagnosis,
         traffic: Bytes,
-        /// IP bytes from and to the Internet.
+        /// Today's traffic from and to the Internet, in IP bytes.
         today: Bytes,
-        /// Bytes that the history of all rooms may take.
+        /// Maximum size of the history of all rooms, in bytes.
         keep_bytes: Option<usize>,
         /// How far back the history of each room reaches.
         reaches: Box<[(Room, Reach)]>,
@@ -341,26 +356,28 @@ pub(crate) enum Answer {
     /// To `Command::Invite`.
     Invitation {
         invitation: Invitation,
-        /// It works in the local network only.
+        /// Whether the invitation works only in the local network.
         is_local: bool,
-        /// The room that the command would have founded was there already.
+        /// Whether the room that the command would have created existed already.
         is_old: bool,
         /// `None`: the room is public.
         issue: Option<IfPrivate<Issue>>,
     },
-    /// To `Command::Mainline` and `Command::MainlineChoice`. `choice`: whether the DHT is on; `None` if it is off
-    /// and the user was never asked. `is_wanted`: since the last choice, a room was joined by an invitation that may
-    /// need it. `is_local`: invitations of this node work in the local network only.
+    /// To `Command::Mainline` and `Command::MainlineChoice`.
+    ///
+    /// `choice` is whether the DHT is on, or `None` if it is off and the user was never asked. `is_wanted` means
+    /// that since the last choice, a room was joined by an invitation that may need the DHT. `is_local` means
+    /// that this node's invitations work only in the local network.
     Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
-    /// To `Command::Join`, `Command::Accept` and `InternalRequest::Found`: the name that the room has here.
+    /// To `Command::Join`, `Command::Accept` and `InternalRequest::Found`: the room's name at this node.
     Joined { room: Room, is_private: bool },
     /// To `Command::Leave`: how many of the deleted messages no other member had.
     Left(u64),
     /// To `Command::Roster` and `Command::Remove`.
     Roster(IfPrivate<RosterAnswer>),
-    /// What 0.2 knows of a removal: the peer, and the others that came by the same invitation.
+    /// A removal in the form of 0.2: the peer, and the other members that joined by the same invitation.
     Removed { peer: PeerId, companions: Vec<PeerId> },
-    /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer that was meant.
+    /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer to which the name resolved.
     Peer(PeerId, Option<Nick>),
     /// To `MailCommand::Send`, with the copies for a person's other devices.
     Direct(Box<Direct>, Vec<Direct>),
@@ -372,8 +389,8 @@ pub(crate) enum Answer {
     Holders(Vec<Holder>),
     /// To `Command::Muted`.
     Muted(Vec<(PeerId, Option<Nick>)>),
-    /// To `Command::Pair`: the number of its outcome, the code if this node has made it, and how long it waits.
-    /// `founded`: the room that it has made.
+    /// To `Command::Pair`: the number that its `PairOutcome` will have, the code if this node has generated it,
+    /// and how long the node waits. `founded` is the room that the command has created.
     Pairing {
         number: u32,
         code: Option<crate::base::model::code::Code>,
@@ -391,11 +408,11 @@ pub(crate) enum Answer {
 pub(crate) enum Start {
     /// With the next message.
     Now,
-    /// With what was said since a time, in milliseconds since 1970.
+    /// With the messages since a time, in milliseconds since 1970.
     Since(u64),
-    /// Where it ended.
+    /// Where an earlier reader stopped.
     Cursor(Cursor),
-    /// As the other start, and with the lines that arrive after the reader has passed them.
+    /// Like the inner start, but the reader also receives messages that arrive after it has passed their place.
     WithLate(Box<Start>),
 }
 
@@ -412,19 +429,20 @@ impl Start {
     }
 }
 
+/// A command that the client's own task runs, because it needs file I/O or many steps. See `attachments.rs`.
 #[derive(Clone, Debug)]
 pub(crate) enum Chore {
     /// Send a file as an attachment.
     Attach { room: Option<Room>, path: String },
-    /// Write the latest attachment that has this name or `Message::handle`, or any if that is empty, to a directory.
+    /// Save the latest attachment with this name or `Message::handle` in a directory. An empty name matches any.
     Save { room: Option<Room>, name: String, dir: String },
     /// Return bytes of a file that this node has received.
     Download { transfer: u64, offset: u64 },
-    /// Find messages in the history. Whoever may read the history may do that.
+    /// Find messages in the history. Any client that may read the history may search it.
     Search(Box<Search>),
 }
 
-/// The peers that are no members of a room, and have a link with this node there now.
+/// The hub or the leaves that currently have a link to this node in a room.
 #[derive(Clone, Debug)]
 pub(crate) struct RoomLinks {
     /// The hub, if this node is a leaf.
@@ -435,12 +453,12 @@ pub(crate) struct RoomLinks {
 /// The rooms and leaves that the user may have forgotten.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Neglected {
-    /// The private rooms whose keys the node has, and that it is not in.
+    /// The private rooms whose keys the node has, but that it has not joined.
     pub(crate) unjoined: Vec<Room>,
     pub(crate) leaves: LeafAlerts,
 }
 
-/// Where a queued message is when the node acknowledges it.
+/// Where a queued message is stored when the node acknowledges it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Storage {
     Memory,

@@ -1,42 +1,44 @@
-//! Contacts and rights, as frontends see them.
+//! The commands and answers about contacts and permissions.
+//!
+//! A contact is a peer that this node knows by a local name. A [`Right`] is a permission at this node.
 
 use crate::{
     base::model::Nick,
     engine::settings::{Grantee, contacts::Right, naming::Naming},
 };
 
-/// A command about contacts or rights. Each string is the name of a contact or a device, a peer ID, or `room NAME`. The answer is
-/// [`Answer::Holders`](super::Answer::Holders).
+/// A command about contacts or permissions. Each string is the name of a contact or a device, a peer ID, or
+/// `room NAME`. The answer is [`Answer::Holders`](super::Answer::Holders).
 #[derive(Clone, Debug)]
 pub(crate) enum ContactCommand {
     /// List the contacts.
     List,
     Rename(String, Nick),
     Remove(String),
-    /// List who has rights, or what one has.
+    /// List the permissions of one holder, or of all.
     Rights(Option<String>),
     Allow(String, Vec<Right>),
-    /// Withdraw these stored rights; without any, all.
+    /// Revoke these stored permissions, or all if the list is empty.
     Disallow(String, Vec<Right>),
 }
 
-/// A contact, another peer, or a private room, with what it may do here.
+/// A contact, another peer or a private room, with its permissions at this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Holder {
     pub(crate) grantee: Grantee,
-    /// Only a contact has one.
+    /// The holder's name as a contact.
     pub(crate) name: Option<Nick>,
-    /// Its name in the roster of a private room.
+    /// The holder's name in the roster of a private room.
     pub(crate) device: Option<Nick>,
-    /// Its name as a leaf of this hub, as `GROUP/NAME`.
+    /// The holder's name as a leaf of this hub, as `GROUP/NAME`.
     pub(crate) leaf: Option<String>,
     pub(crate) is_connected: bool,
-    /// The stored rights that apply now.
+    /// The stored permissions that currently apply.
     pub(crate) rights: Vec<String>,
-    /// The stored rights that end with its name in a roster, whether they apply now or not.
+    /// The stored permissions that are tied to the holder's roster name, whether they currently apply or not.
     pub(crate) by_name: Vec<String>,
-    /// The names in rosters that the word of the command has meant.
+    /// The roster names to which the name in the command resolved.
     pub(crate) namings: Vec<Naming>,
-    /// The rights of the options and the configuration file.
+    /// The permissions from the command line and the configuration file.
     pub(crate) configured: Vec<String>,
 }

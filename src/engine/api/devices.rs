@@ -59,7 +59,7 @@ pub(crate) struct LeafAlerts {
     pub(crate) overdue: LeafNames,
 }
 
-/// The most leaves of one kind that `status` names. So many names of usual length fit a line of a terminal.
+/// Maximum number of leaves of one kind that `status` names. So many names of usual length fit one line.
 const NAMED_LEAVES: usize = 5;
 
 /// A number of leaves, and the names of the first few.

@@ -1,4 +1,6 @@
-//! The options with which a machine in another network finds this node, for the command that a pairing shows. Pure.
+//! Chooses the options with which a machine in another network can find this node.
+//!
+//! A pairing shows them in the `warren pair` command that the user must run on the other machine.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
@@ -7,7 +9,8 @@ use crate::net::{
     scope,
 };
 
-/// The most `--bootstrap` options. A person may have to type them, and a second one helps if the first peer is no relay.
+/// Maximum number of `--bootstrap` options. A person may have to type them, but a second one helps if the first
+/// peer is not a relay.
 const MOST_PEERS: usize = 2;
 
 /// The places at which a node can be met.
@@ -22,7 +25,7 @@ pub(crate) struct Directions<'a> {
 }
 
 impl Directions<'_> {
-    /// Returns options such as `--bootstrap ADDRESS`, each with its value, which a shell takes as they are.
+    /// Returns options such as `--bootstrap ADDRESS`, each with its value, and safe to paste into a shell.
     pub(crate) fn options(&self) -> Vec<String> {
         let mut options = self.named_peers(|state, addr| state == HostState::Up && is_public(addr));
         if options.is_empty() {
@@ -50,7 +53,7 @@ impl Directions<'_> {
         self.open.iter().any(scope::is_circuit)
     }
 
-    /// The options for the named peers that `is_wanted` selects: relays first, and one address for each peer.
+    /// Returns the options for the named peers that `is_wanted` selects: relays first, one address per peer.
     fn named_peers(&self, is_wanted: fn(HostState, &Multiaddr) -> bool) -> Vec<String> {
         let mut options = Vec::new();
         let mut peers = Vec::new();
@@ -72,7 +75,8 @@ impl Directions<'_> {
     }
 }
 
-/// The option with which another machine dials an address. `None` if it is of no use there, or needs quotes in a shell.
+/// Returns the option with which another machine dials an address, or `None` if the address is useless there or
+/// would need quotes in a shell.
 pub(crate) fn bootstrap_option(addr: &Multiaddr) -> Option<String> {
     let text = addr.to_string();
     let is_own_machine = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
@@ -80,7 +84,8 @@ pub(crate) fn bootstrap_option(addr: &Multiaddr) -> Option<String> {
     (is_plain(&text) && !is_own_machine && !scope::is_circuit(addr)).then(|| format!("--bootstrap {text}"))
 }
 
-/// A DHT that is entered by named hosts may be a separate one, so the other machine needs those hosts.
+/// Returns the options for the mainline DHT. A DHT that this node enters through `hosts` may be separate from
+/// the public one, so the other machine needs those hosts, too.
 fn mainline_options(hosts: &[String]) -> Vec<String> {
     let mut options = Vec::new();
     for host in hosts.iter().take(MOST_PEERS) {
@@ -98,7 +103,7 @@ fn is_public(addr: &Multiaddr) -> bool {
     scope::ip_of(addr).is_none_or(scope::is_public)
 }
 
-/// Whether a shell leaves a word as it is.
+/// Whether a word needs no quotes in a shell.
 fn is_plain(word: &str) -> bool {
     word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/.:-_%".contains(&byte))
 }

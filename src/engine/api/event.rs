@@ -1,4 +1,4 @@
-//! What a node tells its clients by itself.
+//! The events that a node sends to its clients without being asked. `event_bus.rs` delivers them.
 
 use std::{ops::Range, time::Duration};
 
@@ -31,11 +31,12 @@ pub(crate) enum Event {
     PathChanged { peer: PeerId, addr: Multiaddr, is_relayed: bool },
     /// The last connection to a peer is closed.
     PeerDisconnected { peer: PeerId, cause: String },
-    /// A client has founded a private room, and the node is in it. The same clients receive it as [`Event::Said`].
+    /// A client has created a private room, and the node has joined it. This event goes to the same clients as
+    /// [`Event::Said`].
     RoomFounded(Room),
-    /// A private room can be read from now on: a member was reached.
+    /// A private room has become readable, because a member was reached.
     RoomOpened(Room),
-    /// A private room has other owners, or its recovery code was used.
+    /// The owners of a private room have changed, or its recovery code was used.
     OwnersChanged(IfPrivate<OwnersChanged>),
     /// A peer is a new member of a room.
     MemberJoined { room: Room, peer: PeerId, nick: Option<Nick> },
@@ -49,41 +50,44 @@ pub(crate) enum Event {
     Message(Message),
     /// Data was received, or another client of this node sent it.
     Data(Message),
-    /// Messages of one room, either chat with its attachments or other data, from before this node joined it, or from while it
-    /// had no connection; the oldest first.
+    /// Messages of one room from before this node joined it, or from while the node was offline, the oldest
+    /// first. One event has either chat with its attachments, or other data.
     ///
-    /// A reader that is too slow for them does not get them, and can ask for them (`Command::History`).
+    /// A slow reader does not receive this event, and can use `Command::History` instead.
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
-    /// For terminals: this node has edited or deleted a line with this text.
+    /// For terminals: this node has edited or deleted a message with this text.
     Withdrawn(String),
-    /// Lines of an author will not be delivered: no member that this node reaches has them, or the reader was slower than
-    /// the history is long. Without a peer: lines of authors that do not number them.
+    /// Messages of an author will not be delivered: no reachable member has them, or the history dropped them
+    /// before a slow reader got to them. `peer` is `None` for authors that do not number their messages.
     Gap {
         room: Room,
         peer: Option<PeerId>,
         nick: Option<Nick>,
         count: u32,
-        /// `nick` names a leaf, and `peer` is its hub.
+        /// Whether `nick` names a leaf, and `peer` is its hub.
         is_of_leaf: bool,
     },
-    /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
-    /// late to be in order has none. A reader that wants batches gets them in place of a line.
+    /// For a client that follows a room: a gap or an event with one message, and the cursor's step past it.
+    ///
+    /// A message that arrives too late to be in order has no step. A reader that wants batches receives a whole
+    /// batch in place of one message.
     At(Box<Event>, Option<Step>),
-    /// For a client that follows a room with its retained values: it has got all that the node had then.
+    /// For a client that follows a room with its retained messages: the client has received all those that the
+    /// node had at the start.
     RetainedEnd(Room),
     /// For the MQTT server: a message of the room that it follows.
     Envelope(Box<WholeEnvelope>),
-    /// For the MQTT server: a member of its room is a broker of this name, or is none.
+    /// For the MQTT server: a member of its room is a broker with this name, or with `None` is not a broker.
     Broker(PeerId, Option<Nick>),
-    /// A line of the outbox is new, or in a new state.
+    /// A message was added to the outbox, or has changed its state.
     Line(Box<OutboxLine>),
-    /// An event about messages to one peer.
+    /// An event about direct messages.
     Mail(Box<MailEvent>),
-    /// A transfer is in a new state. `is_progress`: only its offset is new.
+    /// A transfer has changed. If `is_progress`, only its offset has changed.
     Transfer { transfer: Box<Transfer>, is_progress: bool },
-    /// A pairing has ended, unless its client ended it.
+    /// A pairing has finished. There is no event if its client cancelled it.
     Pairing(Box<PairOutcome>),
     /// The type of the node's NAT, as far as it is known now.
     Nat(NatSummary),
@@ -95,21 +99,21 @@ pub(crate) enum Event {
     Stopped,
 }
 
-/// A message whose values are not unpacked.
+/// A message as it was sent, which may be a batch of several payloads, with its place in the room's log.
 #[derive(Clone, Debug)]
 pub(crate) struct WholeEnvelope {
     pub(crate) message: Message,
     /// See [`Standing::rank`](crate::base::model::post::Standing::rank).
     pub(crate) rank: u64,
-    /// Behind its last value. `None`: it comes too late to be in order.
+    /// The cursor's step past the last payload. `None` if the message arrived too late to be in order.
     pub(crate) position: Option<Step>,
-    /// Its offsets in the room's log. Empty if it has no place there.
+    /// The message's offsets in the room's log. Empty if it is not in the log.
     pub(crate) offsets: Range<u64>,
-    /// For how long it has been on its way, whatever the author's clock shows.
+    /// The time since the message was sent, measured independently of the author's clock.
     pub(crate) age: Duration,
-    /// It is from before this node joined the room, or from long ago.
+    /// Whether the message is from before this node joined the room, or from long ago.
     pub(crate) is_earlier: bool,
-    /// It is a retained value, and the one that has replaced it has been appended.
+    /// Whether this is a retained message whose replacement has already been appended to the log.
     pub(crate) is_outdated: bool,
 }
 
@@ -117,16 +121,16 @@ pub(crate) struct WholeEnvelope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Departure {
     Goodbye,
-    /// It has gone silent, or this node cannot reach it.
+    /// The member has stopped responding, or this node cannot reach it.
     Failure,
-    /// The member or this node may no longer be in the room.
+    /// The member or this node is no longer allowed in the room.
     Removed,
     /// The list of members was full.
     Displaced,
 }
 
 impl Departure {
-    /// The word for programs.
+    /// Returns the name in JSON.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Departure::Goodbye => "goodbye",

@@ -1,7 +1,9 @@
 //! Delivers the events of one node to many readers. A slow reader does not block the node.
 //!
-//! Each reader has its own queue, limited by count and by bytes. Messages of rooms that do not fit are read from the history
-//! later: see [`Feed`]. Other events are dropped and counted, and the reader receives their number where they would have been.
+//! Each reader has its own queue, limited by count and by bytes. A room's messages that do not fit are read from
+//! the history later: see [`Feed`]. Other events are dropped and counted, and the reader receives the count in
+//! their place. The bus also holds a little of the node's state, such as its rooms, so that a `Handle` can read
+//! that state without waiting for the node.
 
 use std::{
     future::poll_fn,
@@ -25,38 +27,38 @@ use crate::{
     engine::limits,
 };
 
-/// The node's side.
+/// The sending side of the bus, and the list of its readers.
 #[derive(Clone, Default)]
 pub struct EventBus(Arc<Mutex<Readers>>);
 
 #[derive(Default)]
 struct Readers {
     queues: Vec<Arc<Mutex<Reader>>>,
-    /// Events that were dropped for readers that are gone.
+    /// The number of events that were dropped for readers that have since unsubscribed.
     missed: u64,
-    /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
+    /// The node's rooms in order, each with whether it is private, which events do not say.
     rooms: Vec<(Room, bool)>,
     /// Why a command that names no room cannot use the first one.
     no_default: Option<Refusal>,
-    /// The nickname, and the name of the user in the rosters.
+    /// The user's nickname and roster name.
     own_names: [Option<Nick>; 2],
     leaf: Option<LeafRoom>,
     /// The states of all links, until the MQTT server has taken them.
     links: Option<Vec<LinkState>>,
-    /// What [`Queue::is_live`] is at first.
+    /// The initial value of [`Queue::is_live`] for new readers.
     is_live: bool,
-    /// The node has ended.
+    /// Whether the node has stopped.
     is_closed: bool,
 }
 
-/// A reader's side. Dropping it ends the subscription.
+/// A subscription to the node's events. Dropping it unsubscribes.
 pub struct EventReader(pub(super) Arc<Mutex<Reader>>);
 
 pub(super) struct Reader {
     pub(super) queue: Queue,
-    /// The rooms that it follows, or in which it is behind.
+    /// One feed for each room that the reader follows, or in which it is behind.
     feeds: Vec<Feed>,
-    /// The node waits until it wants more of the history.
+    /// Wakes the node when the reader is ready for more of the history.
     node: Option<Waker>,
 }
 
@@ -66,7 +68,7 @@ impl EventBus {
         self.emit_except(None, event);
     }
 
-    /// Sends an event to the readers of all clients but one, unless that one wants its own messages, too.
+    /// Sends an event to all readers except those of `client`, unless they want their client's own messages.
     pub(crate) fn emit_except(&self, client: Option<u32>, event: Event) {
         let event = Arc::new(event);
         let room = match &*event {
@@ -76,7 +78,8 @@ impl EventBus {
         };
         self.each(&mut |Reader { queue, feeds, .. }| {
             let is_followed = feeds.iter().any(|feed| feed.is_follower() && Some(&feed.room) == room);
-            // A reader can ask for these later, so they are no loss. They must not push out what it cannot.
+            // Skipping history is not a loss, because the reader can request it later. It must not crowd out
+            // events that cannot be requested.
             let is_spare = matches!(*event, Event::History(_))
                 && (queue.is_live || queue.has_all || queue.bytes + size(&event) > queue.limit / 2);
             let is_meant = match *event {
@@ -96,12 +99,13 @@ impl EventBus {
         self.each(&mut |Reader { queue, feeds, .. }| visit(feeds, queue));
     }
 
-    /// The reader of a client follows a room.
+    /// Makes a client's reader follow a room, and replaces any feed that the reader has for that room.
     pub(crate) fn follow(&self, client: u32, feed: Feed) {
         let mut feed = Some(feed);
         self.each(&mut |Reader { queue, feeds, .. }| {
             if let Some(mut feed) = feed.take_if(|_| queue.client == client) {
-                // It skips its own lines from before a restart, so nothing can overtake them.
+                // The MQTT server need not pause: it skips its own messages from before a restart, so nothing
+                // can overtake them.
                 feed.is_paused &= !queue.is_broker();
                 // Without a disk, the broker stores its cursor only when it stops, and has read everything then.
                 if queue.is_broker() {
@@ -121,7 +125,7 @@ impl EventBus {
         });
     }
 
-    /// The readers that want each message from before read a room's history from an offset on.
+    /// Makes the readers that want all earlier messages read a room's history from `offset` on.
     pub(crate) fn rewind(&self, room: &Room, offset: u64) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.has_all && !queue.is_live && !feeds.iter().any(|feed| feed.room == *room) {
@@ -130,13 +134,13 @@ impl EventBus {
         });
     }
 
-    /// Has `read_on` fill the queues of readers that are behind, and have read most of theirs.
+    /// Calls `read_on` to refill the queue of each reader that is behind and has nearly emptied its queue.
     pub(crate) fn catch_up(&self, read_on: &mut dyn FnMut(&mut Feed, &mut Queue)) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.is_hungry() {
                 feeds.iter_mut().filter(|feed| feed.bookmark.is_some()).for_each(|feed| read_on(feed, queue));
                 feeds.retain(|feed| feed.is_follower() || feed.bookmark.is_some());
-                // No room comes first each time.
+                // Rotate the feeds, so that no room always comes first.
                 if let Some(last) = feeds.pop() {
                     feeds.insert(0, last);
                 }
@@ -175,10 +179,11 @@ impl EventBus {
         missed + self.0.lock().missed
     }
 
+    /// Visits each reader, and removes the readers that have unsubscribed.
     pub(super) fn each(&self, visit: &mut dyn FnMut(&mut Reader)) {
         let Readers { queues, missed, .. } = &mut *self.0.lock();
         queues.retain(|shared| {
-            // Without another reference it has lost its reader.
+            // If the bus holds the only reference, the `EventReader` was dropped.
             let is_read = Arc::strong_count(shared) > 1;
             let mut reader = shared.lock();
             match is_read {
@@ -198,7 +203,7 @@ impl EventBus {
         });
     }
 
-    /// The node has joined, left or sorted rooms.
+    /// Records the node's rooms, after it has joined, left or reordered some.
     pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>, no_default: Option<Refusal>) {
         let mut readers = self.0.lock();
         readers.rooms = rooms;
@@ -209,7 +214,7 @@ impl EventBus {
         self.0.lock().no_default.clone().map_or(Ok(()), Err)
     }
 
-    /// A room, or the first one, with whether it is private. `None`: the node is not in it.
+    /// Returns a joined room (by default the first), and whether it is private.
     pub(crate) fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
         self.0.lock().rooms.iter().find(|(other, _)| room.is_none_or(|room| room == other)).cloned()
     }
@@ -222,7 +227,8 @@ impl EventBus {
         self.0.lock().leaf.clone()
     }
 
-    /// Leaves the states of all links for the MQTT server. Unlike an event, they also reach a server that starts later or is slow.
+    /// Stores the states of all links to leaves or to the hub for the MQTT server. Unlike an event, they also
+    /// reach a server that starts later or is slow.
     pub(crate) fn set_links(&self, links: Vec<LinkState>) {
         self.0.lock().links = Some(links);
         self.each(&mut |reader| {
@@ -244,11 +250,11 @@ impl EventBus {
         self.0.lock().own_names.clone()
     }
 
-    /// Ends the stream of events of every reader.
+    /// Closes the event stream of every reader.
     pub fn close(&self) {
         self.0.lock().is_closed = true;
         self.each(&mut |Reader { queue, feeds, .. }| {
-            // A follower goes on from its cursor.
+            // A follower can resume from its cursor, so only other readers are notified of unread messages.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
                 feed.on_end(queue);
             }
@@ -258,7 +264,7 @@ impl EventBus {
         self.0.lock().queues.clear();
     }
 
-    /// Ends the events of the readers that have a filter and follow a room.
+    /// Closes the event streams of the readers that have a filter and follow `room`.
     pub(super) fn end_followers(&self, room: &Room) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.filter.is_some() && feeds.iter().any(|feed| feed.room == *room) {
@@ -269,33 +275,35 @@ impl EventBus {
         });
     }
 
-    /// The readers of a client show messages to its user; `own`: also those that the client sends.
+    /// Marks a client's readers as showing messages to a user. With `own`, they also receive the messages that
+    /// the client sends.
     pub fn listen(&self, client: u32, own: bool) {
         self.change(client, &|queue| (queue.is_listening, queue.has_own) = (true, own));
     }
 
-    /// Whether a client counts as a receiver of its own messages.
+    /// Sets whether a client counts as a receiver of its own messages.
     pub(crate) fn set_keeps(&self, client: u32, keeps: bool) {
         self.change(client, &|queue| queue.keeps = keeps);
     }
 
-    /// Whether the readers of a client do without messages from before.
+    /// Sets whether a client's readers skip earlier messages.
     pub(crate) fn set_live(&self, client: u32, is_live: bool) {
         self.change(client, &|queue| queue.is_live = is_live);
     }
 
-    /// The same for the readers that subscribe from now on.
+    /// Sets whether readers that subscribe from now on skip earlier messages.
     pub(super) fn set_live_default(&self, is_live: bool) {
         self.0.lock().is_live = is_live;
     }
 
-    /// A client is there for one room only.
+    /// Records that a client listens to `room` only.
     pub fn visit(&self, client: u32, room: &Room) {
         self.change(client, &|queue| queue.room = Some(room.clone()));
     }
 
-    /// Whether a client other than this one shows the messages of a room to its user.
-    /// `is_visited`: the node is there only for visitors, so its other clients have not asked for that room.
+    /// Whether a client other than `client` shows the messages of a room to its user.
+    ///
+    /// If `is_visited`, the node is in the room only for visiting clients, so its other clients do not count.
     pub fn has_other_listener(&self, client: u32, room: &Room, is_visited: bool) -> bool {
         let mut has_other = false;
         self.each(&mut |Reader { queue, .. }| {
@@ -305,7 +313,8 @@ impl EventBus {
         has_other
     }
 
-    /// Whether a program other than this client listens to a room. Terminals and pages show the outbox instead.
+    /// Whether a program other than `client` listens to a room. Terminals and web pages do not count, because
+    /// they show the outbox instead.
     pub(crate) fn has_other_program(&self, client: u32, room: &Room) -> bool {
         let mut has_other = false;
         self.each(&mut |Reader { queue, .. }| {
@@ -315,7 +324,7 @@ impl EventBus {
         has_other
     }
 
-    /// Adds a reader that receives all events from the next one on. At most `limit` bytes wait for it.
+    /// Adds a reader that receives all events from now on. Its queue holds at most `limit` bytes.
     pub fn subscribe(&self, limit: usize, client: u32) -> EventReader {
         self.subscribe_to(limit, client, None)
     }
@@ -342,27 +351,28 @@ impl EventBus {
 }
 
 impl EventReader {
-    /// This reader shows messages to its user.
+    /// Marks this reader as showing messages to a user.
     pub fn listen(&self) {
         self.0.lock().queue.is_listening = true;
     }
 
-    /// This reader receives messages from before, whatever the default is.
+    /// Requests earlier messages, whatever the default is.
     pub(crate) fn want_history(&self) {
         self.0.lock().queue.is_live = false;
     }
 
-    /// If this reader receives messages from before, then all of them.
+    /// Requests all earlier messages instead of only the latest, if this reader receives earlier messages at all.
     pub(crate) fn want_all_history(&self) {
         self.0.lock().queue.has_all = true;
     }
 
-    /// This reader receives lines that share an envelope as one event, and [unpacks](crate::base::model::Message::unpack) it.
+    /// Requests messages that share an envelope as one event, which the caller must
+    /// [unpack](crate::base::model::Message::unpack).
     pub(crate) fn want_batches(&self) {
         self.0.lock().queue.has_batches = true;
     }
 
-    /// This reader receives no data but attachments.
+    /// Restricts this reader to chat and attachments, without other data.
     pub(crate) fn want_chat(&self) {
         self.0.lock().queue.is_for_chat = true;
     }

@@ -1,8 +1,13 @@
-//! A reader's place in the messages of one room. Pure.
+//! Tracks how far one reader has read the messages of one room. It does no I/O and takes the time as an argument.
 //!
-//! A reader that keeps up gets each message when the message is appended to the log. A reader whose queue is full is
-//! **behind**: it gets nothing new, reads on in the history at its own pace, and loses only what the history has dropped. A
-//! **follower** is a reader that has a cursor from the start, gets each line with its position, and is told of gaps.
+//! The room's *log* has its messages (*lines*) in delivery order, each at an *offset*. A *post* is an entry of
+//! the log with any number of lines of one author, and a *run* is the lines that an author has numbered since
+//! one start. The rooms service offers each post to the feeds, which push events into the readers' queues.
+//!
+//! A reader that keeps up receives each message when it is appended to the log. A reader whose queue is full is
+//! **behind**: it receives nothing new, catches up from the history at its own pace, and loses only what the
+//! history has dropped. A **follower** is a reader that has a cursor from the start, receives each line with its
+//! position, and is notified of gaps.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,17 +26,18 @@ use crate::base::model::{
     post::{Appended, Origin, Post},
 };
 
+/// The state of one reader in one room. It exists while the reader is a follower or is behind.
 pub(crate) struct Feed {
     pub(crate) room: Room,
     cursor: Cursor,
     follower: Option<Follower>,
-    /// `Some`: the reader is behind, and reads on at this offset.
+    /// The offset at which the reader continues, if it is behind.
     pub(crate) bookmark: Option<u64>,
-    /// The reader does not read on until the room has been compared with a neighbour.
+    /// Whether reading is paused until the room's history has been compared with a neighbour's.
     pub(crate) is_paused: bool,
-    /// A gap that the reader gets before anything else.
+    /// A gap that the reader receives before anything else.
     pub(crate) first_gap: Option<Box<Event>>,
-    /// The reader waits for a page from the disk.
+    /// Whether the reader is waiting for a page of the history from the disk.
     pub(crate) is_waiting: bool,
     /// A bookmark and a length of the log: at that bookmark, the reader has read the late lines up to that length.
     pub(crate) detoured: Option<(u64, u64)>,
@@ -39,22 +45,24 @@ pub(crate) struct Feed {
     pub(crate) token: Arc<()>,
     /// The offset at which the reader fell behind.
     first_offset: u64,
-    /// Lines since `first_offset` that the reader has yet to get. A follower counts only lines whose loss no numbers would show.
+    /// The number of lines since `first_offset` that the reader has yet to receive. For a follower, this counts
+    /// only unnumbered lines, since line numbers reveal the loss of the others.
     owed: u32,
 }
 
+/// The additional state of a feed whose reader is a follower.
 struct Follower {
     start_point: StartPoint,
 
     /// Number of offsets that the follower has just skipped, and that no gap has reported.
     skipped: u64,
-    /// The follower has reached the end of the history, and was offered each post since.
+    /// Whether the follower has reached the end of the history, and was offered each post since.
     is_current: bool,
     /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
     untold: u32,
-    /// `Some`: the follower wants retained values, however old.
+    /// The progress through the retained messages, if the follower wants them regardless of their age.
     walk: Option<Walk>,
-    /// Another pass of `walk` may find retained values for the follower.
+    /// Whether another pass of `walk` may find retained messages for the follower.
     is_owed_last: bool,
 }
 
@@ -66,14 +74,15 @@ pub(crate) struct Delivery<'a> {
     pub(crate) mark: u64,
     pub(crate) now: Timestamp,
     pub(crate) age: Duration,
-    /// Whether an author may have begun one run before another. `None`: the node has forgotten one of them.
+    /// Whether an author may have begun one run before another. Returns `None` if the node has forgotten either.
     pub(crate) may_precede: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
+    /// The post's event, which is created on first use and shared by the readers that are not followers.
     pub(crate) event: Option<Arc<Event>>,
 }
 
 impl Delivery<'_> {
-    /// Offers the post to one reader: by [`Feed::offer`] if the reader follows the room, as `sub` does, or is behind.
-    /// `is_ending`: the node is leaving, and followers get the post when they resume.
+    /// Offers the post to one reader, through [`Feed::offer`] if the reader is a follower (such as `sub`) or is
+    /// behind. If `is_ending`, the node is leaving, and followers receive the post when they resume.
     pub(crate) fn offer_to(&mut self, feeds: &mut Vec<Feed>, queue: &mut Queue, is_ending: bool) {
         let post = &self.appended.post;
         if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(self.room) {
@@ -99,6 +108,7 @@ impl Delivery<'_> {
         self.appended.post.is_outdated(self.appended.offset.unwrap_or_default())
     }
 
+    /// Queues the post as one [`WholeEnvelope`], for the MQTT server.
     fn push_whole(&self, position: Option<Step>, queue: &mut Queue) {
         let post = &self.appended.post;
         let Some(message) = post.message.as_deref().cloned() else { return };
@@ -117,7 +127,7 @@ impl Delivery<'_> {
 }
 
 impl Feed {
-    /// The feed of a reader that is behind from `first_offset` on.
+    /// Creates the feed of a reader that is behind from `first_offset` on.
     pub(super) fn new(room: Room, first_offset: u64) -> Self {
         Feed {
             room,
@@ -134,7 +144,7 @@ impl Feed {
         }
     }
 
-    /// The feed of a follower. `next_offset`: the length of the log.
+    /// Creates the feed of a follower. `next_offset` is the length of the log.
     pub(crate) fn follow(room: Room, start_point: StartPoint, walk: Option<Walk>, next_offset: u64) -> Self {
         let bookmark = (!start_point.is_from_now || walk.is_some()).then_some(start_point.offset);
         let cursor = start_point.cursor.clone();
@@ -149,7 +159,7 @@ impl Feed {
         Feed { cursor, follower, bookmark, ..Feed::new(room, next_offset) }
     }
 
-    /// The node has joined the room again, so the offsets of the log may start anew.
+    /// Resets the feed after the node has joined the room again, since the log's offsets may have restarted.
     pub(crate) fn rejoin(&mut self, start_point: StartPoint) {
         let next_offset = start_point.mark().offset;
         *self = match self.follower.take() {
@@ -158,12 +168,13 @@ impl Feed {
         };
     }
 
-    /// The follower's walk through the retained values, if a pass is under way or is to begin.
+    /// Returns the follower's walk through the retained messages, if a pass is under way or is due.
     pub(crate) fn walk(&mut self) -> Option<Walk> {
         let Follower { walk, is_owed_last, .. } = self.follower.as_mut()?;
         walk.filter(|walk| walk.bookmark.is_some() || std::mem::take(is_owed_last))
     }
 
+    /// Stores the walk's progress, and queues [`Event::RetainedEnd`] when the first pass is complete.
     pub(crate) fn on_walked(&mut self, walk: Walk, queue: &mut Queue) {
         let before = self.follower.as_mut().and_then(|follower| follower.walk.replace(walk));
         if before.is_some_and(|before| before.from.is_none()) && walk.from.is_some() {
@@ -171,8 +182,8 @@ impl Feed {
         }
     }
 
-    /// Gives a follower a retained value from its walk, unless the follower gets the value as a line of the log.
-    /// `is_message`: the history has the value among the messages, too.
+    /// Queues a retained message from the follower's walk, unless the follower receives it as a line of the log.
+    /// `is_message` says whether the history also has it among its ordinary messages.
     pub(crate) fn give_last(&self, post: &Post, line: &LineInfo, is_message: bool, queue: &mut Queue) {
         let (Some(Follower { start_point, walk, .. }), Some(message)) = (&self.follower, &post.message)
         else {
@@ -194,7 +205,7 @@ impl Feed {
         &self.cursor
     }
 
-    /// `None`: the reader is no follower.
+    /// Returns where the follower began, or `None` if the reader is not a follower.
     pub(crate) fn start_point(&self) -> Option<&StartPoint> {
         self.follower.as_ref().map(|follower| &follower.start_point)
     }
@@ -203,31 +214,32 @@ impl Feed {
         self.follower.is_some()
     }
 
-    /// Whether the reader has yet to get a line.
+    /// Whether the reader has yet to receive a line.
     pub(crate) fn wants(&self, line: &LineInfo) -> bool {
         if let Some(range) = self.cursor.skipped.find(line.end) {
             return range.is_gap
                 || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(line));
         }
         let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
-        // Once the reader has got a line of a run, it wants all later lines, whatever their times.
+        // Once the reader has received a line of a run, it wants all later lines, whatever their times.
         self.start_point()
             .is_none_or(|start_point| is_unread && (self.has_begun(line.end) || start_point.wants(line)))
     }
 
-    /// Whether the reader has got a line of a run, or is owed all its further lines.
+    /// Whether the reader has received a line of the run of `line`, or is owed all further lines of that run.
     fn has_begun(&self, line: Position) -> bool {
         let run = self.cursor.position(line.author, line.next.run);
         run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
     }
 
-    /// Moves the cursor past an unwanted line, so that nothing up to there counts as missed. A position without a time says
-    /// that the reader has read nothing of the run.
+    /// Moves the cursor past an unwanted line, so that nothing up to there counts as missed. The position gets
+    /// no time, which records that the reader has read nothing of the run.
     pub(crate) fn leave_out(&mut self, line: Position, now: Timestamp) {
         self.pass(Position { time: Timestamp::default(), ..line }, now);
     }
 
-    /// The cursor is about to get its first position in a run. The lines before that may yet arrive, and be meant for the reader.
+    /// Prepares for the cursor's first position in a run. If the reader wants late lines, the lines before
+    /// `first` are recorded as skipped, because they may still arrive.
     fn enter_run(&mut self, first: Position) {
         if self.cursor.wants_late && self.has_read_nothing_of(first) {
             self.skip(first, first.next.number, false);
@@ -241,7 +253,7 @@ impl Feed {
             && self.cursor.horizon(line.author).is_none()
     }
 
-    /// Notes so many lines before a position as skipped, if the reader wants late lines.
+    /// Records the `lines` lines before a position as skipped, if the reader wants late lines.
     fn skip(&mut self, Position { author, next, .. }: Position, lines: u32, is_gap: bool) {
         if self.cursor.wants_late && next.run != 0 {
             let numbers = next.before(lines).number..next.number;
@@ -256,8 +268,8 @@ impl Feed {
         }
     }
 
-    /// Moves the bookmark to `end`, over offsets that the history lacks. `forgotten`: before this offset, the node may not
-    /// even know the runs of the skipped lines.
+    /// Moves the bookmark to `end`, over offsets that the history lacks. Before the offset `forgotten`, the node
+    /// may not even know to which runs the skipped lines belonged.
     pub(crate) fn skip_to(&mut self, end: u64, forgotten: u64) {
         if let (Some(start), Some(follower)) = (self.bookmark.replace(end), &mut self.follower) {
             let unknown =
@@ -267,7 +279,8 @@ impl Feed {
         }
     }
 
-    /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was said at the time `said`.
+    /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was written at
+    /// the time `said`.
     pub(crate) fn has_heard(&self, head: &Post, offset: u64, said: Steady) -> bool {
         let line =
             LineInfo { end: LineInfo::of(head, None).end, ..first_at(head, Some(offset)) }.said_by(said);
@@ -275,7 +288,8 @@ impl Feed {
             .is_some_and(|start_point| start_point.was_there(offset) && start_point.wants(&line))
     }
 
-    /// The follower was present for the run of `head` from `number` on, so missing lines from there are a loss.
+    /// Records that the follower was present for the run of `head` from line `number` on, so that missing lines
+    /// from there on count as a loss.
     pub(crate) fn on_heard(&mut self, head: &Post, number: u32, now: Timestamp) {
         let first = LineInfo::first_of(head);
         if !self.has_begun(first.end)
@@ -287,7 +301,8 @@ impl Feed {
         }
     }
 
-    /// Whether the unseen start of a post's run may have lines that are meant for a follower, and no number says how many.
+    /// Whether a follower may have missed an unknown number of lines at the start of a post's run, which this
+    /// node did not see.
     pub(crate) fn misses_start(&self, post: &Post, unseen_until: Steady) -> bool {
         let last = LineInfo::of(post, None).said_by(unseen_until);
         self.start_point()
@@ -296,7 +311,8 @@ impl Feed {
             && self.missing(post) == 0
     }
 
-    /// Tells a follower of a gap of unknown size before `first`, and moves the cursor there. `offset` goes into the cursor's mark.
+    /// Reports a gap of unknown size before `first` to a follower, and moves the cursor there. `offset` is
+    /// stored in the cursor's mark.
     pub(crate) fn tell_of_unseen_start(
         &mut self,
         first: &Post,
@@ -309,7 +325,7 @@ impl Feed {
             Position { mark: Mark { log, offset }, next: first.place, ..LineInfo::first_of(first).end };
         self.enter_run(start);
         self.cursor.advance(start, now);
-        // The gap for a crash follows, and stands for these lines too.
+        // If a crash cut the run short, the gap for that crash follows, and covers these lines too.
         if first.nick.is_some() && !first.is_cut {
             queue.push_at(self.gap_before(first, 0), Some(self.cursor.step_to(start, false)));
         }
@@ -325,23 +341,25 @@ impl Feed {
         }
     }
 
-    /// Ends a skip, after all runs with lines at the skipped offsets have been dealt with.
+    /// Finishes a [`Self::skip_to`], after all runs with lines at the skipped offsets have been handled.
     pub(crate) fn end_skip(&mut self) {
         self.follower.iter_mut().for_each(|follower| follower.skipped = 0);
     }
 
-    /// How many lines the reader has missed before a post of the history.
+    /// Returns how many lines of its run the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
         let is_skipped =
             self.follower.as_ref().is_some_and(|follower| u64::from(post.place.number) <= follower.skipped);
         let first = first_at(post, self.bookmark.filter(|_| is_skipped));
-        // A run without a position may also be one that the reader has read, and its cursor has forgotten.
+        // If the cursor has no position in a run, the reader may still have read the run, and the cursor has
+        // forgotten it.
         let unread =
             || self.start_point().filter(|_| is_skipped || !self.cursor.has_forgotten)?.first_unread(&first);
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
-    /// Passes a newly appended post to [`Self::give`] if the reader wants it. If the queue is full, the reader falls behind.
+    /// Passes a newly appended post to [`Self::give`] if the reader wants it. If the queue is full, the reader
+    /// falls behind.
     fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let Appended { post, gap, said_by, is_continued, unseen_until, offset, .. } = delivery.appended;
         let line = LineInfo::of(post, *offset);
@@ -380,7 +398,7 @@ impl Feed {
         self.owed = self.owed.saturating_add(self.counted(post, queue));
     }
 
-    /// Gives the reader a post of the history. Returns `false` if the reader has to be told of a loss first.
+    /// Queues a post from the history. Returns `false`, without queueing it, if a loss had to be reported first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.appended.post;
         let missing = self.missing(post);
@@ -407,7 +425,7 @@ impl Feed {
         }
     }
 
-    /// The reader has read all of the history.
+    /// Finishes catching up, and reports the owed lines that the reader did not receive as lost.
     pub(crate) fn on_end(&mut self, queue: &mut Queue) {
         let owed = std::mem::take(&mut self.owed);
         let bookmark = self.bookmark.take();
@@ -424,8 +442,11 @@ impl Feed {
         }
     }
 
-    /// Tells a follower how many lines it has missed before a post, and whether the end of the post's run is unknown.
-    /// `offset` goes into the cursor's mark. `is_heard`: the run may have gone on until now, however long ago it began.
+    /// Reports to a follower how many lines it has missed before a post, and whether a crash has left the end of
+    /// the post's run unknown.
+    ///
+    /// `offset` is stored in the cursor's mark. If `is_heard`, the run may have continued until now, however
+    /// long ago it began.
     pub(crate) fn give_gap(
         &mut self,
         post: &Post,
@@ -449,8 +470,8 @@ impl Feed {
             ..read.unwrap_or(Position::new(author, Timestamp::before_run(post.place.run), post.place))
         };
         position.next.number = position.next.number.max(post.place.number);
-        // A position just behind the run says that the reader was told of the crash. So does a later run at another node,
-        // if the cursor may have lost that position.
+        // A position just after the run records that the crash was reported to the reader. If the cursor comes
+        // from another node and may have lost that position, a position in a later run counts, too.
         let behind = Place { run: post.place.run.wrapping_add(1), number: 0 };
         let was_told = self.cursor.of_author(author).any(|read| read.next == behind)
             || !start_point.is_native
@@ -469,14 +490,14 @@ impl Feed {
         for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
             let position = if count == 0 { Position { next: behind, ..position } } else { position };
             self.cursor.advance(position, now);
-            // A post without a nickname is that of a muted peer.
+            // A post has no nickname if its author is muted.
             if post.nick.is_some() {
                 queue.push_at(self.gap_before(post, count), Some(self.cursor.step_to(position, false)));
             }
         }
     }
 
-    /// Handles a post that the cursor has passed, or that has no place in the history.
+    /// Handles a post that the cursor has already passed, or that is not in the log.
     fn offer_again(&mut self, delivery: &mut Delivery<'_>, line: &LineInfo, queue: &mut Queue) {
         let Appended { post, is_late, offset, .. } = delivery.appended;
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
@@ -501,7 +522,8 @@ impl Feed {
         }
     }
 
-    /// Queues the events of a post, and moves the cursor. For `sub`, `write` in `app/frontend/json_lines.rs` reads the queue.
+    /// Queues the events of a post, and moves the cursor. For `sub`, the queue is read by `write` in
+    /// `app/frontend/json_lines.rs`.
     fn give(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let post = &delivery.appended.post;
         let now = delivery.now;
@@ -541,7 +563,8 @@ impl Feed {
         self.cursor.advance(end, now);
     }
 
-    /// Gives a follower late lines that its cursor lists as skipped. Each line shrinks a range, and the author's position stays.
+    /// Queues late lines that a follower's cursor lists as skipped. Each line shrinks a skipped range, and the
+    /// author's position does not move.
     fn give_skipped(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
         let post = &delivery.appended.post;
         let is_withheld = self.withholds(delivery);
@@ -563,14 +586,16 @@ impl Feed {
         self.cursor.skipped.remove(end, post.lines);
     }
 
-    /// Whether to withhold a replaced value: a follower of the retained values has to end on the values that have won.
+    /// Whether to withhold a retained message that has been replaced. All followers of retained messages must
+    /// get the same final value.
     fn withholds(&self, delivery: &Delivery<'_>) -> bool {
         self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
     }
 
-    /// Whether the reader has read of a later run of a line's author.
+    /// Whether the reader has already read lines of a later run of the same author.
     fn is_late(&self, end: Position, Delivery { appended, may_precede, .. }: &Delivery<'_>) -> bool {
-        // After a power cut and a wrong clock, timestamps can go back by hours. Of a live line, the node knows better.
+        // After a power cut with a wrong clock, timestamps can go back by hours. For a live line, the node's
+        // own order is more reliable.
         let is_in_order =
             (self.bookmark.is_none() || end.next.run != 0) && !appended.is_late && appended.post.is_live();
         let is_later = |read: &Position| {
@@ -585,29 +610,30 @@ impl Feed {
             || self.cursor.of_author(end.author).filter(is_other_run).any(is_later)
     }
 
-    /// The number of the reader's next line in the run of a position.
+    /// Returns the number of the reader's next line in the run of `line`, if the cursor has a position there.
     fn next_in(&self, line: Position) -> Option<u32> {
         let read = self.cursor.position(line.author, line.next.run).filter(|_| line.next.run != 0);
         read.map(|read| read.next.number)
     }
 
-    /// What a post adds to [`Self::owed`].
+    /// Returns the number of lines that a post adds to [`Self::owed`].
     fn counted(&self, post: &Post, queue: &Queue) -> u32 {
         let is_counted = match self.is_follower() {
             true => post.place.run == 0 && post.message.is_some(),
-            // The reader can ask for earlier messages, so they are no loss.
+            // Earlier messages are not a loss, because the reader can request them.
             false => !post.is_earlier() && queue.wants(post),
         };
         if is_counted { post.lines } else { 0 }
     }
 }
 
-/// The first line of a post's run. `offset`: where in the log the node has missed that line, if it has.
+/// Describes the first line of a post's run. `offset` is where in the log the node missed that line, if it did.
 fn first_at(post: &Post, offset: Option<u64>) -> LineInfo {
     LineInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..LineInfo::first_of(post) }
 }
 
 impl Queue {
+    /// Queues the events of a post for a reader that is not a follower, if the reader wants the post.
     fn push_post(&mut self, delivery: &mut Delivery<'_>) {
         let post = &delivery.appended.post;
         let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) else { return };

@@ -1,7 +1,7 @@
 //! Requests that only code in this process makes.
 //!
-//! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No line of a
-//! user parses to one, so the node checks no permissions for them.
+//! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No
+//! user input is parsed into such a request, so the node checks no permissions for them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,9 +29,9 @@ use crate::{
 #[derive(Debug)]
 pub(crate) enum InternalRequest {
     Disconnected(AnswerSender),
-    /// Returns an answer that the client's own task has made, in the order of the client's other answers.
+    /// Returns an answer that the client's own task has computed, in order with the client's other answers.
     Echo(Box<Answer>, AnswerSender),
-    /// Gets, holds or publishes the body of a large value.
+    /// Fetches, holds or publishes the body of a large payload.
     Body(BodyCommand, SendMode, AnswerSender),
     Scan(Box<Search>, AnswerSender),
     Found(Room, AnswerSender),
@@ -55,7 +55,7 @@ pub(crate) struct Responder<T>(oneshot::Sender<Result<T, Refusal>>);
 pub(crate) struct StreamService {
     pub(crate) service: Service,
     pub(crate) from: Vec<Grantee>,
-    /// A peer that has namings is served only while they hold.
+    /// The roster names by which peers were allowed. Such a peer is served only while it has that name.
     pub(crate) namings: Vec<Naming>,
     pub(crate) calls: Arc<dyn Calls>,
 }
@@ -63,9 +63,10 @@ pub(crate) struct StreamService {
 /// The result of [`Handle::retained`].
 #[derive(Debug)]
 pub(crate) enum Retained {
-    /// The next values and deletions, the oldest first and each with its rank and age, and how far the walk has come.
+    /// The next retained messages and deletions, the oldest first and each with its rank and age, and the
+    /// walk's progress.
     Values(Vec<(Message, u64, Duration)>, Box<Walk>),
-    /// The hashes of the subjects of all values, in ascending order.
+    /// The hashes of the subjects of all retained messages, in ascending order.
     Subjects(Vec<u64>),
 }
 
@@ -102,7 +103,7 @@ impl<T> Responder<T> {
 }
 
 impl Handle {
-    /// Tells the node that this client has disconnected, which ends its visits and its pairing.
+    /// Notifies the node that this client has disconnected, which ends its visits and its pairing.
     pub(crate) async fn disconnected(&self) {
         // The node may have ended.
         let _ = self.ask_internal(InternalRequest::Disconnected).await;
@@ -133,7 +134,7 @@ impl Handle {
         self.call(InternalRequest::TakeUnread).await
     }
 
-    /// Returns the next retained values and deletions of a walk, or without a walk the subjects of all values.
+    /// Returns the next retained messages and deletions of a walk, or without a walk all their subjects.
     pub(crate) async fn retained(&self, room: Room, walk: Option<Box<Walk>>) -> Result<Retained, Refusal> {
         self.call(|responder| InternalRequest::Retained(room, walk, responder)).await
     }

@@ -1,4 +1,8 @@
-//! How a client publishes and gets large values through its handle.
+//! Publishes and fetches large payloads on behalf of a client.
+//!
+//! A payload that does not fit a message is stored as a [`Body`], and the message carries a reference to it.
+//! The client's own task encrypts and hashes the body, so that the node is not blocked. Other commands that
+//! need several steps, such as edits, are prepared here in the same way.
 
 use std::sync::Arc;
 
@@ -25,35 +29,36 @@ use crate::{
     engine::limits::BODY_PIECE_BYTES,
 };
 
-/// What is left for the node when the client's task has done its part of a command.
+/// The work that remains for the node after the client's task has prepared a command.
 pub(super) enum Prepared {
     Command(Command),
-    /// The node holds the body of a large value, and has yet to publish the data that refers to it.
+    /// The node holds the body of a large payload, and has yet to publish the data that refers to it.
     Held(Room, Body, Data),
-    /// The command is done. Its answer only has to keep its place among the client's answers.
+    /// The command is done. Its answer only has to stay in order with the client's other answers.
     Answered(Box<Answer>),
 }
 
 impl Handle {
-    /// Bytes of the largest value that this node publishes or fetches. This does not wait for the node.
+    /// Returns the maximum size of a payload that this node publishes or fetches. This does not wait for the node.
     pub(crate) fn largest_value(&self) -> usize {
         if features::HAS_LARGE { self.largest_body.max(TEXT_BYTES) } else { TEXT_BYTES }
     }
 
-    /// The handle of a node that holds bodies of up to so many bytes.
+    /// Sets the maximum size of a body that the node holds, in bytes.
     pub(crate) fn with_largest_body(self, largest_body: usize) -> Self {
         Handle { largest_body, ..self }
     }
 
-    /// Waits until the node has the body of a large value. No other command waits for that, nor the other way round.
+    /// Waits until the node has the body of a large payload. This neither blocks nor waits for other commands.
     ///
     /// # Errors
-    /// [`Refusal::TooLarge`]: it is beyond this node's budget. [`Refusal::NoBody`]: no member that the node reaches has it.
+    /// [`Refusal::TooLarge`] if the body exceeds this node's budget, and [`Refusal::NoBody`] if no reachable
+    /// member has it.
     pub(crate) fn body(&self, room: Room, large: &Large) -> BoxFuture<'static, Result<Body, Refusal>> {
         self.find_body(room, large, true)
     }
 
-    /// The same. Unless the node `may_fetch` the body, it refuses at once if it lacks it.
+    /// Like [`Self::body`], but unless `may_fetch`, fails at once if the node lacks the body.
     pub(crate) fn find_body(
         &self,
         room: Room,
@@ -63,14 +68,14 @@ impl Handle {
         if !features::HAS_LARGE {
             return Box::pin(future::ready(Err(Refusal::NotBuilt("large values"))));
         }
-        // A clone is another client, so it does not wait behind a message of this one.
+        // A clone is a separate client, so its request does not wait behind a message of this client.
         let node = self.clone();
         let key = large.key;
         let command = BodyCommand::Get(room, large.clone(), may_fetch);
         Box::pin(async move { Ok(Body { key, ..node.ask_bodies(command).await? }) })
     }
 
-    /// Does the client's own part of a [large](Command::is_large) command, and returns what is left for the node.
+    /// Does the client's part of a [large](Command::is_large) command, and returns what remains for the node.
     pub(super) fn prepare(
         &self,
         command: Command,
@@ -84,7 +89,8 @@ impl Handle {
         }
     }
 
-    /// Has the node find the line of a wish, and then fulfil the wish. Only the answer is left.
+    /// Replies to, edits or deletes a message in two requests: the node first finds the message, and then sends
+    /// the change.
     fn revise(&self, mut wish: Box<LineWish>, mode: SendMode) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let found = loop {
@@ -93,7 +99,7 @@ impl Handle {
                     (Err(Refusal::NoSuchMessage(..)), LineName::Word(word, phrase)) => {
                         wish.name = LineName::Part(word.clone(), phrase.clone());
                     }
-                    // The line had not left the outbox, and is changed there.
+                    // An error, or the message was still in the outbox and has been changed there.
                     (answer, _) => return Ok(Prepared::Answered(answer?.into())),
                 }
             };
@@ -103,8 +109,8 @@ impl Handle {
         })
     }
 
-    /// [`Self::hold`] for a client that sends the reference in a message of its own making, so the body is stored first.
-    /// Returns the body and the data that refers to it, or `None` if the value needs no body.
+    /// Like [`Self::hold`], but also stores the body, for a client that sends the reference in a message of its
+    /// own. Returns the body and the data that refers to it, or `None` if the payload needs no body.
     pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
         Box::pin(async move {
             let Prepared::Held(room, body, data) = self.hold(command).await? else { return Ok(None) };
@@ -113,8 +119,8 @@ impl Handle {
         })
     }
 
-    /// Has the node hold the bytes of a [large](Command::is_large) command, and returns what is left to publish. This
-    /// is work of the client's own task, so that no other client waits for it.
+    /// Converts the payload of a [large](Command::is_large) command to a body that the node holds, and returns
+    /// what remains to be published. This runs in the client's own task, so that no other client waits for it.
     pub(super) fn hold(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let (room, mut data, media_type, name) = match command {
@@ -126,19 +132,19 @@ impl Handle {
             };
             let size = data.bytes.len();
             let most = self.largest_body;
-            // An empty value has no body, and deletes a retained one.
+            // An empty payload has no body, and deletes a retained message.
             if size == 0 || data.is_large() {
                 return Ok(Prepared::Command(Command::Send { room, content: Content::Data(data) }));
             }
             if size > most {
-                // It has no answer.
+                // This command has no answer, so the result is always an error.
                 let _ = self.ask_bodies(BodyCommand::Refused).await;
                 return Err(Refusal::TooLarge { size, most });
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
                 return Err(Refusal::Publish("its media type or its name has more than 255 bytes".into()));
             }
-            // Earlier commands of this client may join the room, so the node is asked once before the hashing, too.
+            // Wait for this client's earlier commands, which may join the room that is looked up below.
             self.ask_node(Command::WhoAmI).await?;
             if room.is_none() {
                 self.check_default()?;
@@ -154,7 +160,7 @@ impl Handle {
             bytes.shrink_to_fit();
             for (number, piece) in bytes.chunks_mut(BODY_PIECE_BYTES).enumerate() {
                 let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-                // As for a small value. One that begins in a piece and ends in the next one is not found.
+                // Small payloads get the same check. An invitation that spans two pieces is not detected.
                 if !is_private && data.series.is_empty() && Invitation::has_secret(text) {
                     return Err(Refusal::Publish(
                         "it has an invitation to a private room, and this room is public".into(),
@@ -181,7 +187,7 @@ impl Handle {
     }
 }
 
-/// Refuses a body that has a recovery code.
+/// Rejects a body that contains a recovery code.
 async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
     if CodeGuard::is_note_with_code(&[bytes]) {
         return Err(Refusal::RecoveryCode);
@@ -197,7 +203,8 @@ async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
 }
 
 impl Command {
-    /// Whether it has a value that needs a body, reads or writes a file, or names a line that has to be found.
+    /// Whether the client's task must prepare the command: it has a payload that needs a body, is a chore, or
+    /// names a message that must be looked up.
     pub(super) fn is_large(&self) -> bool {
         match self {
             Command::Send { content: content @ Content::Data(data), .. } => {

@@ -4,35 +4,40 @@ use std::time::Duration;
 
 use crate::engine::limits::BODY_PIECE_BYTES;
 
-/// Events queued for one slow reader; later ones are lost and counted.
+/// Maximum number of events queued for one slow reader. Further events are dropped and counted.
 pub const EVENTS: usize = 8192;
 
-/// Bytes of events queued for one slow reader, by the size of their texts.
+/// Maximum size of the events queued for one slow reader, in bytes, estimated from their texts.
 pub const EVENT_BYTES: usize = 4 * 1024 * 1024;
 
-/// Bytes of the media type of a large value, and of its name: what a file system allows.
+/// Maximum size of a large payload's media type, and of its name, in bytes. File systems allow no longer names.
 pub(crate) const LARGE_LABEL_BYTES: usize = 255;
 
-/// Bytes of a large value in one JSON line: whole pieces, whose base64 is no longer than the lines of 0.2.
+/// Maximum number of bytes of a large payload in one JSON line. These are whole pieces, whose base64 fits the
+/// line length of 0.2.
 pub(crate) const PART_BYTES: usize = 4 * BODY_PIECE_BYTES;
 
-/// Messages that a frontend gives the node before it waits for an answer, and commands that are queued for the node.
+/// Maximum number of messages that a frontend sends before it waits for an answer. This is also the length of
+/// the node's command queue.
 pub(crate) const SENDS: usize = 128;
 
-/// Bytes of the longest line that counts among them. A few longer ones fill an envelope.
+/// Maximum size of a message that a frontend sends without waiting for earlier answers, in bytes. A few longer
+/// messages fill an envelope.
 pub(crate) const SEND_BYTES: usize = 1024;
 
-/// After so long, a command with several lines is answered with those that are sent, so that its client hears of the node.
+/// Time after which a command with several messages is answered with those sent so far, so that its client
+/// knows that the node is alive.
 pub(crate) const SEND_LINES_TIME: Duration = Duration::from_secs(5);
 
-/// Messages that a frontend gets when it asks for history, unless it names a number ...
+/// Default number of messages in the answer to a request for history.
 pub const HISTORY_SHOWN: usize = 50;
 
-/// ... and at most.
+/// Maximum number of messages in the answer to a request for history.
 pub const HISTORY_SHOWN_MOST: usize = 1000;
 
-/// Bytes of the words of a search: a long sentence. Each word costs a pass over each text.
+/// Maximum size of the words of a search, in bytes: a long sentence. Each word costs a pass over each text.
 pub(crate) const SEARCH_WORD_BYTES: usize = 256;
 
-/// Bytes of texts after which a search takes no further hit. JSON may take six times as many, which an operator's line still holds.
+/// Total size of the hits at which a search stops, in bytes. In JSON they may be six times as large, which
+/// still fits one line to an operator.
 pub(crate) const SEARCH_HIT_BYTES: usize = 128 * 1024;

@@ -1,4 +1,4 @@
-//! Commands, answers and events of messages to one peer.
+//! The commands, answers and events of direct messages (*mail*), which go to one peer instead of a room.
 
 use libp2p::PeerId;
 
@@ -7,9 +7,9 @@ use crate::base::model::{MessageId, Nick, PeerName};
 /// A command about messages to one peer.
 #[derive(Clone, Debug)]
 pub enum MailCommand {
-    /// Put a text into the outbox. The answer has it, and comes when it is on the disk, if there is one.
+    /// Put a text into the outbox. The answer has the message, and is sent once that is on disk, if there is one.
     Send(PeerName, String),
-    /// The user is typing to this peer. The node decides whether it sends a mark.
+    /// The user is typing to this peer. The node decides whether it notifies the peer.
     Typing(PeerName),
     /// List the conversation with one peer, or with all. Unless `peek`, the listed messages count as read afterwards.
     Inbox { peer: Option<PeerName>, peek: bool },
@@ -18,11 +18,11 @@ pub enum MailCommand {
 /// An event about messages to one peer.
 #[derive(Clone, Debug)]
 pub enum MailEvent {
-    /// A message was received, or one of this node has a new state.
+    /// A message was received, or a sent message has changed its state.
     Direct(Direct),
     /// A peer is typing to this node.
     Typing(PeerId, Option<Nick>),
-    /// This many messages from an earlier run are unread.
+    /// This many messages from before the node's start are unread.
     Unread(usize),
 }
 
@@ -34,7 +34,7 @@ pub struct Direct {
     /// The nickname of that peer.
     pub nick: Option<Nick>,
     pub state: MailState,
-    /// As the author wrote it: it may contain anything a `String` can.
+    /// The text as the author wrote it, without any sanitizing.
     pub text: String,
     /// Milliseconds since 1970 by the author's clock.
     pub time_ms: u64,
@@ -42,7 +42,7 @@ pub struct Direct {
     pub id: MessageId,
 }
 
-/// Where a message is. The journal stores these numbers.
+/// The delivery state of a message. The journal stores these numbers, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MailState {
     /// In the inbox.
@@ -55,7 +55,7 @@ pub enum MailState {
     Held = 4,
     /// The recipient has stored it.
     Delivered = 5,
-    /// It made way in a full outbox, being old or held. A mailbox may still deliver a held one.
+    /// Evicted from a full outbox, because it was old or held. A mailbox may still deliver a held message.
     Expired = 6,
 }
 
@@ -68,7 +68,7 @@ impl MailState {
         matches!(self, Self::Unread | Self::Read)
     }
 
-    /// For people and programs.
+    /// Returns the state's name, for text output and JSON.
     pub fn word(self) -> &'static str {
         match self {
             Self::Unread => "unread",

@@ -1,20 +1,20 @@
-//! What `status` and the metrics show of the mainline DHT.
+//! The state of the client for BitTorrent's mainline DHT, as `status` and the metrics show it.
 
 use std::net::SocketAddr;
 
 /// The state of the DHT's client while it is on. The counters are since the node's start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MainlineStatus {
-    /// Nobody answers.
+    /// Whether no DHT node answers.
     pub(crate) is_silent: bool,
-    /// Known nodes that answered their latest query.
+    /// The number of known DHT nodes that answered their latest query.
     pub(crate) nodes: u32,
-    /// Where they see the QUIC socket of IPv4 and of IPv6.
+    /// The external addresses of the QUIC sockets for IPv4 and IPv6, as DHT nodes see them.
     pub(crate) external: [Option<SocketAddr>; 2],
-    /// Each of them sees another port.
+    /// Whether each DHT node sees a different port.
     pub(crate) has_random_ports: bool,
     pub(crate) queries: u64,
     pub(crate) answers: u64,
-    /// Of both, without the headers of UDP and IP.
+    /// The total size of the queries and answers, without UDP and IP headers.
     pub(crate) bytes: u64,
 }

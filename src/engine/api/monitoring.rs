@@ -1,4 +1,5 @@
-//! What the metrics need beside a snapshot, whose types are those of 0.2 and cannot grow.
+//! Data for the metrics that a snapshot lacks. The types of a snapshot were released in 0.2, and cannot get
+//! new fields.
 
 use crate::{base::model::Room, engine::relay_services::Refusals};
 
@@ -6,9 +7,9 @@ use crate::{base::model::Room, engine::relay_services::Refusals};
 pub(crate) struct Monitoring {
     /// This node's leaves, and the other members of the rooms that `--fleet` names.
     pub(crate) devices: Vec<MonitoredDevice>,
-    /// The boards that wait for approval.
+    /// The number of devices that wait for approval as leaves.
     pub(crate) waiting: usize,
-    /// The registrations at this relay's rendezvous point.
+    /// The number of registrations at this relay's rendezvous point.
     pub(crate) registrations: usize,
     pub(crate) refusals: Refusals,
 }
@@ -19,9 +20,9 @@ pub(crate) struct MonitoredDevice {
     pub(crate) peer: String,
     pub(crate) name: String,
     pub(crate) version: Option<String>,
-    /// In seconds since 1970. 0: there was no contact.
+    /// The time of the latest contact, in seconds since 1970, or 0 if there was none.
     pub(crate) last_seen: u32,
     pub(crate) backlog: Option<u64>,
-    /// Only known for a leaf.
+    /// Whether the hub has unacknowledged messages for the device. `None` unless the device is a leaf.
     pub(crate) awaits_commands: Option<bool>,
 }

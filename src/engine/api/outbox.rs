@@ -1,32 +1,33 @@
-//! What frontends see of the chat lines that no other member has yet.
+//! The outbox as frontends see it. It holds typed chat messages until another member has them.
 
 use crate::base::model::{Content, MessageId, Room, links::LineRef};
 
+/// A chat message in the outbox.
 #[derive(Clone, Debug)]
 pub(crate) struct OutboxLine {
-    /// Random, and the same after a restart.
+    /// A random ID, which survives a restart.
     pub(crate) id: u64,
     pub(crate) room: Room,
-    /// The room was private when the line was typed.
+    /// Whether the room was private when the message was typed.
     pub(crate) is_private: bool,
     pub(crate) content: Content,
-    /// The line that it answers.
+    /// The message to which this one replies.
     pub(crate) reply: Option<LineRef>,
-    /// The line that it edits or deletes.
+    /// The message that this one edits or deletes.
     pub(crate) corrects: Option<LineRef>,
-    /// When it was typed, in milliseconds since 1970.
+    /// When the message was typed, in milliseconds since 1970.
     pub(crate) time_ms: u64,
-    /// `None`: it has not left this node.
+    /// The ID under which the message was sent. `None` if it has not left this node.
     pub(crate) message: Option<MessageId>,
     pub(crate) state: LineState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LineState {
-    /// With the reason, unless the line is only on its way.
+    /// Not delivered yet. There is a reason unless the message is simply in transit.
     Waiting(Option<&'static str>),
-    /// Another member or a keeper has it.
+    /// Another member or a keeper has the message.
     Delivered,
-    /// The user has taken it back, or has left the room.
+    /// The user has withdrawn the message, or has left the room.
     Dropped,
 }

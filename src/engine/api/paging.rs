@@ -1,10 +1,11 @@
-//! How a page of the history is asked for.
+//! Options of `Command::History` that shape a page of the history.
 
-/// What a page of the history has beside the messages that its limit counts.
+/// Selects what a page of the history contains besides the messages that its limit counts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Paging {
-    /// Attachments are wanted, too.
+    /// Whether attachments are included.
     pub(crate) has_attachments: bool,
-    /// The page ends at its limit, even within a millisecond, because no page before it will be asked for.
+    /// Whether the page ends exactly at its limit, even within a millisecond. This is for clients that will not
+    /// request the preceding page.
     pub(crate) is_exact: bool,
 }

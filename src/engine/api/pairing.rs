@@ -1,4 +1,4 @@
-//! Pairing, as frontends see it.
+//! The request for a pairing, and its outcome. In a pairing, two machines become contacts by a short code.
 
 use std::time::Duration;
 
@@ -9,34 +9,34 @@ use crate::{
     engine::settings::contacts::Right,
 };
 
-/// What a user wants of a pairing.
+/// The parameters of a pairing that a user requests.
 #[derive(Clone, Debug)]
 pub(crate) struct PairWish {
-    /// The code that the other end has made. `None`: this end makes one.
+    /// The code that the other machine has generated. With `None`, this node generates one.
     pub(crate) code: Option<Code>,
-    /// What to call the other end. `None`: what it calls itself.
+    /// The contact name for the other machine. With `None`, the name that it gives itself is used.
     pub(crate) name: Option<Nick>,
-    /// What the other end may do here.
+    /// The permissions to grant to the other machine.
     pub(crate) rights: Vec<Right>,
-    /// A private room to which it is admitted.
+    /// A private room to which the other machine is admitted.
     pub(crate) room: Option<Room>,
-    /// What the roster of that room calls it.
+    /// The other machine's name in the roster of that room.
     pub(crate) roster_name: Option<RosterName>,
-    /// How long to wait for it.
+    /// How long to wait for the other machine.
     pub(crate) wait: Duration,
 }
 
 /// How a pairing has ended.
 #[derive(Clone, Debug)]
 pub(crate) struct PairOutcome {
-    /// As in the answer to its command.
+    /// The number from `Answer::Pairing`, which ties the outcome to its command.
     pub(crate) number: u32,
-    /// The new contact, with its name here. `None`: there is none.
+    /// The new contact with its local name, if the pairing has made one.
     pub(crate) contact: Option<(PeerId, Nick)>,
-    /// A private room that both ends are in by this pairing.
+    /// The private room that both machines share as a result of this pairing.
     pub(crate) room: Option<Room>,
-    /// The contact, a right or the room is missing or not stored.
+    /// Whether the contact, a permission or the room is missing or could not be stored.
     pub(crate) is_incomplete: bool,
-    /// Who came and what it may do, or why nobody did, in lines.
+    /// A text for the user, of one or more lines: who was paired with which permissions, or why nobody was.
     pub(crate) message: String,
 }

@@ -1,20 +1,20 @@
-//! A large value in the commands of a client whose lines cannot hold it.
+//! Commands that transfer a large payload in parts, for clients whose JSON lines cannot hold all of it.
 
 use crate::base::model::{Data, Room, large::Large};
 
-/// The client's own connection handles these, and the node never gets one.
+/// One step of uploading or reading a large payload. The client's connection handles it, and not the node.
 #[derive(Clone, Debug)]
 pub(crate) enum Part {
-    /// Begin a value, in place of one that is not complete.
+    /// Begin an upload, and discard any incomplete one.
     Begin(Upload),
-    /// Add bytes to it. The last ones publish it.
+    /// Add bytes to the upload. The payload is published when it is complete.
     Append(Vec<u8>),
-    /// Return bytes of a value from an offset on. `pauses`: the client gets no events until it has read to the end.
-    /// `may_fetch`: the node asks its peers for a value that it lacks.
+    /// Return bytes of a payload from `offset` on. If `pauses`, the client receives no events until it has read
+    /// to the end. If `may_fetch`, the node asks its peers for a payload that it lacks.
     Read { room: Room, large: Box<Large>, offset: u64, pauses: bool, may_fetch: bool },
 }
 
-/// A value that has not all its bytes yet.
+/// A large payload that is being uploaded.
 #[derive(Clone, Debug)]
 pub(crate) struct Upload {
     pub(crate) room: Option<Room>,
@@ -23,6 +23,6 @@ pub(crate) struct Upload {
     pub(crate) name: String,
     pub(crate) is_queued: bool,
     pub(crate) is_impatient: bool,
-    /// Bytes that it will have.
+    /// The size of the complete payload, in bytes.
     pub(crate) size: usize,
 }

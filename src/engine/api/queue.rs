@@ -1,4 +1,7 @@
-//! The events that wait for one reader, and which ones it wants.
+//! The bounded queue of events for one reader of the event bus, and that reader's preferences.
+//!
+//! The node pushes events, and the reader pops them. Events that do not fit are dropped and counted. A *post*
+//! is an entry of a room's log, with one or more messages.
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
@@ -21,20 +24,20 @@ use crate::{
 pub(super) enum Hold {
     #[default]
     None,
-    /// It will.
+    /// The node will wait for the reader when it stops.
     Wanted,
-    /// It does.
+    /// The node is stopping, and waits for the reader.
     Waiting,
 }
 
 impl Queue {
-    /// The compiler sees where there is none.
+    /// Whether the reader is the MQTT server. The feature test lets builds without MQTT drop the code for it.
     pub(super) fn is_broker(&self) -> bool {
         features::MQTT.is_built && self.is_broker
     }
 }
 
-/// What a reader receives.
+/// An item that a reader receives.
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
     /// An event, shared by all readers.
@@ -45,51 +48,51 @@ pub(crate) enum Item {
 
 #[derive(Default)]
 pub(crate) struct Queue {
-    /// The reader's client.
+    /// The number of the reader's client.
     pub(super) client: u32,
-    /// The reader shows messages to its user.
+    /// Whether the reader shows messages to a user.
     pub(super) is_listening: bool,
-    /// Its client's own messages are for whoever comes later, if nobody is there.
+    /// Whether the client counts as a receiver of its own messages, so that they are kept for later members.
     pub(super) keeps: bool,
-    /// It shows those of one room only.
+    /// The room to which the reader listens, if it listens to only one.
     pub(super) room: Option<Room>,
-    /// The reader receives the messages of its own client, too.
+    /// Whether the reader also receives the messages of its own client.
     pub(super) has_own: bool,
-    /// The reader wants no messages from before.
+    /// Whether the reader skips earlier messages.
     pub(super) is_live: bool,
-    /// It wants each message from before, and not only the latest ones.
+    /// Whether the reader wants all earlier messages, and not only the latest.
     pub(super) has_all: bool,
-    /// It unpacks batches itself. Other readers get an event for each line.
+    /// Whether the reader unpacks batches itself. Other readers receive one event for each message.
     pub(super) has_batches: bool,
-    /// It has no use for data, except attachments.
+    /// Whether the reader skips data other than attachments.
     pub(super) is_for_chat: bool,
-    /// It belongs to the MQTT server.
+    /// Whether the reader belongs to the MQTT server.
     pub(super) is_broker: bool,
     pub(super) hold: Hold,
-    /// A message from before has been appended in `room`, since the reader last asked.
+    /// Whether an earlier message has been appended in `room` since the reader last asked.
     pub(super) has_earlier: bool,
     /// The MQTT server's request that the node has yet to take.
     pub(super) log_request: Option<Box<LogRequest>>,
     /// Wakes the node for such a request.
     pub(super) log_waker: Option<Waker>,
-    /// It wants only these events, and no messages of rooms that it does not follow.
+    /// If set, the reader wants only the events that pass this filter, and messages only of rooms that it follows.
     pub(super) filter: Option<fn(&Event) -> bool>,
     pub(super) events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
     pub(super) bytes: usize,
     /// The limit of `bytes`.
     pub(super) limit: usize,
-    /// Events dropped since the last queued one, reported after it.
+    /// The number of events dropped since the last queued one. It is reported after that event.
     pub(super) missed: usize,
-    /// Events dropped so far.
+    /// The total number of dropped events.
     pub(super) missed_ever: u64,
     pub(super) waker: Option<Waker>,
-    /// The node has ended, and sends no more events.
+    /// Whether the stream is closed, so that no more events will be queued.
     pub(super) closed: bool,
 }
 
 impl Queue {
-    /// Whether it gets a post, unless it follows the room.
+    /// Whether the reader wants a post of a room that it does not follow.
     pub(super) fn wants(&self, post: &Post) -> bool {
         post.message.as_ref().is_some_and(|message| !self.is_for_chat || message.content.is_conversation())
             && self.filter.is_none()
@@ -102,7 +105,7 @@ impl Queue {
             }
     }
 
-    /// Whether a post fits, and leaves room for events that the history does not have.
+    /// Whether a post fits, and still leaves space for events that cannot be recovered from the history.
     pub(super) fn has_room(&self, post: &Post) -> bool {
         let size = post.message.as_ref().map_or(0, |message| message.content.size());
         let events = if self.has_batches { 1 } else { post.lines as usize };
@@ -114,11 +117,12 @@ impl Queue {
             || self.missed == 0 && self.events.is_empty()
     }
 
-    /// Whether it has enough of the history for now.
+    /// Whether the node should stop filling the queue from the history for now.
     pub(crate) fn is_fed(&self) -> bool {
         self.missed > 0 || self.bytes >= FEED_BYTES.min(self.limit / 2)
     }
 
+    /// Whether the queue has drained enough for the node to fill it from the history again.
     pub(super) fn is_hungry(&self) -> bool {
         self.missed == 0 && self.bytes < FEED_BYTES.min(self.limit / 2) / 2
     }
@@ -127,7 +131,7 @@ impl Queue {
         self.push(&Arc::new(Event::At(Box::new(event), position)));
     }
 
-    /// So many events are lost.
+    /// Counts `count` events as dropped.
     pub(super) fn miss(&mut self, count: usize) {
         self.missed += count;
         self.missed_ever += count as u64;
@@ -163,7 +167,7 @@ impl Queue {
     }
 }
 
-/// The approximate size of an event in bytes.
+/// Returns the approximate size of an event in bytes.
 pub(super) fn size(event: &Event) -> usize {
     let text = match event {
         Event::Message(message) | Event::Said(message) | Event::Data(message) => message.content.size(),

@@ -1,4 +1,4 @@
-//! Why a command has failed.
+//! The errors with which a node answers a command. Frontends show their texts to the user.
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -28,7 +28,7 @@ pub(crate) enum Refusal {
     TooManyRooms,
     #[error("{0} bytes are too many; at most {most} fit in a message", most = TEXT_BYTES)]
     TooLong(usize),
-    /// `most`: the limit of all large values, or what this node's budget allows or has left.
+    /// `most` is the general limit for large payloads, or what this node's budget allows or has left.
     #[error("a value of {size} bytes is too large; at most {most} fit{}", budget_advice(*most))]
     TooLarge { size: usize, most: usize },
     #[error("no member that this node reaches has the value of {0} bytes")]
@@ -59,7 +59,7 @@ pub(crate) enum Refusal {
     Mail(String),
     #[error("{0}")]
     File(String),
-    /// About a contact or a right.
+    /// An error about a contact or a permission.
     #[error("{0}")]
     Contact(String),
     #[error("the message could not be published: {0}")]
@@ -132,7 +132,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// The end of the one [`Refusal::Mail`] that passes.
+    /// The end of the text of the only [`Refusal::Mail`] that is temporary.
     pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
 }
 

@@ -1,5 +1,7 @@
-//! The queue of commands. While a message waits for a slow peer, later commands of its sender wait, too, and so do
-//! messages of other clients, but not their other commands.
+//! The queue through which all clients send their commands and internal requests to the node.
+//!
+//! While a message is blocked by a slow peer, all later requests of its sender wait, and so do the messages of
+//! other clients. Other requests overtake them, but the requests of each client stay in order.
 
 use std::{
     collections::VecDeque,
@@ -30,31 +32,32 @@ pub(crate) struct Request {
     /// The receiver may be gone.
     pub(crate) answer: AnswerSender,
     pub(crate) client: u32,
-    /// From the page or an operator. These can neither name a path of this machine nor grant a right.
+    /// Whether the command comes from the web page or an operator. These clients can neither name a path of
+    /// this machine nor grant a permission.
     pub(crate) is_remote: bool,
 }
 
 /// A message, with the channel for its answer if it has one of its own.
 pub(crate) type Line = (Content, Option<AnswerSender>);
 
-/// The client's side of the queue. A clone is another client.
+/// A client's end of the queue. Each clone gets a new client number.
 pub(super) struct RequestSender {
     requests: Sender<Queued>,
     client: u32,
     clients: Arc<AtomicU32>,
 }
 
-/// The node's side.
+/// The node's end of the queue.
 #[derive(Debug)]
 pub struct Requests {
     requests: Receiver<Queued>,
-    /// Requests that were overtaken. Each client has a few at most, since it stops while its answers are awaited.
+    /// Requests that were overtaken. Each client has only a few here, since it pauses to wait for its answers.
     waiting: VecDeque<Queued>,
     /// The client that sent the last message.
     sender: u32,
 }
 
-/// A queue of `length` commands.
+/// Creates a queue that holds `length` requests.
 pub(super) fn queue(length: usize) -> (RequestSender, Requests) {
     let (sender, receiver) = async_channel::bounded(length);
     let sender = RequestSender { requests: sender, client: 0, clients: Arc::new(AtomicU32::new(1)) };
@@ -76,7 +79,7 @@ impl Queued {
         }
     }
 
-    /// Whether it publishes something in a room.
+    /// Whether the request publishes something in a room.
     fn is_message(&self) -> bool {
         matches!(
             self,
@@ -96,7 +99,7 @@ impl Clone for RequestSender {
 }
 
 impl RequestSender {
-    /// Waits while the queue is full.
+    /// Queues a request, and waits while the queue is full.
     pub(super) async fn push(&self, request: Queued) -> Result<(), Refusal> {
         self.requests.send(request).await.map_err(|_| Refusal::Ended)
     }
@@ -128,7 +131,8 @@ impl RequestSender {
 }
 
 impl Requests {
-    /// The next request; `None` if there are no clients any more. `is_blocked`: a message waits for a slow peer.
+    /// Returns the next request, or `None` if all clients are gone. `is_blocked` says whether a message is
+    /// waiting for a slow peer.
     pub(crate) async fn recv(&mut self, is_blocked: bool) -> Option<Queued> {
         if !is_blocked && let Some(request) = self.waiting.pop_front() {
             return Some(self.note(request));
@@ -144,8 +148,8 @@ impl Requests {
         }
     }
 
-    /// The next request, if it is there already, and is a further message of the latest sender for the same room, in the
-    /// same mode.
+    /// Takes the next request if it is already queued, and is another message of the latest sender for the same
+    /// room and in the same mode. The node sends such messages as a batch.
     pub(crate) fn next_line(&mut self, to: &Option<Room>, like: SendMode) -> Option<Line> {
         match self.waiting.pop_front().or_else(|| self.requests.try_recv().ok())? {
             Queued::Command(Request {
@@ -162,6 +166,7 @@ impl Requests {
         }
     }
 
+    /// Records the client of a message as the latest sender.
     fn note(&mut self, request: Queued) -> Queued {
         if request.is_message() {
             self.sender = request.client();
@@ -169,7 +174,7 @@ impl Requests {
         request
     }
 
-    /// Accepts no more requests, and returns those that are left.
+    /// Closes the queue, and returns the remaining requests.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Queued> {
         self.requests.close();
         let waiting = std::mem::take(&mut self.waiting);
@@ -178,7 +183,8 @@ impl Requests {
 }
 
 impl Drop for Requests {
-    /// The queue outlives a node that has panicked, and would keep the clients in it waiting.
+    /// Drops the queued requests. The channel outlives a node that has panicked, and their clients would wait
+    /// for ever.
     fn drop(&mut self) {
         self.drain().for_each(drop);
     }

@@ -1,4 +1,4 @@
-//! The commands that answer, edit or delete a chat line.
+//! The parameters of the commands that reply to, edit or delete a chat message (a *line*).
 
 use std::{fmt, sync::Arc};
 
@@ -6,16 +6,18 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 
 use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::LineRef, words::Words};
 
-/// What a user wants to do with a line. The node gets it twice: to find the line, and then to send.
+/// A request to reply to, edit or delete a message. The node receives it twice: first to find the message, and
+/// then to send the change.
 #[derive(Clone, Debug)]
 pub(crate) struct LineWish {
     pub(crate) room: Option<Room>,
     pub(crate) name: LineName,
     pub(crate) deed: Deed,
-    /// The node's first answer, which a `Handle` fills in.
+    /// The node's answer to the first step, which the `Handle` fills in.
     pub(crate) found: Option<Box<FoundLine>>,
 }
 
+/// The action on a message, with the new text.
 #[derive(Clone, Debug)]
 pub(crate) enum Deed {
     Reply(String),
@@ -23,15 +25,16 @@ pub(crate) enum Deed {
     Delete,
 }
 
-/// How a user names a line. Of several that fit, the latest one is meant.
+/// How a user selects a message. If several match, the latest one is selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LineName {
-    /// For a reply the latest line of another member, and otherwise the latest own line.
+    /// For a reply, the latest message of another member. Otherwise, this node's latest message.
     Latest,
     Id(MessageId),
-    /// Its [handle](Message::handle), or a whole word of its text: as it was typed, and for the search.
+    /// The message's [handle](Message::handle), or a whole word of its text. The fields are the word as it was
+    /// typed, and as it is searched for.
     Word(String, Words),
-    /// Any part of its text. This is sought only if no line has the whole word.
+    /// Any part of the message's text. This is tried only if no message has the whole word.
     Part(String, Words),
 }
 
@@ -39,14 +42,14 @@ pub(crate) enum LineName {
 pub(crate) struct FoundLine {
     pub(crate) room: Room,
     pub(crate) message: Message,
-    /// Its envelope, as the history has it.
+    /// The message's envelope, as the history stores it.
     pub(crate) data: Arc<[u8]>,
     /// How many corrections the node had sent before the lookup. After another one, `data` may be outdated.
     pub(crate) corrections: u32,
 }
 
 impl LineWish {
-    /// The words behind "no message" in an error.
+    /// Describes the wanted message, for the text after "no message" in an error.
     pub(crate) fn describe(&self) -> String {
         match (&self.name, &self.deed) {
             (LineName::Latest, Deed::Reply(_)) => "of another member".into(),
@@ -57,7 +60,7 @@ impl LineWish {
 }
 
 impl LineName {
-    /// A whole message ID, or else a word.
+    /// Parses a whole message ID, and treats anything else as a word.
     pub(crate) fn of(word: &str) -> Self {
         parse_id(word).map_or_else(|| LineName::Word(word.into(), Words::phrase(word)), LineName::Id)
     }
@@ -99,13 +102,13 @@ impl FoundLine {
 }
 
 impl Message {
-    /// Its text, or the name of its attachment.
+    /// Returns the message's text, or the name of its attachment.
     pub(crate) fn words(&self) -> String {
         self.content.attachment().map_or_else(|| self.content.text().0.into(), |large| large.name)
     }
 }
 
-/// A message ID in 64 hexadecimal digits.
+/// Parses a message ID of 64 hexadecimal digits.
 pub(crate) fn parse_id(word: &str) -> Option<MessageId> {
     HEXLOWER_PERMISSIVE.decode(word.as_bytes()).ok()?.try_into().ok()
 }

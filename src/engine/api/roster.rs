@@ -1,4 +1,7 @@
-//! Who may read a private room, as frontends show it.
+//! The commands and answers about the *roster* of a private room: its members, names and open invitations.
+//!
+//! *Owners* are the members that may invite and remove others. A *keeper* stores the room's messages without
+//! being able to read them. A *leaf* is not a member, and takes part through one member, its *hub*.
 
 use std::sync::Arc;
 
@@ -19,13 +22,13 @@ use crate::base::{
 #[derive(Clone, Debug)]
 pub(crate) struct Roster {
     pub(crate) room: Room,
-    /// Also removed ones.
+    /// The devices, including removed ones.
     pub(crate) devices: Vec<Device>,
-    /// Also those of keepers, which never close by themselves.
+    /// The open invitations, including those for keepers, which never close by themselves.
     pub(crate) invitations: Vec<OpenInvitation>,
     pub(crate) has_recovery_code: bool,
     pub(crate) recovery_key: Option<RecoveryKey>,
-    /// Why this node does not write there now.
+    /// Why this node currently does not write in the room.
     pub(crate) trouble: Option<String>,
 }
 
@@ -33,7 +36,7 @@ pub(crate) struct Roster {
 pub(crate) struct Device {
     pub(crate) peer: PeerId,
     pub(crate) name: Option<RosterName>,
-    /// What it called itself when this node last heard it.
+    /// The device's nickname when this node last heard from it.
     pub(crate) nick: Option<Nick>,
     /// A keeper is listed once it has shown its invitation to this node.
     pub(crate) role: Role,
@@ -41,13 +44,13 @@ pub(crate) struct Device {
     pub(crate) is_ephemeral: bool,
     pub(crate) is_local: bool,
     pub(crate) is_online: bool,
-    /// When this node last heard it, in seconds since 1970.
+    /// When this node last heard from the device, in seconds since 1970.
     pub(crate) last_seen: Option<u32>,
-    /// It ran 0.2 or 0.3 when it was last connected to this node, and so cannot follow a succession.
+    /// Whether the device ran 0.2 or 0.3 when it was last connected, and so cannot follow a succession of owners.
     pub(crate) is_old: bool,
-    /// That of a release before 0.5 is known only while it is connected to this node.
+    /// The device's version of warren. A version before 0.5 is known only while the device is connected.
     pub(crate) version: Option<String>,
-    /// Its lines that no other member had at its latest announcement.
+    /// The number of the device's messages that no other member had, as of its latest announcement.
     pub(crate) backlog: Option<u64>,
 }
 
@@ -66,13 +69,14 @@ pub(crate) struct LeafDevice {
     pub(crate) state: LeafState,
     pub(crate) version: String,
     pub(crate) is_online: bool,
-    /// The latest contact, in seconds since 1970. 0: there was none.
+    /// The time of the latest contact, in seconds since 1970, or 0 if there was none.
     pub(crate) last_seen: u32,
-    /// The lines that waited at the leaf then.
+    /// The number of messages that waited at the leaf at the latest contact.
     pub(crate) backlog: u64,
-    /// The hub has lines for the leaf that it has not acknowledged.
+    /// Whether the hub has messages for the leaf that the leaf has not acknowledged.
     pub(crate) awaits_commands: bool,
-    /// For [`RosterCommand::Rollout`], if the value is meant for this leaf.
+    /// For [`RosterCommand::Rollout`]: whether the leaf has the retained message. `None` if that message is not
+    /// meant for this leaf.
     pub(crate) has_value: Option<bool>,
     /// Why the device waits for approval.
     pub(crate) reason: Option<String>,
@@ -83,7 +87,7 @@ pub(crate) struct LeafDevice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeafState {
     Enrolled,
-    /// It needs the operator's approval.
+    /// The leaf needs the operator's approval.
     Waiting,
     Removed,
 }
@@ -116,23 +120,23 @@ pub(crate) struct OpenInvitation {
     pub(crate) expires: Option<u32>,
 }
 
-/// The one reader of a room that is neither a device nor an invitation.
+/// The key of a room's recovery code. It is the only reader that is neither a device nor an invitation.
 #[derive(Clone, Debug)]
 pub(crate) struct RecoveryKey {
     /// The X25519 public key to which the room's key is sealed.
     pub(crate) key: Vec<u8>,
-    /// Signatures that this node trusts show that the key is the recovery code's.
+    /// Whether signatures that this node trusts show that the key belongs to the recovery code.
     pub(crate) is_verified: bool,
 }
 
-/// A private room has other owners, or its recovery code was used.
+/// Reports that the owners of a private room have changed, or that its recovery code was used.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnersChanged {
     pub(crate) room: Room,
     pub(crate) added: Vec<PeerId>,
     pub(crate) removed: Vec<PeerId>,
     pub(crate) is_recovery: bool,
-    /// The sentence for people.
+    /// A description for the user.
     pub(crate) message: String,
 }
 
@@ -160,7 +164,7 @@ impl Device {
     }
 }
 
-/// What an owner is told of an invitation that it has just made.
+/// The details of a newly issued invitation, for the owner that created it.
 #[derive(Clone, Debug)]
 pub(crate) struct Issue {
     pub(crate) id: InvitationId,
@@ -170,7 +174,7 @@ pub(crate) struct Issue {
     pub(crate) older_owners: Vec<Device>,
 }
 
-/// A part of a command or an answer, for which a build without private rooms has no code.
+/// Wraps a part of a command or an answer, so that a build without private rooms has no code for it.
 pub(crate) type IfPrivate<T> = Optional<Arc<T>, { PRIVATE.is_built as usize }>;
 
 pub(crate) fn if_private<T>(value: T) -> IfPrivate<T> {
@@ -178,35 +182,37 @@ pub(crate) fn if_private<T>(value: T) -> IfPrivate<T> {
     Optional::new(|| value.clone())
 }
 
-/// Each is answered with a [`RosterAnswer`].
+/// A command that lists or changes a roster. The answer is a [`RosterAnswer`].
 #[derive(Clone, Debug)]
 pub(crate) enum RosterCommand {
     List,
     Rename(PeerName, RosterName),
+    /// Create the room's recovery code.
     MakeCode,
-    /// End one invitation. Without a room, it is looked for in all.
+    /// Revoke one invitation. If no room is named, all rooms are searched.
     Revoke(InvitationId),
     Recover(Recovery),
-    /// Enrol a board that waits. Only a forced approval replaces a leaf that is online.
+    /// Enrol a waiting device as a leaf. Only a forced approval replaces a leaf that is online.
     Approve {
         board: PeerName,
         is_forced: bool,
     },
     /// Remove a leaf, and leave its invitation open.
     RemoveLeaf(PeerName),
-    /// List which leaves have the retained value of a subject.
+    /// List which leaves have the retained message of a subject.
     Rollout(Subject),
 }
 
+/// The parameters for regaining a private room by its recovery code.
 #[derive(Clone, Debug)]
 pub(crate) struct Recovery {
     pub(crate) code: RecoveryCode,
     pub(crate) remove: Vec<PeerName>,
-    /// Removed devices that come back, unless `remove` names them too.
+    /// Removed devices to readmit, unless `remove` names them too.
     pub(crate) keep: Vec<PeerName>,
     pub(crate) renews_code: bool,
     pub(crate) is_forced: bool,
-    /// Only open the room, and return the roster that would result.
+    /// Whether to only open the room, and return the roster that would result.
     pub(crate) is_preview: bool,
 }
 
@@ -218,13 +224,13 @@ pub(crate) struct RosterAnswer {
     pub(crate) change: RosterChange,
 }
 
-/// What a removal has ended beside the membership, and what it has left at this node.
+/// The access that a removal has revoked besides the membership, and the access that remains at this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemovalEffects {
     pub(crate) closed_invitations: Vec<OpenInvitation>,
-    /// The rights that the devices had by their names.
+    /// The permissions that were tied to the devices' roster names.
     pub(crate) ended_rights: Vec<String>,
-    /// The devices that are still contacts, or still have rights.
+    /// The devices that are still contacts, or still have permissions.
     pub(crate) holders: Vec<Holder>,
     /// The other private rooms that list one of the devices, or a device of a person who is gone from this room.
     pub(crate) other_rooms: Vec<OtherRoom>,
@@ -236,7 +242,7 @@ pub(crate) enum DroppedCommands {
     #[default]
     None,
     Counted(u32),
-    /// Some may have waited.
+    /// Commands may have been waiting, but their number is unknown.
     Unknown,
 }
 
@@ -268,15 +274,16 @@ pub(crate) struct LeafAccess {
 pub(crate) struct OtherRoom {
     pub(crate) room: Room,
     pub(crate) devices: Vec<Device>,
-    /// This node gives rights to the members of that room.
+    /// Whether this node grants permissions to the members of that room.
     pub(crate) has_rights: bool,
 }
 
+/// The effect of a command on a roster.
 #[derive(Clone, Debug)]
 pub(crate) enum RosterChange {
     None,
-    /// `companions` came by the same invitations. `has_rights`: this node gives one of the devices a right
-    /// that does not depend on the room.
+    /// Devices were removed. `companions` are members that joined by the same invitations. `has_rights` means
+    /// that one of the devices has a permission at this node that does not depend on the room.
     Removed {
         devices: Vec<Device>,
         companions: Vec<PeerId>,
@@ -284,7 +291,7 @@ pub(crate) enum RosterChange {
         effects: Box<RemovalEffects>,
     },
     Revoked(InvitationId),
-    /// `closed`: the invitation of a removed leaf.
+    /// Leaves were approved or removed. `closed` is the invitation of a removed leaf.
     Leaves {
         approved: Option<PeerId>,
         removed: Vec<PeerId>,
@@ -297,14 +304,15 @@ pub(crate) enum RosterChange {
         former: Nick,
         access: Box<LeafAccess>,
     },
-    /// What the names of a recovery mean.
+    /// The peers to which the names in a [`Recovery`] resolve.
     Planned {
         remove: Vec<PeerId>,
         keep: Vec<PeerId>,
-        /// The code does not bind the room's first key, so a new machine cannot check the roster that it was given.
+        /// Whether the code does not bind the room's first key, so that a new machine cannot verify the roster.
         is_old_code: bool,
     },
-    /// Members learn of a code even if this node cannot store that, so it is shown together with the `failure`.
+    /// A recovery code was created. Members learn of it even if this node cannot store the change, so the code
+    /// is shown together with any `failure`.
     Code {
         code: RecoveryCode,
         failure: Option<String>,

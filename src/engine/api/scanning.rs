@@ -1,7 +1,7 @@
 //! Runs a search for a client.
 //!
-//! The node scans one slice for each request and returns the search, and the client's task gives it back until it is done. So
-//! other events have their turn between two slices, and a search ends with its client.
+//! For each request, the node scans one slice of the history and returns the search. The client's task sends it
+//! back until it is done. Thus the node handles other events between slices, and a search stops with its client.
 
 use super::{Answer, Handle, Refusal, search::Search};
 

@@ -1,4 +1,6 @@
-//! A search in the history of a room, from the latest message back. `scanning.rs` runs it. Pure.
+//! The state of a search in the history of a room, which goes from the latest message backwards.
+//!
+//! `scanning.rs` passes this state to the node, which feeds it the messages of one slice at a time.
 
 use super::limits;
 use crate::base::{
@@ -9,26 +11,26 @@ use crate::base::{
 /// A search, and what it has found so far.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
-    /// `None`: the first room joined. The first slice fills it in.
+    /// The room to search. `None` means the first room joined, which the node fills in with the first slice.
     pub(crate) room: Option<Room>,
     pub(crate) words: Words,
-    /// Where the scan goes on. `None`: it has reached the beginning of the history.
+    /// Where the scan continues. `None` once it has reached the beginning of the history.
     pub(crate) next: Option<Bookmark>,
-    /// The latest first; when the search is done, the oldest first.
+    /// The matching messages: the latest first during the search, and the oldest first once it is done.
     pub(crate) hits: Vec<Message>,
     limit: usize,
     /// The size of the hits' contents.
     bytes: usize,
-    /// A further hit was found that the answer has no space for.
+    /// Whether another hit was found for which the answer has no space.
     pub(super) is_full: bool,
 }
 
-/// A place between two lines of the history. Unlike a time, it can lie within a millisecond.
+/// A position between two messages of the history. Unlike a time, it can lie within a millisecond.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bookmark {
     /// The shown time, timestamp and ID of the last envelope that was scanned completely.
     pub(crate) before: (u64, Timestamp, MessageId),
-    /// How many of the last lines of the next envelope were scanned.
+    /// How many messages at the end of the next envelope were scanned.
     pub(crate) lines: u32,
 }
 
@@ -37,7 +39,7 @@ impl Search {
         Search { room, words, next: Some(start), hits: Vec::new(), limit, bytes: 0, is_full: false }
     }
 
-    /// Keeps a line if its text or its file's name has the words. Returns `false` if there is no space for it.
+    /// Adds a message to the hits if its text or file name has the words. Returns `false` if it does not fit.
     pub(crate) fn take(&mut self, line: Message) -> bool {
         let file = line.content.attachment();
         let text = file.as_ref().map_or(line.content.text().0, |file| &file.name);
@@ -54,7 +56,7 @@ impl Search {
 }
 
 impl Bookmark {
-    /// Before a time in milliseconds since 1970.
+    /// Returns the position before a time in milliseconds since 1970.
     pub(crate) fn before(time_ms: u64) -> Self {
         Bookmark { before: (time_ms, Timestamp::default(), [0; _]), lines: 0 }
     }

@@ -19,7 +19,7 @@ pub type SnapshotRequest = Sender<SnapshotAnswer>;
 pub(super) type SnapshotSender = Sender<SnapshotRequest>;
 pub(super) type SnapshotReceiver = Receiver<SnapshotRequest>;
 
-/// A snapshot, and the counters that another task than the node's has yet to return for it.
+/// A snapshot, and a future for its STUN counters, which come from a task other than the node's.
 pub struct SnapshotAnswer {
     pub snapshot: Box<Snapshot>,
     pub stun: BoxFuture<'static, Option<StunCounts>>,

@@ -1,8 +1,9 @@
-//! Where a follower has begun, and so which lines are meant for it. Pure.
+//! Decides which messages (*lines*) are meant for a follower of a room, given where the follower began. It does
+//! no I/O and takes the time as an argument. `feed.rs` uses it, and explains followers, runs and offsets.
 //!
-//! Line numbers decide within a run of which the reader has read something. Any other line is meant for the reader unless
-//! it was said before the reader began. The node at which the reader began knows that without a wall clock. Any other node
-//! leaves a line out only if the author's clock and its own both say so.
+//! Within a run of which the reader has read something, line numbers decide. Any other line is meant for the
+//! reader unless it was written before the reader began. The node at which the reader began knows that without
+//! a wall clock. Any other node omits a line only if the author's clock and its own both date it earlier.
 
 use super::Start;
 use crate::base::model::{
@@ -13,21 +14,24 @@ use crate::base::model::{
     post::{Origin, Post},
 };
 
+/// A follower's cursor and the state of the log at the moment when it began or resumed.
 #[derive(Clone, Debug)]
 pub(crate) struct StartPoint {
     pub(crate) cursor: Cursor,
     /// The first offset that the reader has not read.
     pub(crate) offset: u64,
-    /// The cursor comes from this node, so the reader has missed nothing unless the history lacks some offsets.
+    /// Whether the cursor comes from this node, so that the reader has missed nothing unless the history lacks
+    /// some offsets.
     pub(crate) is_native: bool,
-    /// The reader goes on from a cursor that its client has kept.
+    /// Whether the reader continues from a cursor that its client has stored.
     pub(crate) is_resumed: bool,
-    /// The reader's cursor comes from another log: that of another node, or of an earlier start without a disk.
+    /// Whether the cursor comes from another log: that of another node, or of an earlier start without a disk.
     pub(crate) is_from_other_log: bool,
-    /// The reader wants no earlier messages.
+    /// Whether the reader wants no earlier messages.
     pub(crate) is_from_now: bool,
     beginning: Beginning,
-    /// Lines from this offset on were appended after the node was off, for an unknown time, since the reader began.
+    /// The first offset that was appended after a restart of the node since the reader began. The node was off
+    /// for an unknown time.
     restarted: u64,
     present: Present,
 }
@@ -46,13 +50,16 @@ pub(crate) struct Present {
 pub(crate) struct LineInfo {
     /// The position just after the line.
     pub(crate) end: Position,
+    /// The line's time as it is shown to users, in milliseconds since 1970.
     pub(crate) shown_ms: u64,
+    /// The latest time at which the line can have been written, by this node's steady clock.
     pub(crate) said: Dating,
     pub(crate) offset: Option<(u64, Origin)>,
 }
 
 impl StartPoint {
-    /// `length_of`: given the ID of a start of this node, the length of the log now or when that start ended.
+    /// Creates the start point. `length_of` maps the ID of a start of this node to the length of the log, either
+    /// now or when that start ended.
     pub(crate) fn new(start: Start, present: Present, length_of: &dyn Fn(u64) -> Option<u64>) -> Self {
         StartPoint::with(start, false, present, length_of)
     }
@@ -100,7 +107,7 @@ impl StartPoint {
         }
     }
 
-    /// The end of the log when this start point was made.
+    /// Returns the end of the log when this start point was created.
     pub(crate) fn mark(&self) -> Mark {
         self.present.mark
     }
@@ -110,12 +117,13 @@ impl StartPoint {
         self.is_native || self.beginning.steady < self.present.steady || offset >= self.present.mark.offset
     }
 
-    /// Whether the reader was already following when a line that it wants was said.
+    /// Whether the reader was already following when a line that it wants was written.
     pub(super) fn was_following(&self, said: Dating) -> bool {
         self.is_resumed || said.at >= self.beginning.steady
     }
 
-    /// About when the reader has read last, or wants to begin, by this node's clock. `None`: one of the clocks is wrong.
+    /// Estimates when the reader last read, or wants to begin, by this node's clock. Returns `None` if one of
+    /// the clocks is wrong.
     pub(crate) fn left(&self) -> Option<Steady> {
         let time = self.cursor.latest_time();
         let is_past = time <= self.present.time.ahead(CLOCKS_AGREE) && self.present.time.is_plausible();
@@ -128,7 +136,7 @@ impl StartPoint {
         !is_below_floor && self.wants_above_floor(line)
     }
 
-    /// Whether a line was unread when the reader began, as far as positions, marks and clocks tell.
+    /// Whether a line was unread when the reader began, judged only by positions, marks and clocks.
     fn wants_above_floor(&self, line: &LineInfo) -> bool {
         let LineInfo { end, said, offset, .. } = *line;
         let is_new =
@@ -139,7 +147,8 @@ impl StartPoint {
             });
         let is_after_mark =
             is_new && self.is_native && offset.is_some_and(|(offset, _)| offset >= self.offset);
-        // Timestamps decide only for an author that does not count, and for runs that the cursor may have forgotten.
+        // Timestamps decide only for an author that does not number its lines, and for runs that the cursor
+        // may have forgotten.
         let passed = match end.next.run {
             0 => self.cursor.latest(end.author),
             _ => self.cursor.horizon(end.author),
@@ -163,18 +172,19 @@ impl StartPoint {
         }
     }
 
-    /// The reader's first unread number in a run, given the run's first line. `None`: the reader is not owed the whole run.
+    /// Returns the reader's first unread number in a run, given the run's first line. Returns `None` if the
+    /// reader has no position in the run, and is not owed all of it.
     pub(crate) fn first_unread(&self, first: &LineInfo) -> Option<u32> {
         let read = self.cursor.position(first.end.author, first.end.next.run);
-        // Clocks that agree still differ a little, so a cursor from elsewhere is also owed a run that seems to have begun just
-        // before the cursor did.
+        // Even correct clocks differ a little, so a cursor from another node is also owed a run that seems to
+        // have begun just before the cursor did.
         let is_close = Timestamp::from_ms(first.shown_ms).is_near(self.beginning.start, CLOCKS_AGREE);
         let is_foreign = self.is_resumed && !self.is_native && self.cursor.latest(first.end.author).is_none();
         let is_owed = self.wants_above_floor(first) || is_foreign && is_close;
         read.map(|read| read.next.number).or(is_owed.then(|| self.cursor.floor(first.end)))
     }
 
-    /// Whether a line was said since the reader began, by its age or by one of the clocks.
+    /// Whether a line was written since the reader began, judged by its age or by one of the clocks.
     pub(super) fn is_since_beginning(&self, line: &LineInfo) -> bool {
         line.said.at >= self.beginning.steady || self.is_since_start(line)
     }
@@ -184,17 +194,18 @@ impl StartPoint {
         let start = self.beginning.start;
         let shown = Timestamp::from_ms(*shown_ms);
         let has_age = said.is_exact || !said.is_dated && (self.is_resumed || !shown.is_plausible());
-        // A clock on which the start has yet to come cannot tell what was before it.
+        // If the start is still in the future by the author's clock, that clock cannot show what preceded it.
         let is_young = self.is_resumed && start > self.author_time(shown, *said).ahead(CLOCKS_AGREE)
             || said.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE)));
         !self.is_from_now && (shown > start || has_age && is_young)
     }
 
-    /// What the clock that has dated a line showed when the reader began.
+    /// Returns what the author's clock showed when this start point was created, given a line's `time`.
     fn author_time(&self, time: Timestamp, said: Dating) -> Timestamp {
         time.ahead(said.age(self.present.steady))
     }
 
+    /// Converts a time of this node's wall clock to its steady clock.
     fn steady_at(&self, time: Timestamp) -> Steady {
         self.present.steady - (self.present.time.ms().cast_signed() - time.ms().cast_signed())
     }
@@ -208,7 +219,7 @@ impl LineInfo {
         LineInfo { end, shown_ms: post.time.shown_ms(post.lead), said: post.said, offset }
     }
 
-    /// The same line, if it was said as late as it can have been.
+    /// Returns this line redated to `at`, the latest time at which it can have been written.
     pub(crate) fn said_by(self, at: Steady) -> Self {
         let shown_ms = self.shown_ms.saturating_add_signed(at - self.said.at);
         LineInfo { shown_ms, said: Dating { at, ..self.said }, ..self }

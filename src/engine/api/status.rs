@@ -1,4 +1,4 @@
-//! What a node reports of itself, its peers and its rooms.
+//! The types in which a node reports on itself, its peers and its rooms, for `status`, `peers` and `rooms`.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use crate::{
 /// A connected peer.
 #[derive(Clone, Debug)]
 pub struct PeerInfo {
-    /// Its peer ID.
+    /// The peer's ID.
     pub peer: PeerId,
-    /// The last nickname that it used in any room.
+    /// The last nickname that the peer used in any room.
     pub nick: Option<Nick>,
     /// The address of each connection.
     pub addrs: Vec<Multiaddr>,
@@ -29,57 +29,57 @@ pub struct PeerInfo {
     pub is_relayed: bool,
     /// The latest round-trip time.
     pub rtt: Option<Duration>,
-    /// The agent version that it reports by identify.
+    /// The agent version that the peer reports in the identify protocol.
     pub agent: Option<String>,
 }
 
 /// A room that the node is in.
 #[derive(Clone, Debug)]
 pub struct RoomInfo {
-    /// Its name.
+    /// The room's name.
     pub room: Room,
-    /// Only invited peers read it.
+    /// Whether only invited peers can read the room.
     pub is_private: bool,
     /// The other members, with their nicknames.
     pub members: Vec<(PeerId, Option<Nick>)>,
-    /// Peers in the gossipsub mesh of the room.
+    /// The number of peers in the room's gossipsub mesh.
     pub mesh: usize,
 }
 
 /// The identity and the addresses of the node.
 #[derive(Clone, Debug)]
 pub struct WhoAmI {
-    /// Its peer ID.
+    /// The node's peer ID.
     pub peer: PeerId,
-    /// Its nickname.
+    /// The node's nickname.
     pub nick: Nick,
-    /// The addresses that it listens on.
+    /// The addresses that the node listens on.
     pub listening: Vec<Multiaddr>,
-    /// Its external addresses, as peers observe them or the operator gives them.
+    /// The node's external addresses, as peers observe them or the operator configures them.
     pub external: Vec<Multiaddr>,
-    /// Where browsers can dial it, then where they can dial its relays; each ends with `/p2p/PEER`.
+    /// The addresses at which browsers can dial the node, and then its relays. Each ends with `/p2p/PEER`.
     pub browsers: Vec<Multiaddr>,
-    /// Why it does not offer WebTransport, although it has that.
+    /// Why the node does not offer WebTransport, although this build supports it.
     pub no_webtransport: Option<&'static str>,
-    /// Its rooms. A message without a room goes to the first.
+    /// The joined rooms. A message without a room goes to the first.
     pub rooms: Vec<Room>,
 }
 
-/// What reaches this node and what does not, and the one thing to do about it.
+/// The node's connectivity, and the most urgent advice for improving it.
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
     /// The bootstrap peers, relays and STUN servers that the operator named.
     pub named: Vec<NamedHost>,
-    /// The best first.
+    /// The node's uplinks, the best first.
     pub uplinks: Vec<UplinkInfo>,
     pub verdict: Reachability,
-    /// Other members of all rooms.
+    /// The number of other members in all rooms.
     pub members: usize,
-    /// In one sentence.
+    /// One sentence on what to do.
     pub advice: String,
 }
 
-/// Counters since the start. They have 32 bits, which every target can count in, and wrap around.
+/// Counters since the node's start. They have 32 bits, which every target supports, and wrap around.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
     /// Messages of this node that gossipsub accepted.

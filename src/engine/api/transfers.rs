@@ -1,4 +1,4 @@
-//! Files between two peers, as frontends see them.
+//! The commands and states of file transfers between two peers, as frontends see them.
 
 use libp2p::PeerId;
 
@@ -10,83 +10,85 @@ use crate::base::{
 /// A command about files. The answer is `Answer::Transfers`.
 #[derive(Clone, Debug)]
 pub enum FileCommand {
-    /// Offer the regular file or the folder at a path of the node's machine. Only for frontends that have the rights of the node's user.
+    /// Offer the regular file or the folder at a path of the node's machine. This is only for frontends that
+    /// have the permissions of the node's user.
     Send { peer: PeerName, path: String },
     /// Offer a file of `size` bytes, once the client has uploaded them.
     SendCopy { peer: PeerName, name: String, size: u64 },
-    /// The next bytes of that file. The client waits for each answer.
+    /// Upload the next bytes of the transfer with this number. The client waits for each answer.
     Upload(u64, Vec<u8>),
     /// Accept the offer with this number.
     Accept(u64),
-    /// Decline an offer, or end a transfer of either direction. The incomplete file is removed.
+    /// Decline an offer, or cancel a transfer in either direction. The incomplete file is removed.
     Cancel(u64),
     /// List the transfers.
     List,
 }
 
-/// What a client says beside [`FileCommand::SendCopy`] or [`FileCommand::Upload`].
+/// Additional parameters of [`FileCommand::SendCopy`] and [`FileCommand::Upload`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UploadDetails {
     pub(crate) traits: Traits,
-    /// The size is not known: the upload ends with the first command that lacks this.
+    /// Whether more bytes follow in an upload of unknown size. The first command without this flag is the last.
     pub(crate) has_more: bool,
 }
 
-/// Causes and refusals after which `send-file` goes on in another way.
+/// The error texts that `send-file` recognizes, in order to continue in another way.
 pub(crate) mod obstacle {
     pub(crate) const TOO_LARGE: &str = "the peer allows only smaller files";
     pub(crate) const TOO_OLD: &str =
         "the peer's warren is too old for folders and bundles; upgrade it, or send single files";
     pub(crate) const TOO_MANY: &str = "too many transfers are open; wait for one, or cancel it";
-    /// The beginning of the cause of a folder that is on the receiver's disk, but not all of it as it was offered.
+    /// The prefix of the cause for a folder that has arrived, but not exactly as it was offered.
     pub(crate) const PARTIAL: &str = "arrived with exceptions: ";
-    /// The beginning of the cause of a folder that has such exceptions when it is offered.
+    /// The prefix of the cause for a folder that already has such exceptions when it is offered.
     pub(crate) const OFFERED_PARTLY: &str = "offered with exceptions: ";
 }
 
 /// A file on its way to or from a peer.
 #[derive(Clone, Debug)]
 pub struct Transfer {
-    /// Names it at this node, also after a restart.
+    /// Identifies the transfer at this node, also after a restart.
     pub number: u64,
     pub peer: PeerId,
     pub nick: Option<Nick>,
-    /// This node receives it.
+    /// Whether this node is the receiver.
     pub is_inbound: bool,
-    /// Without directories and unprintable characters.
+    /// The file's name, without directories and unprintable characters.
     pub name: String,
-    /// In bytes.
+    /// The file's size in bytes.
     pub size: u64,
-    /// Bytes that are uploaded, sent, or received and verified.
+    /// The number of bytes that are uploaded, sent, or received and verified.
     pub offset: u64,
     pub state: TransferState,
     /// Where the file is, or will be. Empty for an upload.
     pub path: String,
-    /// Why it has failed, or waits. Empty if there is nothing to say.
+    /// Why the transfer has failed or is waiting. Empty if there is no reason to report.
     pub cause: String,
 }
 
 impl Transfer {
-    /// What a folder that has arrived lacks, or has under another name. Such a transfer counts as failed, because programs rely
-    /// on [`TransferState::Done`] for all of it.
+    /// Describes the entries that are missing or renamed in a folder that has arrived.
+    ///
+    /// Such a transfer counts as failed, because programs rely on [`TransferState::Done`] meaning complete.
     pub(crate) fn exceptions(&self) -> Option<&str> {
         self.cause.strip_prefix(obstacle::PARTIAL).filter(|_| self.state == TransferState::Failed)
     }
 }
 
-/// How far a transfer is.
+/// The state of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferState {
     /// The node does not have the whole file to send yet.
     Preparing,
-    /// The receiver has not accepted it yet.
+    /// The receiver has not accepted the offer yet.
     Offered,
-    /// It waits for the peer.
+    /// The transfer waits for the peer.
     Waiting,
     Running,
     /// The whole file is on the receiver's disk.
     Done,
-    /// A user at either end has declined or ended it.
+    /// A user at either end has declined or cancelled the transfer.
     Cancelled,
     Failed,
 }
@@ -102,7 +104,7 @@ impl TransferState {
         Self::Failed,
     ];
 
-    /// Its name in JSON and on disk.
+    /// Returns the state's name in JSON and on disk.
     pub fn word(self) -> &'static str {
         match self {
             Self::Preparing => "preparing",

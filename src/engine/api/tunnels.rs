@@ -1,4 +1,6 @@
-//! Commands for tunnels. They carry sockets and have no form in JSON, so neither the page nor a peer can give them.
+//! Commands for tunnels, in which a *channel* connects a local socket to a port or a service of a peer.
+//!
+//! These commands carry sockets and have no JSON form, so neither the web page nor a peer can give them.
 
 use std::{fmt::Debug, sync::Arc};
 
@@ -18,41 +20,43 @@ pub struct Call {
     pub socket: Socket,
 }
 
-/// Joins a socket to a service of a peer.
+/// A request to connect a socket to a service of a peer.
 #[derive(Clone, Debug)]
 pub struct OpenChannel {
     pub peer: PeerId,
     pub service: Service,
     /// A stream socket, or a connected datagram socket for a UDP port.
     pub socket: Arc<Socket>,
-    /// Is written to the socket when the peer has accepted, before its data.
+    /// A text that is written to the socket when the peer has accepted, before the peer's data.
     pub greeting: String,
 }
 
 #[derive(Clone, Debug)]
 pub enum TunnelCommand {
-    /// The answer comes when the peer has accepted or refused, and its queue closes with the channel. Datagram sockets have no end
-    /// of their own, so their channel also ends when the frontend closes that queue.
+    /// Open a channel. The answer is sent when the peer has accepted or refused, and the answer's queue is
+    /// closed when the channel closes. Datagram sockets cannot signal their end, so the frontend can also close
+    /// their channel by closing that queue.
     Open(OpenChannel),
     /// Serve calls from these peers, and from those that the configuration names, until the queue is closed.
     Serve { service: Service, from: Vec<Grantee>, calls: Sender<Call> },
-    /// Return the peer that a name means.
+    /// Resolve a name to a peer.
     Resolve(PeerName),
-    /// Return the nodes of the fleet, this one first. `or_members`: if the operator has named none, the members of all rooms.
+    /// Return the nodes of the fleet, this node first. If `or_members` and no fleet is configured, return the
+    /// members of all rooms.
     Fleet { or_members: bool },
 }
 
-/// The frontend that serves a service.
+/// The frontend that receives the calls to a service.
 pub(crate) trait Calls: Debug + Send + Sync {
-    /// Whether it takes new calls.
+    /// Whether the frontend accepts new calls.
     fn is_open(&self) -> bool;
 
-    /// Whether its channels go on.
+    /// Whether the frontend's existing channels should stay open.
     fn is_used(&self) -> bool {
         self.is_open()
     }
 
-    /// Hands it a call. It may want to know if that fails.
+    /// Passes a call to the frontend. It returns a [`Failure`] if it wants to learn why the channel fails.
     fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason>;
 }
 
@@ -66,7 +70,8 @@ impl Calls for Sender<Call> {
     }
 }
 
-/// Why a channel has ended before the peer finished, for a frontend in this process: a Unix socket shows no reset.
+/// Records why a channel closed before the peer had finished. A frontend in this process needs it, because a
+/// Unix socket cannot signal a reset.
 #[derive(Debug, Default)]
 pub(crate) struct Failure(Mutex<Option<Reason>>);
 
@@ -80,12 +85,12 @@ impl Failure {
     }
 }
 
-/// Why a channel or a tunnel ends.
+/// Why a channel or a tunnel is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// A socket has failed, or the other node has ended.
+    /// A socket has failed, or the other node has stopped.
     Lost = 0,
-    /// The peer has no right to the service, or there is no such service.
+    /// The peer has no permission for the service, or there is no such service.
     Denied = 1,
     /// Nothing listens at the port.
     Refused = 2,

@@ -1,7 +1,7 @@
-//! Ties commands to the types of their answers.
+//! Methods of [`Handle`] that send one command and return its answer as a specific type.
 //!
-//! Code that reads an answer calls a method here, and does not match [`Answer`] itself. A command needs no method while its
-//! answer is only shown to a user or checked for success: [`Handle::request`] serves for that.
+//! Code that reads an answer calls a method here, and does not match [`Answer`] itself. A command needs no method
+//! if its answer is only shown to a user or checked for success: use [`Handle::request`] for that.
 
 use libp2p::PeerId;
 
@@ -26,7 +26,7 @@ pub(crate) struct Joined {
     pub(crate) is_private: bool,
 }
 
-/// How far [`Handle::send_lines`] has come.
+/// The result of [`Handle::send_lines`].
 pub(crate) struct SentLines {
     pub(crate) count: usize,
     /// Why the next message was not sent.
@@ -40,14 +40,14 @@ pub(crate) struct Counters {
     pub(crate) mainline: Option<Box<MainlineStatus>>,
 }
 
-/// What the user has chosen for the mainline DHT. See [`Answer::Mainline`].
+/// The user's choice about the mainline DHT. See [`Answer::Mainline`].
 pub(crate) struct MainlineChoice {
     pub(crate) choice: Option<bool>,
     pub(crate) is_wanted: bool,
     pub(crate) is_local: bool,
 }
 
-/// Takes the value out of the one kind of [`Answer`] that a command has.
+/// Extracts the value from the expected variant of [`Answer`], and fails for any other variant.
 macro_rules! answer {
     ($result:expr, $pattern:pat => $value:expr) => {
         match $result? {
@@ -58,12 +58,12 @@ macro_rules! answer {
 }
 
 impl Handle {
-    /// Gives [`Command::Join`].
+    /// Sends [`Command::Join`].
     pub(crate) async fn join(&self, room: Room) -> Result<Joined, Refusal> {
         joined(self.request(Command::Join(room)).await)
     }
 
-    /// Gives [`Command::Accept`].
+    /// Sends [`Command::Accept`].
     pub(crate) async fn accept(&self, invitation: Invitation) -> Result<Joined, Refusal> {
         joined(self.request(Command::Accept(invitation)).await)
     }
@@ -73,7 +73,7 @@ impl Handle {
         joined(self.ask_internal(|answer| InternalRequest::Found(room, answer)).await)
     }
 
-    /// Gives [`Command::Invite`].
+    /// Sends [`Command::Invite`].
     pub(crate) async fn invite(
         &self,
         room: Room,
@@ -85,19 +85,19 @@ impl Handle {
         answer!(self.request(command).await, Answer::Invitation { invitation, .. } => invitation)
     }
 
-    /// Gives [`Command::Roster`].
+    /// Sends [`Command::Roster`].
     pub(crate) async fn roster(&self, room: Room, command: RosterCommand) -> Result<RosterAnswer, Refusal> {
         let command = Command::Roster(Some(room), if_private(command));
         let roster = answer!(self.request(command).await, Answer::Roster(roster) => roster)?;
         roster.get().map(|roster| (**roster).clone()).ok_or(Refusal::WrongAnswer)
     }
 
-    /// Gives [`Command::Rooms`].
+    /// Sends [`Command::Rooms`].
     pub(crate) async fn rooms(&self) -> Result<Vec<RoomInfo>, Refusal> {
         answer!(self.request(Command::Rooms).await, Answer::Rooms { rooms, .. } => rooms)
     }
 
-    /// Gives [`Command::SendLines`].
+    /// Sends [`Command::SendLines`].
     pub(crate) async fn send_lines(
         &self,
         room: Room,
@@ -108,12 +108,12 @@ impl Handle {
         answer!(result, Answer::SentLines { ids, refusal, .. } => SentLines { count: ids.len(), refusal })
     }
 
-    /// Gives [`Command::Outbox`].
+    /// Sends [`Command::Outbox`].
     pub(crate) async fn outbox(&self) -> Result<Vec<OutboxLine>, Refusal> {
         answer!(self.request(Command::Outbox).await, Answer::Outbox(lines) => lines)
     }
 
-    /// Gives [`Command::History`] for the latest messages. Returns them with their room, the oldest first.
+    /// Sends [`Command::History`] for the latest messages. Returns them with their room, the oldest first.
     pub(crate) async fn history(
         &self,
         room: Option<Room>,
@@ -125,70 +125,70 @@ impl Handle {
         answer!(self.request(command).await, Answer::History(room, messages) => (room, messages))
     }
 
-    /// Gives [`Command::Follow`]. Returns the cursor from which the events go on.
+    /// Sends [`Command::Follow`]. Returns the cursor from which the events continue.
     pub(crate) async fn follow(&self, room: Room, start: Start, has_last: bool) -> Result<Cursor, Refusal> {
         let command = Command::Follow { room: Some(room), start, has_last, is_joined: false };
         answer!(self.request(command).await, Answer::Following(_, cursor) => cursor)
     }
 
-    /// Gives [`MailCommand::Send`].
+    /// Sends [`MailCommand::Send`].
     pub(crate) async fn send_direct(&self, peer: PeerId, text: String) -> Result<Box<Direct>, Refusal> {
         let command = Command::Mail(MailCommand::Send(PeerName::Id(peer), text));
         answer!(self.request(command).await, Answer::Direct(direct, _) => direct)
     }
 
-    /// Gives [`MailCommand::Inbox`].
+    /// Sends [`MailCommand::Inbox`].
     pub(crate) async fn inbox(&self, peer: Option<PeerId>, peek: bool) -> Result<Vec<Direct>, Refusal> {
         let command = Command::Mail(MailCommand::Inbox { peer: peer.map(PeerName::Id), peek });
         answer!(self.request(command).await, Answer::Inbox(messages) => messages)
     }
 
-    /// Gives [`FileCommand::List`].
+    /// Sends [`FileCommand::List`].
     pub(crate) async fn transfers(&self) -> Result<Vec<Transfer>, Refusal> {
         let command = Command::File(FileCommand::List, UploadDetails::default());
         answer!(self.request(command).await, Answer::Transfers(transfers) => transfers)
     }
 
-    /// Gives [`ContactCommand::Rights`] for all peers.
+    /// Sends [`ContactCommand::Rights`] for all peers.
     pub(crate) async fn rights(&self) -> Result<Vec<Holder>, Refusal> {
         let command = Command::Contact(ContactCommand::Rights(None));
         answer!(self.request(command).await, Answer::Holders(holders) => holders)
     }
 
-    /// Gives [`TunnelCommand::Resolve`].
+    /// Sends [`TunnelCommand::Resolve`].
     pub(crate) async fn resolve(&self, name: PeerName) -> Result<PeerId, Refusal> {
         let command = Command::Tunnel(TunnelCommand::Resolve(name));
         answer!(self.request(command).await, Answer::Peer(peer, _) => peer)
     }
 
-    /// Gives [`TunnelCommand::Fleet`].
+    /// Sends [`TunnelCommand::Fleet`].
     pub(crate) async fn fleet(&self, or_members: bool) -> Result<Vec<(PeerId, Option<Nick>)>, Refusal> {
         let command = Command::Tunnel(TunnelCommand::Fleet { or_members });
         answer!(self.request(command).await, Answer::Fleet(nodes) => nodes)
     }
 
-    /// Gives [`Command::Peers`].
+    /// Sends [`Command::Peers`].
     pub(crate) async fn peers(&self) -> Result<Vec<PeerInfo>, Refusal> {
         answer!(self.request(Command::Peers).await, Answer::Peers { peers, .. } => peers)
     }
 
-    /// Gives [`Command::WhoAmI`].
+    /// Sends [`Command::WhoAmI`].
     pub(crate) async fn who_am_i(&self) -> Result<WhoAmI, Refusal> {
         answer!(self.request(Command::WhoAmI).await, Answer::WhoAmI(me) => me)
     }
 
-    /// Gives [`Command::Stats`].
+    /// Sends [`Command::Stats`].
     pub(crate) async fn counters(&self) -> Result<Counters, Refusal> {
         let result = self.request(Command::Stats).await;
         answer!(result, Answer::Stats { lost, reaches, mainline, .. } => Counters { lost, reaches, mainline })
     }
 
-    /// Gives [`Command::Status`].
+    /// Sends [`Command::Status`].
     pub(crate) async fn diagnosis(&self) -> Result<Diagnosis, Refusal> {
         answer!(self.request(Command::Status).await, Answer::Status { diagnosis, .. } => diagnosis)
     }
 
-    /// Gives [`Command::MainlineChoice`].
+    /// Sends [`Command::MainlineChoice`].
     pub(crate) async fn mainline_choice(&self) -> Result<MainlineChoice, Refusal> {
         answer!(
             self.request(Command::MainlineChoice).await,
@@ -202,7 +202,7 @@ impl Handle {
         answer!(result, Answer::Search(search) => search)
     }
 
-    /// Gives a command about the body of a large value, and returns that body.
+    /// Sends a command about the body of a large payload, and returns that body.
     pub(super) async fn ask_bodies(&self, command: BodyCommand) -> Result<Body, Refusal> {
         let request = |answer| InternalRequest::Body(command, SendMode::default(), answer);
         answer!(self.ask_internal(request).await, Answer::Body(body) => body)

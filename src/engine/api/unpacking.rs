@@ -1,4 +1,4 @@
-//! The lines of a post, and the events by which readers get them. Pure.
+//! Converts a post, which is an entry of a room's log, to single messages and to the events for readers.
 
 use super::Event;
 use crate::base::{
@@ -11,7 +11,7 @@ use crate::base::{
     },
 };
 
-/// The event that shows a message.
+/// Returns the event that delivers a message. A report of lost messages from a leaf or its hub becomes a gap.
 pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     if features::LEAVES.is_built
         && let Some(count) = message.lost_lines()
@@ -29,13 +29,13 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     }
 }
 
-/// Visits the lines of a post as frontends show them, each with the position behind it.
+/// Visits each message of a post, with the cursor position after it. `end` is the position after the post.
 pub(super) fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Position)) {
     let Some(message) = &post.message else { return };
     let mut count = 0;
     message.unpack(&mut |line| {
         count += 1;
-        // A batch without a valid value is shown whole.
+        // A batch without any valid payload is delivered whole.
         visit(line, if line.content.batch().is_some() { end } else { end.before(post.lines - count) });
     });
 }

@@ -1,10 +1,10 @@
-//! Messages with several values, for frontends that show one value at a time.
+//! Unpacks a *batch*, which is a message with several payloads, for frontends that show one payload at a time.
 
 use crate::base::model::{Content, Data, Message, MessageId};
 
 impl Message {
-    /// Calls `each` with a message for each value of a batch, or else with this one. The ID of a value is
-    /// that of the envelope, with its index XORed into the last two bytes.
+    /// Calls `each` with one message for each payload of a batch, or with this message if it is not a batch.
+    /// See [`line_id`] for their IDs.
     pub(crate) fn unpack(&self, each: &mut dyn FnMut(&Message)) {
         let Some(batch) = self.content.batch() else { return each(self) };
         let mut single = self.clone();
@@ -28,14 +28,14 @@ impl Message {
             single.taken_ms = self.taken_ms.as_ref().and_then(|all| all.get(index..=index)).map(Into::into);
             each(&single);
         }
-        // It has no valid value.
+        // A batch without any valid payload is delivered whole.
         if single.content.batch().is_some() {
             each(self);
         }
     }
 }
 
-/// The ID of a line, from that of its envelope.
+/// Returns the ID of a message in a batch: the envelope's ID, with `index` XORed into the last two bytes.
 pub(crate) fn line_id(mut id: MessageId, index: usize) -> MessageId {
     id[30] ^= (index >> 8) as u8;
     id[31] ^= index as u8;

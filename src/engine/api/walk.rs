@@ -1,23 +1,26 @@
-//! A reader's way through the retained values of a room. Pure.
+//! Tracks a reader's progress through the retained messages of a room, for followers and the MQTT server.
 
 use crate::base::model::{MessageId, Timestamp};
 
-/// Where to read on in the retained values: behind the entry with this time and ID.
+/// A position in the retained messages: after the entry with this time and ID.
 pub(crate) type Bookmark = (Timestamp, MessageId);
 
-/// A reader's way through the retained values of a room, in passes. The first pass has all that the history had when it began,
-/// and each later one those that have come since. The numbers are serials of the history.
+/// An iteration over the retained messages of a room, in passes.
+///
+/// The first pass covers the messages that the history had when the pass began, and each later pass those that
+/// have arrived since. The numbers are the serial numbers that the history gives to retained messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Walk {
-    /// `None`: between passes.
+    /// Where the current pass continues. `None` between passes.
     pub(crate) bookmark: Option<Bookmark>,
-    /// Where the previous pass began. `None`: there was none.
+    /// The serial at which the previous pass began. `None` during the first pass.
     pub(crate) from: Option<u32>,
+    /// The serial at which the current pass began. Later messages are left for the next pass.
     pub(crate) until: u32,
 }
 
 impl Walk {
-    /// Begins a pass, unless one is under way. Returns where to read on.
+    /// Begins a pass, unless one is under way. Returns where to continue.
     pub(crate) fn begin(&mut self, serial: u32) -> Bookmark {
         if self.bookmark.is_none() {
             self.until = serial;
@@ -25,18 +28,18 @@ impl Walk {
         *self.bookmark.get_or_insert_default()
     }
 
-    /// Whether the value of a serial is for this pass, if the next one gets the serial `next`.
+    /// Whether the message with `serial` belongs to this pass. `next` is the history's next unused serial.
     pub(crate) fn has(&self, serial: u32, next: u32) -> bool {
         !is_among(serial, self.until, next) && !self.had(serial, next)
     }
 
-    /// Whether it was for an earlier pass.
+    /// Whether the message with `serial` belonged to an earlier pass.
     pub(crate) fn had(&self, serial: u32, next: u32) -> bool {
         self.from.is_some_and(|from| !is_among(serial, from, next))
     }
 }
 
-/// Serials wrap around.
+/// Whether `serial` lies in `from..until`, where serials wrap around.
 fn is_among(serial: u32, from: u32, until: u32) -> bool {
     serial.wrapping_sub(from) < until.wrapping_sub(from)
 }

@@ -1,4 +1,8 @@
-//! What the node does for each command, and for each internal request.
+//! Dispatches the commands and internal requests of clients to the node's subsystems.
+//!
+//! The node's event loop calls [`Node::on_request`] or [`Node::on_internal_request`] for each entry of the
+//! request queue (see [`crate::engine::api`]). A handler either returns a result, which is sent at once, or
+//! passes the answer's channel to a subsystem, which may reply later.
 
 use std::time::{Instant, SystemTime};
 
@@ -20,6 +24,7 @@ use crate::{
 };
 
 impl Node {
+    /// Handles one command, after checking that a remote client may give it.
     pub(super) fn on_request(&mut self, request: Request) {
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
         if request.is_remote
@@ -84,7 +89,7 @@ impl Node {
         reply(&request.answer, result);
     }
 
-    /// Sends messages of rooms, or reads them.
+    /// Handles the commands that send or read the messages of rooms.
     fn on_message_request(&mut self, Request { command, mode, answer, client, .. }: Request) {
         let result = match command {
             Command::Outbox | Command::Unsend { .. } if !features::OUTBOX.is_built => {
@@ -134,7 +139,7 @@ impl Node {
         reply(&answer, result);
     }
 
-    /// Joins and leaves rooms, and changes who is in them.
+    /// Handles the commands that join, leave or list rooms, or change their members.
     fn on_room_request(&mut self, Request { command, answer, client, is_remote, .. }: Request) {
         let result = match command {
             Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
@@ -193,7 +198,7 @@ impl Node {
         reply(&answer, result);
     }
 
-    /// Reaches single peers: contacts, direct messages, files and tunnels.
+    /// Handles the commands about single peers: contacts, connections, direct messages, files and tunnels.
     fn on_peer_request(&mut self, Request { command, answer, client, .. }: Request) {
         let result = match command {
             Command::Pair(_) | Command::Contact(_) if !features::PAIRING.is_built => {
@@ -243,10 +248,11 @@ impl Node {
         reply(&answer, result);
     }
 
+    /// Handles a request from code in this process, which needs no permission check.
     pub(super) fn on_internal_request(&mut self, request: InternalRequest, client: u32) {
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
         match request {
-            // The caller has given up, and would never learn of the effect.
+            // Skip these requests if the caller has stopped waiting, since it would never learn of their effect.
             InternalRequest::Found(_, answer) | InternalRequest::OpenStream(.., answer)
                 if answer.is_closed() => {}
             InternalRequest::TakeUnread(responder) if responder.is_closed() => {}
@@ -296,6 +302,7 @@ impl Node {
         }
     }
 
+    /// Handles a command about the body of a large payload, and publishes the message that results, if any.
     fn on_body_command(&mut self, command: BodyCommand, mode: SendMode, client: u32, answer: AnswerSender) {
         Account::Bodies.switch();
         let publication = self.large.on_command(command, answer, &self.rooms, &self.swarm.behaviour().mesh);
@@ -336,6 +343,7 @@ impl Node {
         Answer::Done
     }
 
+    /// Ends the pairing and the room visits of a client that has disconnected.
     fn forget_client(&mut self, client: u32) -> Answer {
         self.withdraw_pairing(client);
         self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
@@ -358,6 +366,7 @@ impl Node {
         Answer::Muted(peers)
     }
 
+    /// Returns the total traffic. It is zero in a build without the web page.
     fn bytes(&self) -> [u64; 2] {
         if features::WEB.is_built { self.traffic.of(None) } else { [0; 2] }
     }

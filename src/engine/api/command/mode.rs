@@ -1,33 +1,36 @@
-//! How a client wants its messages sent.
+//! Options for sending messages, which a frontend attaches to a command as [`Command::InMode`].
 
 use super::Command;
 use crate::base::model::links::LineRef;
 
+/// How a client wants the messages of one command to be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendMode {
-    /// The node takes them without a receiver, and members fetch them later.
+    /// Whether the node accepts the messages even without a receiver. Members then fetch them later.
     pub(crate) is_queued: bool,
-    /// For [`Command::SendLines`]: none is sent unless the client's previous such command has sent all of its lines. So
-    /// a client need not wait for that answer to keep its order.
+    /// For [`Command::SendLines`]: whether to send nothing unless the client's previous `SendLines` has sent all
+    /// its messages. This lets a client pipeline commands and still keep their order.
     pub(crate) is_chained: bool,
-    /// For [`Command::SendLines`]: the client wants to know how many were sent, and not their IDs.
+    /// For [`Command::SendLines`]: whether the client wants only the number of sent messages, and not their IDs.
     pub(crate) is_brief: bool,
-    /// The node does not wait for a peer that has just gone, since the client has a deadline and retries until then.
+    /// Whether the node skips waiting for a peer that has just disconnected, because the client retries until
+    /// its own deadline.
     pub(crate) is_impatient: bool,
-    /// The line that they answer.
+    /// The message to which these messages reply.
     pub(crate) reply: Option<LineRef>,
-    /// A person has typed them, so the outbox keeps them until another member has them.
+    /// Whether the outbox keeps the messages until another member has them. This is for text that a person typed.
     pub(crate) is_kept: bool,
 }
 
 impl SendMode {
+    /// Attaches this mode to a command, unless it is the default mode.
     pub(crate) fn apply(self, command: Command) -> Command {
         if self == Self::default() { command } else { Command::InMode(self, Box::new(command)) }
     }
 }
 
 impl Command {
-    /// The same command with [`SendMode::is_kept`].
+    /// Returns the command with [`SendMode::is_kept`] set.
     pub(crate) fn kept(self) -> Command {
         let (command, mode) = self.take_mode();
         SendMode { is_kept: true, ..mode }.apply(command)
