@@ -1,5 +1,8 @@
-//! The command line. Each subcommand is a table of rows, from which come the struct that argh parses, its help and its
-//! completions. The options of a node are in `cli/table.rs`, and [`crate::app::config`] checks their values.
+//! Parses the command line and the lines of configuration files.
+//!
+//! Each subcommand has a [`Grammar`]: a table with one row ([`Spec`]) for each option and operand. The struct
+//! that argh parses, the help and the shell completions are all derived from that table. The options of a node
+//! are in `cli/table.rs`. This module only checks syntax; [`crate::app::config`] checks the values.
 
 mod completions;
 mod grammar;
@@ -32,13 +35,14 @@ pub(crate) use self::{
 /// Why parsing did not return a command.
 #[derive(Debug)]
 pub enum Exit {
-    /// Help was asked for.
+    /// The user asked for help. This is the text to print.
     Help(String),
-    /// An argument is wrong: one line that quotes it.
+    /// An argument is wrong. The message is one line that quotes the argument.
     Usage(String),
 }
 
-/// Splits `--name=value` into `--name value` and `-vv` into `-v -v`. `peer` is another name of `run`.
+/// Normalizes the arguments for argh: splits `--name=value` into `--name value` and `-vv` into `-v -v`, and
+/// replaces the alias `peer` by `run`.
 pub(crate) fn split(args: &[String]) -> Vec<String> {
     let (args, for_ssh) = match args.first() {
         Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => part_ssh(args),
@@ -50,7 +54,7 @@ pub(crate) fn split(args: &[String]) -> Vec<String> {
             split.push("run".into());
             continue;
         }
-        // The rest is for another program, or a text.
+        // Everything after `--` is a text or is meant for another program, so it stays unchanged.
         if arg == "--" {
             split.extend_from_slice(&args[at..]);
             break;
@@ -66,7 +70,9 @@ pub(crate) fn split(args: &[String]) -> Vec<String> {
     [split, for_ssh].concat()
 }
 
-/// Parts `ssh` and its own options, which are long and stand before the peer, from the words for OpenSSH.
+/// Splits the arguments of `warren ssh` into warren's own and those for OpenSSH, which get a leading `--`.
+///
+/// warren's own options are long options, and come before the peer.
 fn part_ssh(args: &[String]) -> (Vec<String>, Vec<String>) {
     let mut ours = args[..1].to_vec();
     let mut theirs = vec!["--".to_owned()];
@@ -86,7 +92,7 @@ fn part_ssh(args: &[String]) -> (Vec<String>, Vec<String>) {
     (ours, if theirs.len() > 1 { theirs } else { Vec::new() })
 }
 
-/// How many words OpenSSH takes for the option that begins with this one. 0: it is no option.
+/// Returns how many words the OpenSSH option that begins with `word` occupies, or 0 if `word` is not an option.
 pub(crate) fn ssh_option_words(word: &str) -> usize {
     let Some(letters) = word.strip_prefix('-') else { return 0 };
     let with_value = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));

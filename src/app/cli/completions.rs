@@ -1,4 +1,7 @@
-//! `warren completions`. The scripts know no command or option: they ask the program, which reads its tables.
+//! Implements `warren completions`.
+//!
+//! The scripts for the shells contain no commands or options. They call `warren completions --after WORDS`,
+//! and [`proposals`] answers from the grammar.
 
 use super::{
     grammar::Grammar,
@@ -9,7 +12,7 @@ use super::{
 };
 use crate::base::features;
 
-/// There are no completions to print.
+/// Why no completion script can be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoCompletions {
     #[error("there are no completions for '{0}', only for bash, zsh and fish")]
@@ -19,12 +22,12 @@ pub enum NoCompletions {
 }
 
 impl Completions {
-    /// The script for the shell.
+    /// Returns the completion script for the requested shell.
     pub(crate) fn script(&self) -> Result<&'static str, NoCompletions> {
         if !features::COMPLETIONS.is_built {
             return Err(NoCompletions::NotBuilt);
         }
-        // `$SHELL` is a path.
+        // The user may pass `$SHELL`, which is a path.
         match self.shell.rsplit('/').next() {
             Some("bash") => Ok(include_str!("completions/warren.bash")),
             Some("zsh") => Ok(include_str!("completions/_warren")),
@@ -34,8 +37,9 @@ impl Completions {
     }
 }
 
-/// What may follow `words` on a command line, one a line, with a tab before its description. A line `:files` or
-/// `:directories` leaves the proposals to the shell.
+/// Lists the words that may follow `words` on a command line, one per line, with a tab before any description.
+///
+/// A line `:files` or `:directories` asks the shell to complete a path itself.
 pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
     let words = super::split(words);
     let mut kept = Vec::new();
@@ -45,7 +49,7 @@ pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
         match CommandLine::new(root).read(&kept) {
             Ok(()) => accepted = kept.len(),
             Err(Stop::NoValue(..)) => {}
-            // A wrong word is for the command to report.
+            // Skip an invalid word. The command reports it when it is run.
             Err(_) => kept.truncate(accepted),
         }
     }
@@ -63,6 +67,7 @@ pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
     lines + "--help\tshow the everyday options\n--help-all\tshow all options\n"
 }
 
+/// Lists the completions for the value of an option or operand.
 fn values(spec: &Spec, grammar: &Grammar) -> String {
     match spec.value.unwrap_or(spec.field) {
         "path" | "file" => ":files\n".into(),

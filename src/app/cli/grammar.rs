@@ -1,4 +1,7 @@
-//! What a subcommand takes.
+//! Describes the options, operands and nested subcommands that a subcommand accepts.
+//!
+//! `reader.rs` parses a command line by a [`Grammar`], and `help.rs` and `completions.rs` describe it to the
+//! user. The macro `arguments!` declares a grammar together with the struct that holds the parsed values.
 
 use super::{
     parser::{NO_OPTIONS, Parser},
@@ -6,26 +9,27 @@ use super::{
 };
 use crate::base::features::Feature;
 
-/// A subcommand, or the program itself.
+/// The syntax of a subcommand, or of the program itself, whose `name` is empty.
 #[derive(Clone, Copy)]
 pub(crate) struct Grammar {
     pub(crate) name: &'static str,
-    /// What it does, in sentences.
+    /// The description in the help, in whole sentences.
     pub(crate) about: &'static str,
     pub(crate) group: Group,
-    /// Its options and operands.
+    /// The subcommand's own options, followed by its operands.
     pub(crate) specs: &'static [Spec],
-    /// Options that it has in common with others. They may also stand before its name, if the command there has them.
+    /// Options shared with other subcommands. They may also precede the subcommand's name, if the parent
+    /// command has them too.
     pub(crate) shared: &'static [Spec],
-    /// It knows at least these options, and may know those of related subcommands, too.
+    /// Splits the words into options and operands. It may also accept the options of related subcommands.
     pub(crate) parser: Parser,
-    /// Its subcommands, one of which has to follow.
+    /// Returns the nested subcommands. If there are any, the command line must name one.
     pub(crate) commands: fn() -> Vec<Grammar>,
-    /// Which rows of a table that two subcommands share are its own.
+    /// Selects the rows that apply from the table that `run` and `relay` share.
     pub(crate) mode: Mode,
-    /// `help` asks for the help. Otherwise it is a word like any other, such as a message.
+    /// Whether the word `help` asks for the help. Otherwise it is an ordinary operand, such as a message.
     pub(crate) has_help_word: bool,
-    /// The noun of the feature that this build lacks for it.
+    /// The name of the feature that the subcommand needs, if this build lacks that feature.
     pub(crate) missing: Option<&'static str>,
 }
 
@@ -39,23 +43,23 @@ pub(crate) enum Group {
     Node,
 }
 
-/// The arguments that were given, each with its place among the rows. The value of a switch is empty.
+/// The given arguments, each as the index of its [`Spec`] and its value. The value of a switch is empty.
 pub(crate) type Values = Vec<(usize, String)>;
 
-/// A command line that is right by its grammar.
+/// A command line that matches its grammar.
 #[derive(Default)]
 pub(crate) struct Given {
-    /// The names of the subcommand and of those above it, from the top down.
+    /// The names of the nested subcommands, outermost first, such as `["ctl", "send"]`.
     pub(crate) path: Vec<&'static str>,
-    /// By [`Grammar::specs`].
+    /// The arguments whose indices refer to [`Grammar::specs`].
     pub(crate) own: Values,
-    /// By [`Grammar::shared`].
+    /// The arguments whose indices refer to [`Grammar::shared`].
     pub(crate) shared: Values,
-    /// The value of `--state-dir`, which every command takes.
+    /// The value of `--state-dir`, whichever of the two lists has it.
     pub(crate) state_dir: Option<String>,
 }
 
-/// A subcommand that takes nothing, in [`Group::Node`].
+/// Returns the grammar of a subcommand without arguments, in [`Group::Node`].
 pub(crate) const fn subcommand(name: &'static str) -> Grammar {
     Grammar {
         name,
@@ -80,11 +84,13 @@ impl Grammar {
         Grammar { has_help_word: true, ..self }
     }
 
-    /// A build without the feature has no help for the subcommand, and refuses it.
+    /// Makes the subcommand depend on a feature. A build without the feature rejects the subcommand.
     pub(crate) const fn needs(self, feature: Feature) -> Self {
         if feature.is_built { self } else { Grammar { missing: Some(feature.noun), ..self } }
     }
 
+    /// Sets the description, the arguments and the parser. They are dropped if this build lacks the
+    /// subcommand, so [`Self::needs`] must be called first.
     pub(crate) const fn described(self, about: &'static str, specs: &'static [Spec], parser: Parser) -> Self {
         match self.missing {
             None => Grammar { about: about.trim_ascii_start(), specs, parser, ..self },
@@ -96,7 +102,7 @@ impl Grammar {
         self.specs.iter().chain(self.shared).filter(|spec| !spec.is_operand && spec.is_in(self.mode))
     }
 
-    /// The operands are the last rows.
+    /// Returns the operands, which are the last rows of `specs`.
     pub(super) fn operands(&self) -> &'static [Spec] {
         &self.specs[self.specs.iter().position(|spec| spec.is_operand).unwrap_or(self.specs.len())..]
     }
@@ -106,14 +112,16 @@ impl Grammar {
     }
 }
 
-/// Puts the values into the fields of a struct, which are in the order of its rows.
+/// Stores parsed values in the fields of a struct. `fields` must be in the order of the struct's rows.
 pub(super) fn fill(fields: &mut [&mut dyn Field], values: &Values) {
     for (at, value) in values {
         fields[*at].add(value);
     }
 }
 
-/// Declares a struct of arguments with its `GRAMMAR`. A row is the help, a field and its [`Spec`]; operands come last.
+/// Declares a struct of arguments with its `GRAMMAR`.
+///
+/// Each row has a doc comment, which becomes the help, a field and a [`Spec`]. Operands come last.
 macro_rules! arguments {
     (
         $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;
@@ -145,7 +153,8 @@ macro_rules! arguments {
 
 pub(super) use arguments;
 
-/// The word of a list that a mistyped one resembles most, with the same dashes.
+/// Returns the entry of `words` that is closest to a mistyped `word`, with the leading dashes of `word`.
+/// Returns `None` if no entry is close enough.
 pub(super) fn meant(word: &str, words: &[&str]) -> Option<String> {
     let name = word.trim_start_matches('-').replace('-', "_");
     let dashes = &word[..word.len() - word.trim_start_matches('-').len()];
@@ -157,7 +166,7 @@ pub(super) fn meant(word: &str, words: &[&str]) -> Option<String> {
     Some(format!("{dashes}{}", best.replace('_', "-")))
 }
 
-/// How many letters have to be added, removed or replaced.
+/// Returns the Levenshtein distance: the number of bytes that must be inserted, removed or replaced.
 fn changes(from: &str, to: &str) -> usize {
     let mut row: Vec<usize> = (0..=to.len()).collect();
     for (line, a) in from.bytes().enumerate() {

@@ -1,8 +1,8 @@
-//! The syntax of a line in a configuration file. Pure.
+//! Parses one line of a configuration file into the options of a node, for [`crate::app::config`].
 //!
-//! A name is followed by its value, with blanks, `=` or `:` between them. A value that is right as it stands is taken so. Only
-//! one that is wrong is read again, as a list or as a value with a comment: `nick Ada #1` is a nickname, and `room den #1` the
-//! room `den`.
+//! A line has a name and a value, separated by blanks, `=` or `:`. A value that is valid as written is used
+//! unchanged. Only an invalid value is parsed again, as a list or as a value with a comment. Thus
+//! `nick Ada #1` sets the nickname `Ada #1`, but `room den #1` names the room `den`.
 
 use super::{
     Exit,
@@ -13,12 +13,12 @@ use super::{
 };
 use crate::base::text_input::{cut_comment, without_comment};
 
-/// Says what is wrong with the options of one line.
+/// Validates the options of one line. The error is a message for the user.
 pub(crate) type Check<'a> = &'a dyn Fn(NodeOptions) -> Result<(), String>;
 
 /// A line that is neither empty nor a comment.
 pub(crate) struct Line<'a> {
-    /// As on the command line, without the dashes.
+    /// The option's name as on the command line, without the leading dashes.
     pub(crate) name: String,
     pub(crate) value: Option<&'a str>,
     is_quoted: bool,
@@ -33,15 +33,17 @@ impl<'a> Line<'a> {
         // A value may begin with a colon, as `:8080` does.
         let has_sign = rest.starts_with('=') || rest.starts_with(": ") || line[end..].starts_with(':');
         let written = rest[usize::from(has_sign)..].trim_start();
-        // A comment cannot stand in place of a value, so this is the text that 0.1 took it for. In place of a path
-        // or an address it is more likely a gap, and remains an error.
+        // For these options, a value that begins with `#` is text, as it was in 0.1. In place of a path or an
+        // address it more likely means that the value is missing, which remains an error.
         let is_text = matches!(name.as_str(), "nick" | "publish" | "room") && rest.starts_with('#');
         let quoted = quoted(written);
         let value = quoted.or(before_comment(written)).or(is_text.then_some(rest));
         Line { name, value, is_quoted: quoted.is_some() }
     }
 
-    /// Adds the line to those before it. Returns a value that is taken as it stands, and may be meant otherwise.
+    /// Parses the line and appends its values to `all`, the values of the earlier lines.
+    ///
+    /// Returns the value if it was used as written but looks like a list or seems to have a comment.
     pub(crate) fn add(&self, mode: Mode, all: &mut Values, check: Check<'_>) -> Result<Option<&str>, String> {
         let row = |name: &str| {
             let field = name.replace('-', "_");
@@ -57,7 +59,7 @@ impl<'a> Line<'a> {
             }
             (Some(at), Some(value)) => self.add_value(mode, (at, value), all, check),
             (None, _) if rows != [None; 2] => self.add_switch(mode, rows, all, check).map(|()| None),
-            // The parser has the words for an unknown name and for a missing value.
+            // The parser produces the error message for an unknown name or a missing value.
             _ => self.parse(mode, None).map(|_| None),
         }
     }
@@ -72,7 +74,8 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// `rows`: of the switch, and of its opposite. There is at least one.
+    /// Adds a line that sets a switch. `rows` has the indices of the switch and of its `no-` opposite, at least
+    /// one of which exists.
     fn add_switch(
         &self,
         mode: Mode,
@@ -97,6 +100,7 @@ impl<'a> Line<'a> {
         check(NodeOptions::given(mode, &all[first..].to_vec()))
     }
 
+    /// Adds a line that sets the option at index `at` of the table. The result is that of [`Self::add`].
     fn add_value(
         &self,
         mode: Mode,
@@ -114,7 +118,7 @@ impl<'a> Line<'a> {
         let bare = bare(value);
         let repeats = TABLE[at].times == Times::Many;
         let list = bare.strip_prefix('[').and_then(|list| list.strip_suffix(']')).filter(|_| repeats);
-        // These two are checked only with other lines, and have no blanks.
+        // `check` cannot validate these two options without the other lines, but neither may contain blanks.
         let is_word =
             matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
         let is_list = list.is_some() || repeats && bare.contains(',') && !bare.contains("warren:");
@@ -141,7 +145,7 @@ impl NodeOptions {
     }
 }
 
-/// What is between the quotes, if they are around all but a comment.
+/// Returns the text between the quotes, if `value` is a quoted string followed by at most a comment.
 fn quoted(value: &str) -> Option<&str> {
     let quote = value.chars().next().filter(|c| matches!(c, '"' | '\''))?;
     let (inside, rest) = value[1..].split_once(quote)?;
@@ -149,7 +153,7 @@ fn quoted(value: &str) -> Option<&str> {
     (rest.is_empty() || rest.starts_with('#')).then_some(inside)
 }
 
-/// The value before a `#` with white space on both sides. `None`: there is only a comment.
+/// Returns the text before the first `#` that has white space on both sides, or `None` if that text is empty.
 fn before_comment(value: &str) -> Option<&str> {
     let is_edge = |c: Option<char>| c.is_none_or(char::is_whitespace);
     let value = cut_comment(value, |before, after| {
@@ -158,7 +162,7 @@ fn before_comment(value: &str) -> Option<&str> {
     Some(value.trim_end()).filter(|value| !value.is_empty())
 }
 
-/// The value without what other formats have behind one: a comment, a semicolon or a comma.
+/// Strips the trailers that other file formats allow after a value: a comment, a semicolon or a comma.
 fn bare(value: &str) -> &str {
     let mut value = without_comment(value);
     for mark in [" ;", "\t;", " // "] {

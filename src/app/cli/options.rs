@@ -1,5 +1,7 @@
-//! What follows from the table of options: parsing, the precedence over a configuration file, what a reload applies, and
-//! what a smaller build refuses.
+//! Operations on [`NodeOptions`] that are driven by the table in `table.rs`.
+//!
+//! They parse the options, merge the command line over a configuration file, find the changes that a reload
+//! can apply, and reject options whose feature this build lacks.
 
 use super::{
     Exit,
@@ -9,7 +11,7 @@ use super::{
 };
 use crate::engine::settings::error::NotBuilt;
 
-/// `warren run` or `warren relay`.
+/// Returns the grammar of `warren run` or `warren relay`.
 pub(crate) const fn node_grammar(mode: Mode) -> Grammar {
     let (name, about) = match mode {
         Mode::Run => ("run", "Join rooms and chat. Type a line to send it, or /help for the commands."),
@@ -23,31 +25,31 @@ pub(crate) const fn node_grammar(mode: Mode) -> Grammar {
 }
 
 impl NodeOptions {
-    /// No option is given.
+    /// Returns options of which none is set.
     pub(crate) fn new(mode: Mode) -> Self {
         Self { mode, ..Self::default() }
     }
 
-    /// The options that were given to `warren run` or `warren relay`.
+    /// Builds the options from the parsed arguments of `warren run` or `warren relay`.
     pub(crate) fn given(mode: Mode, values: &Values) -> Self {
         let mut options = Self::new(mode);
         fill(&mut options.fields_mut(), values);
         options
     }
 
-    /// Parses the words behind the name of the subcommand.
+    /// Parses the words that follow the name of the subcommand.
     pub(crate) fn parse(mode: Mode, words: &[&str]) -> Result<Box<Self>, Exit> {
         Ok(Box::new(Self::given(mode, &node_grammar(mode).parse(words)?.own)))
     }
 
-    /// Puts `later` options over these. The values of an option that may be repeated add up.
+    /// Overrides these options with `later` ones. The values of a repeatable option are concatenated.
     pub(crate) fn merge(&mut self, later: &Self) {
         for (field, later) in self.fields_mut().iter_mut().zip(&later.fields()) {
             field.merge(later.values());
         }
     }
 
-    /// Returns the names of the options that differ from `before`, and need this to have an effect.
+    /// Returns the names of the options that differ from `before` and whose requirement equals `needs`.
     pub(crate) fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
         let new = self.fields();
         let old = before.fields();
@@ -60,7 +62,7 @@ impl NodeOptions {
         names
     }
 
-    /// Refuses the first given option that this build cannot serve.
+    /// Fails for the first given option whose feature this build lacks.
     pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
         for (spec, field) in TABLE.iter().zip(&self.fields()) {
             let Some(noun) = spec.missing else { continue };
@@ -72,7 +74,7 @@ impl NodeOptions {
     }
 }
 
-/// The derived one has code for each field.
+/// Written by hand, because a derived `Clone` would generate code for each field.
 impl Clone for NodeOptions {
     fn clone(&self) -> Self {
         let mut clone = Self::new(self.mode);

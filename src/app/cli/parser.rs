@@ -1,25 +1,30 @@
-//! Splits the words of a subcommand into options and operands. A table that a macro declares becomes a struct that argh
-//! parses. The table of commands is a value, from which no struct can be derived, so it uses [`parse_options`].
+//! Splits the words of a subcommand into options and operands, which `reader.rs` then checks.
+//!
+//! For a table that a macro declares, `parser!` generates a struct that argh parses. The table of a node's
+//! commands (`frontend/commands/table.rs`) is a value, from which no struct can be derived, so that table uses
+//! [`parse_options`].
 
 use argh::EarlyExit;
 
 use super::spec::{Spec, Times};
 
-/// Parses the words behind the name of a subcommand.
+/// Parses the words that follow the name of a subcommand.
 pub(crate) type Parser = fn(&[&str]) -> Result<Parsed, EarlyExit>;
 
-/// What a [`Parser`] has found.
+/// The options and operands that a [`Parser`] has found.
 pub(crate) struct Parsed {
-    /// The field of each option, with a value for each occurrence.
+    /// The field name of each option, with one value for each occurrence.
     pub(super) options: Vec<(&'static str, Vec<String>)>,
     /// One list for all operands, since argh lets only the last one be optional.
     pub(super) operands: Vec<String>,
 }
 
-/// Makes a [`Parser`] of rows. In a row, `.short()` has to follow `value()` or `switch()` directly.
+/// Generates a [`Parser`] from the rows of a table. In a row, `.short()` must directly follow `value()` or
+/// `switch()`.
 ///
-/// Without a row for an operand, argh stops at the first word that is no option, which may name a subcommand. The help
-/// comes from `help.rs`, because that of argh has no sections and cannot leave out what a build lacks.
+/// If the table has no operand, argh stops at the first word that is not an option, since that word may name a
+/// subcommand. The help comes from `help.rs`, because argh's help has no sections and cannot omit what a build
+/// lacks.
 macro_rules! parser {
     ($($field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;)*) => {
         parser!(@[] [greedy] $([$field [$type $(<$inner>)?] $($call $with)+])*)
@@ -66,10 +71,10 @@ macro_rules! parser {
 
 pub(super) use parser;
 
-/// For a subcommand without options.
+/// The parser of a subcommand without options.
 pub(super) const NO_OPTIONS: Parser = parser! {};
 
-/// For the words before the subcommand.
+/// The parser of the words before the subcommand.
 pub(crate) const PROGRAM_OPTIONS: Parser = parser! { version: bool = switch().short('V'); };
 
 /// Parses words by a list of options, with the rules and the error texts of argh.
@@ -113,12 +118,14 @@ pub(crate) fn parse_options(known: &[&Spec], words: &[&str]) -> Result<Parsed, E
     Ok(Parsed { options, operands })
 }
 
-/// The error of argh for an option that is given twice.
+/// Returns argh's error message for an option that is given twice.
 pub(super) fn duplicate(option: &str, value: &str) -> String {
     format!("Error parsing option '{option}' with value '{value}': duplicate values provided")
 }
 
-/// Declares `NodeOptions`, `TABLE` and `PARSER`. A row is the help, a field and its `Spec`; `["Heading"]` begins a section.
+/// Declares `NodeOptions`, `TABLE` and `PARSER`.
+///
+/// Each row has a doc comment, which becomes the help, a field and a `Spec`. `["Heading"]` begins a section.
 macro_rules! options {
     ($(
         $([$heading:literal])? $(#[doc = $help:literal])+
@@ -143,7 +150,7 @@ macro_rules! options {
             parser!($($field: $type $(<$inner>)? = $($call $with).+;)*);
 
         impl NodeOptions {
-            /// In the order of the table.
+            /// Returns the fields in the order of the table.
             pub(super) fn fields(&self) -> [&dyn Field; ROWS] {
                 [$(&self.$field),*]
             }

@@ -1,15 +1,18 @@
-//! Expands `~` in the paths of options, unless 0.2 has made a folder of that name.
+//! Expands `~` in the paths that options and operands name.
 
 use crate::base::{
     files::{expanded, os_text},
     standard_streams::print_error,
 };
 
-/// The same where 0.2 took the path as it is written: the folder that it made then may hold a key, and stays in use.
+/// Expands a leading `~` to the home directory, and warns about a path that may not mean what the user expects.
+///
+/// Version 0.2 used such a path literally, and so may have created a folder named `~` that holds a key. If that
+/// folder exists, the path is returned unchanged.
 pub(crate) fn path(text: &str) -> String {
     let meant = expanded(text);
     let first = text.split('/').next().unwrap_or_default();
-    // A file such as `~notes.txt` is no home directory.
+    // A file name such as `~notes.txt` does not refer to a home directory.
     let is_home = first == "~" || first.starts_with('~') && first != text;
     let is_kept = if meant == text { is_home } else { os_text::decode(first).exists() };
     if first.contains('\\') {

@@ -1,4 +1,7 @@
-//! Reads a command line by its grammar: its parser splits the words, and the result is checked here.
+//! Parses a command line according to a [`Grammar`].
+//!
+//! The grammar's parser splits the words into options and operands. This module descends into subcommands,
+//! checks the result against the grammar, and adds hints to the error messages.
 
 use argh::EarlyExit;
 
@@ -15,7 +18,7 @@ use crate::{
 };
 
 impl Grammar {
-    /// Parses the words that follow the name. The program's own grammar has an empty one.
+    /// Parses the words that follow the name of this subcommand, or of the program.
     pub(crate) fn parse(self, words: &[&str]) -> Result<Given, Exit> {
         let mut line = CommandLine::new(self);
         let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Wrong)) {
@@ -33,20 +36,21 @@ impl Grammar {
     }
 }
 
-/// What argh gets in place of `-` for standard input, which it would take for an option. No command line has a NUL.
+/// The placeholder that argh gets for `-` (standard input), which it would mistake for an option. A real
+/// argument cannot contain a NUL.
 const DASH: &str = "\0-";
 
-/// Why a command line is not accepted.
+/// Why parsing a command line has stopped.
 pub(super) enum Stop {
     Help,
-    /// It ends with this option, which needs a value.
+    /// The command line ends with this option, which needs a value. The string is the error message.
     NoValue(&'static Spec, String),
     Wrong(String),
 }
 
-/// A command line, which may be incomplete.
+/// The state of parsing a command line, which may be incomplete.
 pub(super) struct CommandLine {
-    /// The last subcommand so far.
+    /// The grammar of the innermost subcommand so far.
     pub(super) grammar: Grammar,
     given: Given,
     /// The number of operands that are complete.
@@ -60,12 +64,12 @@ impl CommandLine {
         CommandLine { grammar, given, operands: 0 }
     }
 
-    /// The operand that comes next.
+    /// Returns the operand that is expected next.
     pub(super) fn operand(&self) -> Option<&'static Spec> {
         self.grammar.operands().get(self.operands)
     }
 
-    /// Parses the words, once for each level of subcommands.
+    /// Parses the words, and recurses for each nested subcommand.
     pub(super) fn read(&mut self, words: &[&str]) -> Result<(), Stop> {
         let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH } else { word }).collect();
         let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
@@ -92,6 +96,7 @@ impl CommandLine {
         Ok(())
     }
 
+    /// Descends into a subcommand. Fails if this build lacks it.
     fn enter(&mut self, command: Grammar) -> Result<(), Stop> {
         self.grammar = command;
         self.given.path.push(command.name);
@@ -101,7 +106,7 @@ impl CommandLine {
             .map_or(Ok(()), |noun| Err(Stop::Wrong(format!("this warren was built without {noun}"))))
     }
 
-    /// The help is that of the subcommand that the words name, as in `warren help ctl send`.
+    /// Descends into the subcommand whose help the words ask for, as in `warren help ctl send`.
     fn help(&mut self, words: &[&str]) -> Stop {
         let mut names =
             words.iter().skip_while(|word| !matches!(**word, "-h" | "--help" | "--help-all" | "help"));
@@ -110,7 +115,7 @@ impl CommandLine {
         entered.err().unwrap_or(Stop::Help)
     }
 
-    /// Adds hints to an error of argh, which tells its errors apart only by their text.
+    /// Converts an error of argh, and adds hints. argh's errors can be distinguished only by their text.
     fn explain(&mut self, exit: EarlyExit, words: &[&str]) -> Stop {
         let why = exit.output.strip_suffix('\n').unwrap_or(&exit.output);
         if exit.status.is_ok() || why.starts_with("Trailing arguments") {
@@ -147,7 +152,8 @@ impl CommandLine {
             let most = limits::OPTION_BYTES;
             return Err(format!("{option} '{start}' has {bytes} bytes; at most {most} fit in an option"));
         }
-        // A parser sees one level at a time, and lets an option repeat if any of its commands does.
+        // The parser misses some duplicates: it sees one level of subcommands at a time, and lets an option
+        // repeat if any of the commands that it serves allows that.
         if spec.times != Times::Many && values.iter().any(|(other, _)| *other == at) {
             return Err(duplicate(&option, value));
         }
@@ -155,6 +161,7 @@ impl CommandLine {
         Ok(())
     }
 
+    /// Fails if a required operand or subcommand is missing.
     fn check_complete(&self) -> Result<(), String> {
         if let Some(operand) = self.operand().filter(|operand| operand.times == Times::Once) {
             return Err(format!("<{}> is missing: {}", operand.field, operand.help));
@@ -178,11 +185,12 @@ impl CommandLine {
         given
     }
 
-    /// As `warren ctl send`.
+    /// Returns the command so far, such as `warren ctl send`.
     fn name(&self) -> String {
         self.given.path.iter().fold("warren".into(), |name, word| name + " " + word)
     }
 
+    /// Returns the error message for an unknown argument, with a suggestion if there is one.
     fn unknown(&self, word: &str) -> String {
         let word = &shortened(word);
         let mut known = Vec::new();
@@ -201,7 +209,7 @@ impl CommandLine {
         format!("Unrecognized argument: {word}{hint}")
     }
 
-    /// A word that lacks only the subcommand before it, with that, as `run --room`.
+    /// If `word` is an option of a subcommand, returns both words, such as `run --room`.
     fn misplaced(&self, word: &str) -> Option<String> {
         if !features::CONTROL.is_built {
             return None;
@@ -216,7 +224,8 @@ fn unmasked(word: &str) -> &str {
     if word == DASH { "-" } else { word }
 }
 
-/// Refuses [bytes that are not UTF-8](os_text), except in paths, in rules about files, and in the words for another program.
+/// Rejects [bytes that are not UTF-8](os_text), except in paths, in rules about files, and in the arguments for
+/// another program.
 pub(crate) fn check_bytes(program: Grammar, given: Given) -> Result<Given, Exit> {
     let grammar = given.path.iter().fold(program, |outer, name| {
         (outer.commands)().into_iter().find(|inner| inner.name == *name).unwrap_or(outer)

@@ -1,4 +1,7 @@
-//! What a row of a table of options and operands can say.
+//! Describes one option or operand: a row in the table of a subcommand.
+//!
+//! A row starts with [`switch`], [`value`] or [`operand`], and is refined by the `const` methods of [`Spec`].
+//! [`Field`] stores the parsed values in the fields of a struct.
 
 use super::path::path;
 use crate::base::{features::Feature, model::spelling};
@@ -13,12 +16,12 @@ pub enum Mode {
     Relay,
 }
 
-/// What it takes for an option to have an effect.
+/// When a changed option takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
-    /// A start of the node.
+    /// At the next start of the node.
     Start,
-    /// Nothing more: a running node applies it on a reload.
+    /// When a running node reloads its configuration.
     Reload,
 }
 
@@ -34,28 +37,29 @@ pub(crate) enum Times {
 pub(crate) struct Spec {
     /// The name, with `_` for `-`.
     pub(crate) field: &'static str,
-    /// The section of the help that begins here; empty if none does.
+    /// The heading of the help section that begins with this row, or an empty string.
     pub(super) heading: &'static str,
     pub(super) help: &'static str,
-    /// The name of the value. A switch has none.
+    /// The placeholder for the value in the help. A switch has none.
     pub(super) value: Option<&'static str>,
     pub(super) short: Option<char>,
     pub(super) is_hidden: bool,
     pub(super) is_everyday: bool,
+    /// The one subcommand that has this option, if `run` and `relay` do not both have it.
     only: Option<Mode>,
     pub(super) needs: Needs,
-    /// The noun of the feature that this build lacks for it.
+    /// The name of the feature that the option needs, if this build lacks that feature.
     pub(super) missing: Option<&'static str>,
-    /// The words that a shell proposes as its value, with spaces between them.
+    /// The values that shell completion proposes, separated by spaces.
     pub(super) choices: &'static str,
-    /// The field of a command in JSON that it fills; empty if it is for the client alone.
+    /// The field of the JSON command that receives the value. Empty if only the client uses the argument.
     pub(crate) key: &'static str,
     pub(crate) times: Times,
-    /// It is known by its place, and has no name on the command line.
+    /// Whether the argument is positional, and so has no name on the command line.
     pub(crate) is_operand: bool,
-    /// Its field in JSON is a number.
+    /// Whether the JSON field is a number instead of a string.
     pub(crate) is_number: bool,
-    /// The option can also be typed behind a slash command.
+    /// Whether a slash command in a chat accepts the option, too.
     pub(crate) is_in_chat: bool,
 }
 
@@ -86,12 +90,12 @@ pub(crate) const fn value(name: &'static str) -> Spec {
     Spec { value: Some(name), times: Times::Optional, ..switch() }
 }
 
-/// A word that has to be given.
+/// A required positional argument.
 pub(crate) const fn operand() -> Spec {
     Spec { is_operand: true, times: Times::Once, ..switch() }
 }
 
-/// The name of a field that is a keyword, as `r#as`.
+/// Strips the prefix from a raw identifier such as `r#as`.
 pub(super) const fn unraw(field: &str) -> &str {
     if let [b'r', b'#', ..] = field.as_bytes() { field.split_at(2).1 } else { field }
 }
@@ -105,12 +109,12 @@ impl Spec {
         Spec { times, ..self }
     }
 
-    /// It may be given as often as a field of this type holds it.
+    /// Sets how often the argument may be given from the type of its field.
     pub(super) const fn of<T: Counted>(self) -> Self {
         self.times(T::TIMES)
     }
 
-    /// All words behind it are operands, too. It is `parser!` that acts on this mark in a row.
+    /// Marks an operand after which all words are operands, too. Only `parser!` acts on this marker.
     pub(super) const fn greedy(self) -> Self {
         self
     }
@@ -119,17 +123,17 @@ impl Spec {
         Spec { choices, ..self }
     }
 
-    /// Its value is this field of the command, as a string.
+    /// Passes the value as a string in the field `key` of the JSON command.
     pub(crate) const fn fills(self, key: &'static str) -> Self {
         Spec { key, ..self }
     }
 
-    /// The same as a number.
+    /// Passes the value as a number in the field `key` of the JSON command.
     pub(crate) const fn counts(self, key: &'static str) -> Self {
         Spec { key, is_number: true, ..self }
     }
 
-    /// A chat takes this option, too. A command has at most one such option.
+    /// Makes the slash command in a chat accept this option, too.
     pub(crate) const fn in_chat(self) -> Self {
         Spec { is_in_chat: true, ..self }
     }
@@ -138,27 +142,28 @@ impl Spec {
         Spec { short: Some(letter), ..self }
     }
 
-    /// The other subcommand does not have the option.
+    /// Restricts the option to either `run` or `relay`.
     pub(super) const fn only(self, mode: Mode) -> Self {
         Spec { only: Some(mode), ..self }
     }
 
-    /// A running node applies the option when it reads its configuration again.
+    /// Marks an option that a running node applies when it reloads its configuration.
     pub(super) const fn reloads(self) -> Self {
         Spec { needs: Needs::Reload, ..self }
     }
 
-    /// A build without the feature has no help for the option, and refuses it unless its value is `off`.
+    /// Makes the option depend on a feature. A build without the feature hides the option, and rejects any
+    /// value but `off`.
     pub(super) const fn needs(self, feature: Feature) -> Self {
         if feature.is_built { self } else { Spec { missing: Some(feature.noun), ..self.hidden() } }
     }
 
-    /// `--help` lists the option even where it leaves others to `--help-all`.
+    /// Lists the option in the short `--help`, and not only in `--help-all`.
     pub(super) const fn everyday(self) -> Self {
         Spec { is_everyday: true, ..self }
     }
 
-    /// The man page lists the option, and the help does not.
+    /// Hides the option from the help. The man page still lists it.
     pub(super) const fn hidden(self) -> Self {
         Spec { is_hidden: true, ..self }
     }
@@ -177,12 +182,12 @@ impl Spec {
         self.only.is_none_or(|only| only == mode)
     }
 
-    /// The name on the command line, without the dashes.
+    /// Returns the name on the command line, without the leading dashes.
     pub(super) fn name(&self) -> String {
         self.field.replace('_', "-")
     }
 
-    /// What a value stands for, if it is a path or one of a few words.
+    /// Normalizes a value: expands `~` in a path, and gives one of the `choices` its canonical spelling.
     pub(super) fn read(&self, value: &str) -> String {
         if matches!(self.value.unwrap_or(self.field), "path" | "dir" | "file") {
             return path(value);
@@ -195,6 +200,7 @@ impl Spec {
         }
     }
 
+    /// Whether `arg` is the long or the short name of this option.
     pub(super) fn matches(&self, arg: &str) -> bool {
         match arg.as_bytes() {
             _ if self.is_operand => false,
@@ -204,15 +210,15 @@ impl Spec {
     }
 }
 
-/// A type that an option can have.
+/// A type that can store the values of an option or operand.
 pub(super) trait Field {
-    /// Takes one occurrence of the option.
+    /// Stores one occurrence of the option.
     fn add(&mut self, value: &str);
 
-    /// One for each occurrence. Those of a switch are empty.
+    /// Returns one value for each occurrence. The values of a switch are empty.
     fn values(&self) -> Vec<String>;
 
-    /// Takes the values of a source that has precedence.
+    /// Applies the values of a source that has precedence.
     fn merge(&mut self, later: Vec<String>) {
         for value in &later {
             self.add(value);
@@ -220,7 +226,8 @@ pub(super) trait Field {
     }
 }
 
-/// Apart from [`Field`], which is used as a trait object.
+/// How often an argument of this type may be given. This is separate from [`Field`], because a trait object
+/// cannot have an associated constant.
 pub(super) trait Counted {
     const TIMES: Times = Times::Many;
 }

@@ -1,5 +1,7 @@
-//! The options and operands of the subcommands that are no node, as they were given. Those of the commands of
-//! `warren ctl` are in the table of commands.
+//! Declares the options and operands of the subcommands other than `run` and `relay`.
+//!
+//! The doc comments inside `arguments!` are the help texts. The fields hold the words as the user gave them.
+//! The subcommands of `warren ctl` are declared in `frontend/commands/table.rs` instead.
 
 use super::{
     grammar::{Group, arguments, subcommand},
@@ -8,7 +10,8 @@ use super::{
 };
 use crate::base::features;
 
-/// As `arguments!`, for a command that may run a node. `..PEER_OPTIONS;` stands for the rows by which that node finds peers.
+/// Like `arguments!`, for a command that may run its own node. `..PEER_OPTIONS;` expands to the options by which
+/// that node finds peers.
 macro_rules! arguments_with_peers {
     (
         $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;

@@ -1,4 +1,7 @@
-//! The table of options of `warren run` and `warren relay`, in the order of their help. `options.rs` interprets it.
+//! The table of options of `warren run` and `warren relay`, in the order of their help.
+//!
+//! The doc comments are the help texts. `spec.rs` explains the methods in a row, and `options.rs` interprets
+//! the table.
 
 use super::{
     parser::{options, parser},
@@ -282,7 +285,7 @@ options! {
     /// do not listen on IPv6, except at addresses given with --listen
     no_ipv6: bool = switch();
 
-    // It changes nothing, but command lines and files of 0.1 may have it.
+    // This option has no effect, but command lines and files written for 0.1 may contain it.
     /// listen on IPv6, too (the default)
     ipv6: bool = switch().only(Mode::Relay).hidden();
 
