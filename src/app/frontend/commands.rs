@@ -1,7 +1,8 @@
-//! The commands of a node in all their spellings. `commands/table.rs` has a row for each, and this module interprets it.
+//! Parses the commands that a node accepts as JSON, from a shell and in a chat, and formats their answers.
 //!
-//! Words from a shell or a chat become the fields of the command's JSON, so one function checks each command, whoever
-//! gives it. An answer takes the way back: its JSON fills the row's template. Pure.
+//! `commands/table.rs` has a [`Row`] for each command, and this module interprets the rows. The words from a
+//! shell or a chat are first converted to the command's JSON fields, so that one function validates the command
+//! for all frontends. In the other direction, the JSON of an answer fills the row's text template.
 
 pub(super) mod chat;
 mod contacts;
@@ -37,32 +38,33 @@ use crate::{
     engine::api::{Answer, Command, Handle, Refusal},
 };
 
-/// A parsed line of a program, with what its answer repeats.
+/// A parsed input line of a program, with the fields that its answer must echo.
 pub(crate) struct Parsed {
     pub(crate) command: Command,
     /// The command's name.
     pub(crate) name: &'static str,
     /// The command's `id`, as JSON.
     pub(crate) id: Option<String>,
-    /// The line has a command that a person typed, whose answer is wanted in words, too.
+    /// Set if the line wraps a slash command that a person typed. The answer is then also formatted as text.
     pub(super) typed: Option<Asked>,
     /// A warning for the answer: the command is accepted, but may not do what the program meant.
     pub(super) warning: Option<String>,
 }
 
-/// A command that a person gave.
+/// A command that a person gave, with the context for formatting its answer.
 pub(super) struct Order {
     pub(super) command: Command,
     pub(super) asked: Asked,
 }
 
-/// What the words for an answer depend on.
+/// The context for formatting an answer as text: the command's row, and the fields that were given.
 pub(super) struct Asked {
     pub(super) row: &'static Row,
     fields: Fields,
 }
 
-/// Parses one line of a program: a command in JSON, a typed one in JSON, `send TEXT` or `connect ADDR`.
+/// Parses one input line of a program: a JSON command, a slash command wrapped in JSON, `send TEXT` or
+/// `connect ADDR`.
 pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
     let line = line.trim();
     if !line.starts_with('{') {
@@ -70,7 +72,7 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
     }
     let fields = Fields::parse(line)?;
     let id = fields.id(line);
-    // Beside `cmd` it is a field of the program's own.
+    // If the line has `cmd`, then `slash` is one of the program's own fields, and is ignored.
     if !fields.value.has("cmd") && fields.value.has("slash") {
         let typed =
             |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
@@ -96,6 +98,7 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
     }
 }
 
+/// Parses the two commands that need no JSON.
 fn parse_words(line: &str) -> Result<Parsed, BadLine> {
     let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let (name, command) = match word {
@@ -106,7 +109,7 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
             ("connect", Command::Connect(addr))
         }
         _ => {
-            // A line of a wrapped invitation cannot be told from other letters.
+            // The line may be a piece of a wrapped invitation, which is secret, so the error does not quote it.
             let line = if is_fragment(line) { "…" } else { line };
             let message =
                 format!("'{}' is neither a JSON object nor 'send TEXT' or 'connect ADDR'", quote(line));
@@ -116,7 +119,7 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
     Ok(Parsed { command, name, id: None, typed: None, warning: None })
 }
 
-/// The row of a `cmd`.
+/// Looks up a row by the command's name in JSON (`cmd`).
 pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
     let rows = || TABLE.iter().filter(|row| !row.is_variant);
     rows().find(|row| row.name == name).ok_or_else(|| {
@@ -128,19 +131,19 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
     })
 }
 
-/// The row of a command of `warren ctl`.
+/// Looks up a row by the command's name in a shell.
 pub(crate) fn of_shell(name: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.shell == name)
 }
 
-/// Knows the options of all commands of `warren ctl`. The grammar of each command then refuses those of the others.
+/// Accepts the options of all commands of `warren ctl`. Each command's grammar then rejects those of the others.
 const PARSER: Parser = |words| {
     let own = TABLE.iter().filter(|row| !row.shell.is_empty()).flat_map(|row| row.arguments);
     let known: Vec<&Spec> = own.chain(Ctl::GRAMMAR.specs).collect();
     parse_options(&known, words)
 };
 
-/// The commands of `warren ctl`.
+/// Returns the grammars of the subcommands of `warren ctl`.
 pub(crate) fn grammars() -> Vec<Grammar> {
     TABLE.iter().filter_map(|row| row.grammar(PARSER)).collect()
 }
@@ -156,13 +159,13 @@ impl Row {
             .map_or(Ok(()), |noun| Err(BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())))
     }
 
-    /// What a command line gives for one of its arguments.
+    /// Returns the values that a command line has for the argument `name`.
     pub(super) fn words<'a>(&self, values: &'a Values, name: &str) -> Vec<&'a str> {
         let given = values.iter().filter(|(at, _)| self.arguments[*at].field == name);
         given.map(|(_, word)| word.as_str()).collect()
     }
 
-    /// The JSON of a command line, as the command `name`.
+    /// Converts a parsed command line to a JSON command whose `cmd` is `name`.
     pub(super) fn call(&self, name: &str, values: &Values) -> Result<Object, BadLine> {
         let mut call = Object::command(name);
         for argument in self.arguments.iter().filter(|argument| !argument.key.is_empty()) {
@@ -175,7 +178,7 @@ impl Row {
     }
 }
 
-/// Adds the field that an argument fills.
+/// Adds the value of an argument to a JSON command.
 fn add(call: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
     if features::PRIVATE.is_built && argument.is_switch() {
         return Ok(call.flag(argument.key, true));
@@ -191,7 +194,7 @@ fn add(call: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
 }
 
 impl Order {
-    /// A command that is complete without words: a typed text, or a pasted invitation.
+    /// Wraps a command that needed no slash command: a typed text, or a pasted invitation.
     pub(super) fn of(command: Command) -> Self {
         let row = if matches!(command, Command::Send { .. }) { &table::SEND } else { &table::JOIN };
         Order { command, asked: Asked::bare(row) }
@@ -203,35 +206,35 @@ impl Asked {
         Asked { row, fields: Fields::typed(json::read(&call.clone().line()).unwrap_or(JsonValue::Null)) }
     }
 
-    /// For a command whose answer has all that its words need.
+    /// Creates the context for a command whose template uses only fields of the answer.
     pub(super) fn bare(row: &'static Row) -> Self {
         Asked { row, fields: Fields::typed(JsonValue::Null) }
     }
 
-    /// For what was said in a room before.
+    /// Creates the context for showing the history of a room.
     pub(super) fn history() -> Self {
         Self::bare(&table::HISTORY)
     }
 
-    /// For a typed command that is given once more.
+    /// Copies the context, for a typed command that is sent again.
     pub(super) fn again(&self) -> Self {
         Asked { row: self.row, fields: Fields::typed(self.fields.value.clone()) }
     }
 
-    /// Checks the fields.
+    /// Validates the fields, and builds the command.
     pub(super) fn order(self) -> Result<Order, BadLine> {
         Ok(Order { command: self.row.command(&self.fields)?, asked: self })
     }
 
-    /// The answer in the words of a shell, without the last newline. `is_terminal`: no script reads it, so the name of
-    /// each room says whether it is private.
+    /// Formats the answer for a shell, without a final newline. If `is_terminal`, no script reads the text, so
+    /// room names are marked as private or public.
     pub(super) fn in_shell(&self, answer: &JsonValue, is_terminal: bool) -> String {
         let is_private = is_terminal.then(|| answer.has("private"));
         View { asked: &self.fields.value, answer, is_terminal, is_private }
             .fill(self.row.says, self.row.lines)
     }
 
-    /// The same in the words of a chat; empty if events show what the command does.
+    /// Formats the answer for a chat. The result is empty if events already show the command's effect.
     pub(super) fn in_chat(&self, answer: Answer, node: &Handle, is_terminal: bool) -> String {
         let template = self.row.tells.unwrap_or(self.row.says);
         if template.is_empty() {

@@ -1,4 +1,6 @@
-//! The commands behind a slash, as the terminal and the node's page take them.
+//! Parses slash commands, such as `/join den`, for the terminal and the node's web page.
+//!
+//! The words are matched to the operands of the command's row in the table, and become its JSON fields.
 
 use super::{
     Asked, Order, Row, TABLE,
@@ -13,7 +15,7 @@ use crate::{
     base::features,
 };
 
-/// Parses what follows the slash. `room`: the one that typed lines go to.
+/// Parses the text after the slash. `room` is the chat's current room.
 pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<Order, BadLine> {
     let bad = |why| BadLine::new("bad_command", why);
     let (word, mut rest) = first_word(line);
@@ -41,7 +43,7 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     }
     rest = rest.trim();
     while let Some(operand) = operands.next() {
-        // The last one is the rest of the line.
+        // The last operand gets the rest of the line.
         let given;
         (given, rest) = match operands.peek() {
             Some(next) if next.times == Times::Many => first_word(rest),
@@ -58,7 +60,8 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     Asked::new(row, &call.maybe("room", room.as_ref())).order()
 }
 
-/// Moves the options that a row has marked for chats, such as `--as NAME`, into the call. Returns the other words.
+/// Moves the options that a chat accepts, such as `--as NAME`, from `rest` into the JSON command. Returns that
+/// command and the remaining words.
 fn take_options(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
     let options = || row.arguments.iter().filter(|spec| spec.is_in_chat);
     if options().next().is_none() {
@@ -77,7 +80,7 @@ fn take_options(row: &Row, mut call: Object, rest: &str) -> Result<(Object, Stri
     Ok((call, others.join(" ")))
 }
 
-/// The first name of each command with its slash, and with a space if an operand has to follow.
+/// Lists the slash commands for tab completion. A name ends with a space if the command requires an operand.
 pub(in crate::app::frontend) fn names() -> Vec<String> {
     let name = |row: &Row| {
         let needs_more = operands(row).any(|operand| operand.times != Times::Optional);

@@ -1,4 +1,6 @@
-//! The rows for contacts and rights in the table of commands.
+//! The rows of `contacts`, `allow` and `disallow` in the table of commands.
+//!
+//! A contact is a peer that a pairing has named. A `Right` is a permission that a peer has at this node.
 
 use super::row::{Row, command, operand, switch, variant_of};
 use crate::{
@@ -95,14 +97,15 @@ fn allow(fields: &Fields) -> Result<Command, BadLine> {
     }))
 }
 
-/// What is too long for a peer ID or a room is cut, and then refused by the node.
+/// Returns the field `peer`. A value that is too long for a peer ID or a room is truncated, and the node then
+/// rejects it.
 fn peer(fields: &Fields) -> Result<String, BadLine> {
     fields.text("peer").map(quote)
 }
 
 fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
     let mut rights = Vec::new();
-    // An empty word is refused: an unset variable of a script must not mean all rights.
+    // An empty value is rejected: an unset variable in a script must not mean all permissions.
     for word in fields.optional("rights")?.into_iter().flat_map(|words| words.split(' ')) {
         if !word.is_empty() || rights.is_empty() {
             rights.push(quote(word).parse().map_err(|why| BadLine::new("bad_value", why))?);
@@ -111,7 +114,8 @@ fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
     Ok(rights)
 }
 
-/// As `pi (…RzfL4S), connected: may use 22, files; by the configuration: operator`.
+/// Formats one line for each peer or room with its permissions, such as
+/// `pi (…RzfL4S), connected: may use 22, files; by the configuration operator`.
 fn holders(view: &View<'_>) -> Vec<String> {
     view.each("peers", &|one| {
         let name = ["name", "device", "leaf"]
@@ -134,7 +138,7 @@ fn holders(view: &View<'_>) -> Vec<String> {
         line += if joint == ": " { ": no rights" } else { "" };
         let (applied, paused): (Vec<_>, Vec<_>) =
             one.texts("byName").into_iter().partition(|right| one.texts("rights").contains(right));
-        // Scripts know the line of a right that applies.
+        // Only a terminal gets this addition, because scripts rely on the line of an active permission.
         if view.is_terminal && !applied.is_empty() {
             line = line + "; only while it has its name in the roster: " + &applied.join(", ");
         }

@@ -28,8 +28,8 @@ pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.roo
 
 const COLUMNS: usize = 8;
 
-/// Characters to which a cell is padded at most. With `--peer`, another machine chooses the texts, and one long cell must not
-/// widen thousands of lines.
+/// Maximum width to which a cell is padded, in characters. With `--peer`, another machine chooses the texts,
+/// and one long cell must not widen thousands of lines.
 const WIDEST_COLUMN: usize = 32;
 
 /// Formats one line for each device, in aligned columns. The room has a column only if there are several rooms.

@@ -1,4 +1,6 @@
-//! The terms of an invitation, and revoking one, in the table of commands.
+//! Parses the commands that create invitations, and has the rows of the commands that revoke one.
+//!
+//! The `Terms` of an invitation say how often and for how long it admits, and which kind of device.
 
 use super::{
     roster,
@@ -28,7 +30,8 @@ use crate::{
 pub(super) const ONCE: Spec = switch("once", "").fills("once").in_chat();
 pub(super) const FOR: Spec = option("for", "time", "").fills("validFor").in_chat();
 
-/// It is a command of its own, since an older node would ignore a further field of `revoke`, and end all invitations.
+/// Revokes one invitation. This is a separate command, because an older node would ignore a new field of
+/// `revoke`, and revoke all invitations.
 pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     .takes(&[
         option("room", "name", "name of the room (default: the one that has the invitation)").fills("room"),
@@ -46,7 +49,8 @@ pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_typed)
     .chat("revoke", "end one open invitation, or all")
     .tells("revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now");
 
-/// The role `leaf` is no [`Role`], since a leaf is no member. Neither is `ephemeral`, which is a kind of member.
+/// Builds `invite` from JSON with a field `role`. The values `leaf` and `ephemeral` become terms instead of a
+/// [`Role`]: a leaf is not a member, and an ephemeral device is a kind of member.
 pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
     let is_leaf = features::LEAVES.is_built && fields.optional("role")? == Some("leaf");
     let is_ephemeral = features::PRIVATE.is_built && fields.optional("role")? == Some("ephemeral");
@@ -68,7 +72,7 @@ pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
 pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, BadLine> {
     let mut chosen = Terms::default();
     if features::PRIVATE.is_built {
-        // To a program of 0.4, a `once` that is no flag is a field of its own.
+        // A program written for 0.4 may have its own field `once`, so only a boolean counts.
         let is_once = fields.flag_if_any("once") == Some(true);
         chosen = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
             .map_err(|why| BadLine::new("bad_value", why))?;
@@ -76,6 +80,7 @@ pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, Bad
     Ok(Command::Invite { room: fields.room()?, role, name: roster::guest(fields)?, terms: chosen })
 }
 
+/// Builds the terms of an invitation from `--once` and `--for`. The error is a message for the user.
 pub(in crate::app::frontend) fn terms(
     is_once: bool,
     time: Option<&str>,
@@ -91,7 +96,7 @@ pub(in crate::app::frontend) fn terms(
     Ok(terms)
 }
 
-/// `/revoke all` and `/revoke ROOM` end all invitations. A mistyped ID must not do that.
+/// Builds `/revoke`. `/revoke all` and `/revoke ROOM` revoke all invitations, but a mistyped ID must not.
 fn revoke_typed(fields: &Fields) -> Result<Command, BadLine> {
     let word = fields.value.text("invitation");
     let means_one =

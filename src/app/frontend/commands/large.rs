@@ -1,4 +1,7 @@
-//! The fields of the commands that carry a large value in parts, or a file.
+//! Builds the commands that transfer large payloads and files from their JSON fields.
+//!
+//! A payload that does not fit one JSON line is uploaded with `send_large` and `append`, and fetched with
+//! `read`. `save` writes an attachment to disk, and `download` reads a received file.
 
 use crate::{
     app::frontend::json::{BadLine, Fields},

@@ -1,4 +1,6 @@
-//! The rows for a hub's leaves in the table of commands, and the words for their answers.
+//! The rows of the commands that manage leaves, and the formatting of their answers.
+//!
+//! A leaf is a device that takes part in a room through one member, its hub, without being a member itself.
 
 use tinyjson::JsonValue;
 
@@ -68,6 +70,7 @@ fn rollout(fields: &Fields) -> Result<Command, BadLine> {
     ))
 }
 
+/// Lists the leaves that have the retained message, and then the leaves that lack it.
 fn holders(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for (has_it, words) in [(true, "have it"), (false, "lack it")] {

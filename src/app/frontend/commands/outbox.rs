@@ -1,4 +1,4 @@
-//! The commands for the chat lines that wait.
+//! The rows of `outbox` and `unsend`. The outbox holds typed chat messages until another member has them.
 
 use tinyjson::JsonValue;
 
@@ -30,7 +30,7 @@ pub(super) const UNSEND: Row = command("unsend", |f| {
 })
 .chat("unsend", "take back your latest waiting line");
 
-/// A line of the outbox with its state, for people.
+/// Formats a message of the outbox with its state.
 pub(in crate::app::frontend) fn line(line: &JsonValue) -> String {
     let mark = match (line.text("state"), line.text("reason")) {
         ("delivered", _) => "another member has it".into(),

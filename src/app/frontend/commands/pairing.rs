@@ -1,4 +1,6 @@
-//! The fields of `pair`, and the words behind `/pair`, which are those of `warren pair`.
+//! Builds the command `pair` from JSON, from `/pair` and from `warren pair`, and formats its answer for a chat.
+//!
+//! `/pair` accepts options of `warren pair`. Both are converted to JSON, so [`command()`] validates all three.
 
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ use crate::{
     },
 };
 
-/// The command of a program.
+/// Builds the command from its JSON fields.
 pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
     if fields.flag("cancel")? {
         return Ok(Command::Pair(None));
@@ -50,7 +52,7 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
     Ok(Command::Pair(Some(Box::new(PairWish { code, name, rights, room, roster_name, wait }))))
 }
 
-/// The command of a chat. Its current room is not meant.
+/// Builds the command from the words after `/pair`. The chat's current room is ignored.
 pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
     let mut words = fields.optional("words")?.unwrap_or_default().split_whitespace();
     let mut args = Pair::default();
@@ -73,7 +75,7 @@ pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
     Ok(call(&args)?.1)
 }
 
-/// The JSON of a command line, and the command that a node makes of it.
+/// Converts the arguments of `warren pair` to JSON. Also returns the command that a node builds from that JSON.
 pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), BadLine> {
     let seconds = |word| spelling::time(word, 1000).and_then(|time| u32::try_from(time.as_secs()).ok());
     let wait = args.wait.as_deref().map(|word| seconds(word).ok_or_else(|| bad_wait(word))).transpose()?;
@@ -88,7 +90,7 @@ pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), B
     Ok((call, command))
 }
 
-/// The answer in a chat.
+/// Formats the answer for a chat.
 pub(super) fn lines(view: &View<'_>) -> Vec<String> {
     vec![match (view.answer.text("code"), view.answer.number("wait")) {
         (_, None) => "the pairing has ended".into(),
@@ -105,7 +107,7 @@ pub(super) fn lines(view: &View<'_>) -> Vec<String> {
     }]
 }
 
-/// The shell command with which the other machine answers a code.
+/// Returns the shell command that the user must run on the other machine.
 pub(in crate::app::frontend) fn command_line<'a>(
     code: &str,
     options: impl Iterator<Item = &'a str>,

@@ -1,5 +1,7 @@
-//! The commands that answer, edit and delete a chat line. A shell names the line in an operand. A chat names it by a first word
-//! that begins with `^`, or else means the latest line.
+//! The rows of the commands that reply to, edit and delete a chat message.
+//!
+//! In a shell, an operand selects the message. In a chat, a first word that begins with `^` selects it, and the
+//! default is the latest message.
 
 use super::{
     row::{Row, command, operand, option, variant_of},
@@ -79,14 +81,15 @@ pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
 .tells("deleted in {@room}: {@lines}|deleted")
 .only_with(HISTORY);
 
-/// The mode of `send`. To a program of 0.3, a field `replyTo` is its own, so only a message ID counts.
+/// Returns the mode of `send`. A program written for 0.3 may have its own field `replyTo`, so only a valid
+/// message ID counts.
 pub(super) fn send_mode(fields: &Fields) -> SendMode {
     let id = if features::HAS_EDITING { parse_id(fields.value.text("replyTo")) } else { None };
     let reply = id.map(|id| LineRef { id, time_ms: fields.whole("replyTimeMs").unwrap_or(0) });
     SendMode { reply, ..fields.mode() }
 }
 
-/// At a terminal, the text of the line that was chosen.
+/// Quotes the text of the selected message, but only at a terminal.
 fn original(view: &View<'_>) -> Vec<String> {
     let text = view.answer.text(if view.answer.text("state") == "dropped" { "text" } else { "original" });
     Vec::from_iter((view.is_terminal && !text.is_empty()).then(|| format!("'{}'", one_line(text))))
@@ -101,6 +104,7 @@ fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine>
     }))))
 }
 
+/// Reads which message is meant from the field `messageId`, or else from `match`.
 fn named(fields: &Fields) -> Result<LineName, BadLine> {
     let bad =
         |word, why| BadLine::new("bad_value", format!("'{}' names no message; give {why}", quote(word)));
@@ -116,10 +120,11 @@ fn named(fields: &Fields) -> Result<LineName, BadLine> {
     }
 }
 
+/// Builds `/reply` or `/edit` from a text that may begin with `^WORD`.
 fn typed(fields: &Fields, deed: fn(String) -> Deed) -> Result<Command, BadLine> {
     let text = fields.text("text")?;
     let (first, rest) = first_word(text);
-    // `^^` and `^_^` are text.
+    // Emoticons such as `^^` and `^_^` are text.
     match first.strip_prefix('^').filter(|word| !word.is_empty() && !word.ends_with('^')) {
         Some(word) => wish(fields, LineName::of(word), deed(rest.trim_start().into())),
         None => wish(fields, LineName::Latest, deed(text.into())),

@@ -1,4 +1,6 @@
-//! The rows for the roster of a private room in the table of commands, and the words for their answers.
+//! The rows of the commands that list or change a roster, and the formatting of their answers.
+//!
+//! The roster of a private room lists its members with their names and roles, and its open invitations.
 
 use tinyjson::JsonValue;
 
@@ -81,14 +83,15 @@ pub(super) const RECOVER: Row = command("recover", recover)
         and makes this node an owner.",
     );
 
-/// The name for those who come by an invitation. To a program of 0.3, an `as` that is no string is a field of its own.
+/// Reads the field `as`: the roster name for devices that join by an invitation. A program written for 0.3 may
+/// have its own field `as`, so only a string counts.
 #[inline]
 pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
     let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
     is_given.then(|| fields.parsed("as")).transpose()
 }
 
-/// The code of an answer, with what to do with it.
+/// Formats the recovery code of an answer, with advice on how to keep it.
 pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
     let room = answer.text("room");
     let code = answer.text("code");
@@ -98,14 +101,15 @@ pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
     )
 }
 
-/// The words for the approval, renaming or removal of a leaf.
+/// Formats the approval, renaming or removal of a leaf.
 pub(super) fn change_of_leaves(view: &View<'_>) -> Vec<String> {
     let lists =
         ["approved", "renamed", "removed"].into_iter().filter(|list| !view.answer.list(list).is_empty());
     lists.map(|list| format!("{list} the leaf {}", labels(view.answer.list(list), &|_| true))).collect()
 }
 
-/// Empty for one member without a name, for which scripts know the words of the template.
+/// Formats the answer to `remove`. The result is empty if the row's template is to be used instead: scripts
+/// rely on that text for the removal of a member without a name.
 pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     let answer = view.answer;
     let removed = view.answer.list("removed");
@@ -138,7 +142,7 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     lines
 }
 
-/// Such devices in one line.
+/// Joins the labels of the devices that `is_meant` selects with commas.
 pub(in crate::app::frontend) fn labels(
     devices: &[JsonValue],
     is_meant: &dyn Fn(&JsonValue) -> bool,
@@ -209,7 +213,7 @@ fn members(view: &View<'_>) -> Vec<String> {
     lines
 }
 
-/// A device or an invitation, as `  ada/phone (…RzfL4S)  member  last seen 12-23 21:57`.
+/// Formats a device or an invitation, such as `  ada/phone (…RzfL4S)  member  last seen 12-23 21:57`.
 pub(super) fn entry(one: &JsonValue) -> String {
     let time =
         |field, words: &str| Some(words.to_owned() + local_time::date(one.number(field)? as u64).trim_end());
@@ -219,7 +223,7 @@ pub(super) fn entry(one: &JsonValue) -> String {
         _ if one.has("waiting") => (label(one), Some(one.text("peerId").into())),
         _ if one.has("local") => (label(one), Some("this node".into())),
         _ if one.has("online") => (label(one), Some("online".into())),
-        // Of the leaves, only a removed one has no backlog. The hub has forgotten its last contact, too.
+        // A leaf without a backlog has been removed. The hub has forgotten its last contact, too.
         _ if one.text("role") == "leaf" && !one.has("backlog") => (label(one), Some("removed".into())),
         _ => (label(one), time("lastSeenMs", "last seen ").or(Some("not seen here".into()))),
     };

@@ -1,4 +1,6 @@
-//! What a row of the table of commands can say. A build keeps only the texts and functions that it can use.
+//! Defines [`Row`], an entry in the table of commands, and the `const` methods that build one.
+//!
+//! The methods drop the texts and functions that this build cannot use, to keep small builds small.
 
 use crate::{
     app::{
@@ -12,38 +14,42 @@ use crate::{
     engine::api::Command,
 };
 
-/// Makes the node's command of the fields of its JSON.
+/// Builds the node's command from its JSON fields.
 type Build = fn(&Fields) -> Result<Command, BadLine>;
 
-/// A command. An empty name means that the frontend does not have it.
+/// One command in JSON, in a shell and in a chat. An empty name means that a frontend lacks the command.
 pub(crate) struct Row {
-    /// Its `cmd` in JSON.
+    /// The command's name in JSON (`cmd`).
     pub(crate) name: &'static str,
-    /// Another row has the same `cmd`, and reads it.
+    /// Whether this row is only for shells or chats. Another row with the same `name` parses the JSON command.
     pub(super) is_variant: bool,
     pub(super) build: Build,
-    /// What people give. A shell has all of them, a chat only the operands and an option with [`Spec::in_chat`].
+    /// The options and operands. A shell accepts all of them, and a chat only the operands and the options
+    /// marked with [`Spec::in_chat`].
     pub(in crate::app::frontend) arguments: &'static [Spec],
-    /// Its name in a shell.
+    /// The command's name in a shell.
     pub(in crate::app::frontend) shell: &'static str,
+    /// The description in `--help`.
     about: &'static str,
     group: Group,
 
-    /// Its names behind a slash, with spaces between them. The help shows the first.
+    /// The command's names in a chat, without the slash and separated by spaces. `/help` shows the first.
     pub(super) chat: &'static str,
+    /// The description in `/help`.
     pub(super) brief: &'static str,
-    /// In a chat, the current room stands in for its operand.
+    /// Whether a chat uses its current room if the operand is omitted.
     pub(super) is_room_implied: bool,
-    /// The `{@lines}` of its answer.
+    /// Formats the lines that replace `{@lines}` in the templates.
     pub(super) lines: fn(&View<'_>) -> Vec<String>,
-    /// Its answer in a shell, and in a chat, as templates of [`View::fill`].
+    /// The template of the answer in a shell. See [`View::fill`].
     pub(super) says: &'static str,
+    /// The template of the answer in a chat, if it differs from `says`.
     pub(super) tells: Option<&'static str>,
-    /// The noun of the feature that this build lacks for it.
+    /// The name of the feature that the command needs, if this build lacks that feature.
     pub(in crate::app::frontend) missing: Option<&'static str>,
 }
 
-/// A command that only programs can give, until the row says more.
+/// Starts the row of a JSON command. [`Row::shell`] and [`Row::chat`] add it to the other frontends.
 pub(super) const fn command(name: &'static str, build: Build) -> Row {
     Row {
         name,
@@ -64,7 +70,7 @@ pub(super) const fn command(name: &'static str, build: Build) -> Row {
     }
 }
 
-/// Another way for people to give a command of the table.
+/// Starts a row that gives an existing JSON command another form in a shell or a chat.
 pub(super) const fn variant_of(name: &'static str, build: Build) -> Row {
     Row { is_variant: true, ..command(name, build) }
 }
@@ -73,7 +79,7 @@ pub(super) const fn operand(name: &'static str, help: &'static str) -> Spec {
     described(cli::operand(), name, help)
 }
 
-/// `value`: what the help calls its value.
+/// Returns an option with a value. `value` is the placeholder in the help.
 pub(super) const fn option(name: &'static str, value: &'static str, help: &'static str) -> Spec {
     described(cli::value(value), name, help)
 }
@@ -87,7 +93,7 @@ const fn described(spec: Spec, name: &'static str, help: &'static str) -> Spec {
 }
 
 impl Row {
-    /// Its options, then its operands.
+    /// Sets the arguments: the options first, then the operands.
     pub(super) const fn takes(self, arguments: &'static [Spec]) -> Self {
         Row { arguments, ..self }
     }
@@ -96,32 +102,33 @@ impl Row {
         Row { is_room_implied: true, ..self }
     }
 
-    /// `warren` and `warren ctl` have it under this name, and their help lists it in this group.
+    /// Adds the command to `warren` and `warren ctl` under the name `shell`. The help lists it in `group`.
     pub(super) const fn shell(self, group: Group, shell: &'static str, about: &'static str) -> Self {
         Row { group, shell, about: if CONTROL.is_built { about } else { "" }, ..self }
     }
 
-    /// The terminal and the node's page have it.
+    /// Adds the command to the terminal and the node's web page, as a slash command.
     pub(super) const fn chat(self, chat: &'static str, brief: &'static str) -> Self {
         Row { chat, brief, ..self }
     }
 
-    /// Its answer is these lines, unless a template says more.
+    /// Sets the function that formats `{@lines}`, and resets the template to just these lines.
     pub(super) const fn lists(self, lines: fn(&View<'_>) -> Vec<String>) -> Self {
         Row { lines, says: "{@lines}", ..self }
     }
 
-    /// The words for its answer.
+    /// Sets the template of the answer.
     pub(super) const fn says(self, says: &'static str) -> Self {
         Row { says, ..self }
     }
 
-    /// Other words for a chat.
+    /// Sets a separate template for chats.
     pub(super) const fn tells(self, tells: &'static str) -> Self {
         Row { tells: Some(tells), says: if CONTROL.is_built { self.says } else { "" }, ..self }
     }
 
-    /// A build without the feature refuses it. This comes last, since it drops what the row has said.
+    /// Makes a build without the feature reject the command with `not_built`. Call this last, because it
+    /// discards the row's functions and templates.
     pub(super) const fn needs(self, feature: Feature) -> Self {
         if feature.is_built {
             return self;
@@ -131,12 +138,13 @@ impl Row {
         Row { shell, about, group, chat, arguments, missing: Some(feature.noun), ..bare }
     }
 
-    /// A build without the feature does not know the command at all. By that, clients tell what a node cannot do.
+    /// Removes the command from a build without the feature. Clients detect what a node cannot do by the
+    /// error for an unknown command.
     pub(super) const fn only_with(self, feature: Feature) -> Self {
         if feature.is_built { self } else { variant_of("", |_| Ok(Command::WhoAmI)) }
     }
 
-    /// Its grammar in a shell, if it has one.
+    /// Returns the command's grammar, or `None` if shells lack the command.
     pub(super) fn grammar(&self, parser: Parser) -> Option<Grammar> {
         let grammar = cli::subcommand(self.shell).in_group(self.group).needs(CONTROL);
         let grammar = grammar.described(self.about, self.arguments, parser);

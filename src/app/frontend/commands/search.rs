@@ -1,4 +1,4 @@
-//! The rows of `search` and `export`.
+//! The rows of `search` and `export` in the table of commands. Both read the history of a room.
 
 use super::row::{Row, command, operand, option, variant_of};
 use crate::{
@@ -37,7 +37,7 @@ pub(super) const SEARCH: Row = command("search", build)
     .tells("found in {@room}:\n{@lines}|nothing was found in {@room}")
     .only_with(features::HISTORY);
 
-/// `ctl/export.rs` runs it as a series of searches.
+/// `warren export`, which `ctl/export.rs` runs as a series of searches.
 pub(super) const EXPORT: Row = variant_of("search", build)
     .takes(&[IN_ROOM, operand("folder", "where to write; it must be new or empty")])
     .shell(

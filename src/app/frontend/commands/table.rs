@@ -1,5 +1,7 @@
-//! The table of commands. A row is all that the frontends know of a command: its name in JSON, in a shell and in a chat, its
-//! arguments, how these become a [`Command`], and the words for its answer.
+//! The table of the commands that frontends can give to a node.
+//!
+//! A row has the command's names in JSON, in a shell and in a chat, its arguments, the function that builds a
+//! [`Command`] from them, and the templates for its answer. `row.rs` explains the methods in a row.
 
 use super::{
     inviting, leaves, revising, roster,
@@ -30,7 +32,7 @@ const ANY_ROOM: Spec =
 const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
 const TRANSFER: Spec = operand("number", "").counts("transfer");
 
-/// What programs send, and what a typed line without a slash is.
+/// Sends a message to a room. A line that is typed in a chat without a slash is this command, too.
 pub(super) const SEND: Row = command("send", |f| {
     Ok(revising::send_mode(f).apply(Command::Send { room: f.room()?, content: f.content()? }))
 })
@@ -43,7 +45,7 @@ pub(super) const SEND: Row = command("send", |f| {
 .says("sent to {@room}")
 .tells("");
 
-/// A pasted invitation is this command, too.
+/// Joins a room. An invitation that is pasted into a chat is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
     .takes(&[operand("room", "name of the room, or an invitation").fills("room")])
     .shell(Group::Rooms, "join", "Join a room, by its name or by an invitation.")
@@ -54,13 +56,13 @@ pub(super) const JOIN: Row = command("join", |f| f.join())
         you are in {room} now; what you type goes there",
     );
 
-/// The terminal shows what was said before it joined in the same words.
+/// Lists earlier messages. The terminal also uses this row to show the messages from before it joined.
 pub(super) const HISTORY: Row = command("history", |f| {
     let room = f.room()?;
     let limit = f.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
     let before = f.number("before")?;
     let wanted = f.earlier()?;
-    // Only their bytes limit the retained values.
+    // Retained messages are limited only by their size, and not by their number.
     let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
     Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted, page: f.paging() })
 })
@@ -76,7 +78,7 @@ pub(super) const HISTORY: Row = command("history", |f| {
 .chat("history", "list what was said [--count N]")
 .tells("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
 
-/// In the order of the help.
+/// All commands, in the order of the help.
 pub(super) static TABLE: &[Row] = &[
     variant_of("status", |_| Ok(Command::Status))
         .shell(Group::Node, "overview", "Show all that status, rooms, peers and nat show, in this order."),
@@ -120,7 +122,7 @@ pub(super) static TABLE: &[Row] = &[
         .chat("leave", "leave a room")
         .tells("you left {room}, and deleted {@lines}|you left {room}"),
     command("visit", |f| {
-        // To a program of 0.2, a field of that name is its own.
+        // A program written for 0.2 may have its own field `inviter`, so an invalid value is ignored.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
         let [sends_only, is_private_only] = ["sendOnly", "privateOnly"].map(|name| f.flag_if_any(name) == Some(true));
         let subject = if LEAVES.is_built { f.parsed("subject").ok() } else { None };
@@ -377,7 +379,7 @@ pub(super) static TABLE: &[Row] = &[
             "changed: {changed}\nonly a restart changes: {restart}|changed: {changed}|\
             nothing has changed\nonly a restart changes: {restart}|nothing has changed",
         ),
-    // It asks the node for something harmless, so that its answer takes the way of all others.
+    // `/help` sends the harmless `whoami`, so that its output takes the same path as all other answers.
     variant_of("whoami", |_| Ok(Command::WhoAmI))
         .lists(help)
         .chat("help h ?", "show this list")
@@ -389,7 +391,7 @@ pub(super) static TABLE: &[Row] = &[
         .tells(""),
 ];
 
-/// Beside `peerId`, a `nick` is a field of the program's own.
+/// Builds `disconnect`. If `peerId` is given, then `nick` is one of the program's own fields, and is ignored.
 fn disconnect(fields: &Fields) -> Result<Command, BadLine> {
     if fields.value.has("nick") && !fields.value.has("peerId") {
         return Ok(Command::DisconnectNamed(fields.peer()?));
@@ -405,10 +407,10 @@ fn file(command: FileCommand) -> Result<Command, BadLine> {
     Ok(Command::File(command, UploadDetails::default()))
 }
 
-/// Columns of a command with its operands in the help.
+/// The column at which descriptions begin in `/help`.
 const COLUMNS: usize = 17;
 
-/// The lines of `/help`.
+/// Returns the lines of `/help`.
 pub(super) fn help(_: &View<'_>) -> Vec<String> {
     let line = |usage: &str, brief: &str| format!("{usage:<0$} {brief}", COLUMNS - 1);
     let mut lines: Vec<String> = offered().map(|row| line(&usage(row, false), row.brief)).collect();
@@ -416,6 +418,7 @@ pub(super) fn help(_: &View<'_>) -> Vec<String> {
     lines
 }
 
+/// Returns the rows of the slash commands that this build has.
 pub(super) fn offered() -> impl Iterator<Item = &'static Row> {
     TABLE.iter().filter(|row| !row.chat.is_empty() && row.missing.is_none())
 }

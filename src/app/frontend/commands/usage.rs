@@ -1,4 +1,4 @@
-//! How a chat shows a command with its operands.
+//! Formats the usage of a slash command, for `/help` and for error messages.
 
 use super::Row;
 use crate::app::cli::{Spec, Times};
@@ -7,7 +7,7 @@ pub(super) fn operands(row: &Row) -> impl Iterator<Item = &'static Spec> + use<>
     row.arguments.iter().filter(|argument| argument.is_operand)
 }
 
-/// As `/msg PEER TEXT`. `needs_room`: there is no current room.
+/// Returns the usage, such as `/msg PEER TEXT`. If `needs_room`, there is no current room to default to.
 pub(super) fn usage(row: &Row, needs_room: bool) -> String {
     let mut usage = format!("/{}", first_word(row.chat).0);
     for operand in operands(row) {
@@ -18,6 +18,7 @@ pub(super) fn usage(row: &Row, needs_room: bool) -> String {
     usage
 }
 
+/// Splits a text at its first white space character.
 pub(super) fn first_word(text: &str) -> (&str, &str) {
     text.split_once(char::is_whitespace).unwrap_or((text, ""))
 }
