@@ -63,7 +63,9 @@ impl Picture<'_> {
         let is_in = |state| move |host: &&NamedHost| host.state == state;
         let is_peer = |host: &&NamedHost| host.kind != HostKind::Stun;
         let down = || self.named.iter().filter(is_in(HostState::Down));
-        if let Some(forwarding) = self.forwarding.as_ref().filter(|_| self.is_relay) {
+        if self.is_relay
+            && let Some(forwarding) = &self.forwarding
+        {
             return format!("nobody outside can dial this relay: {forwarding}");
         }
         // A peer that is down matters more than a STUN server, without which a node still finds its peers.
@@ -215,7 +217,10 @@ impl Forwarding {
             (Some(port), _) => addr.with(Protocol::Tcp(port)),
             (None, port) => addr.with(Protocol::Udp(port?)).with(Protocol::QuicV1),
         };
-        Some(self.peer.into_iter().fold(addr, |addr, peer| addr.with(Protocol::P2p(peer))))
+        match self.peer {
+            Some(peer) => Some(addr.with(Protocol::P2p(peer))),
+            None => Some(addr),
+        }
     }
 }
 
@@ -236,7 +241,9 @@ impl fmt::Display for Forwarding {
             write!(f, "open {ports} in the firewall")?;
         } else {
             f.write_str("have the router")?;
-            self.router.iter().try_for_each(|ip| write!(f, " at {ip}"))?;
+            if let Some(ip) = self.router {
+                write!(f, " at {ip}")?;
+            }
             write!(f, " forward {ports} to ")?;
             match self.own {
                 Some(ip) => write!(f, "{ip}")?,

@@ -42,9 +42,10 @@ impl Handle {
             let answer = match chore {
                 Chore::Download { .. } if !features::TRANSFERS.is_built => return Err(Refusal::LocalOnly),
                 Chore::Download { .. } if self.is_limited => {
-                    let remedy = match self.is_operator {
-                        true => "run 'warren allow PEER operator'",
-                        false => "delete the file web-token, and restart the node",
+                    let remedy = if self.is_operator {
+                        "run 'warren allow PEER operator'"
+                    } else {
+                        "delete the file web-token, and restart the node"
                     };
                     return Err(Refusal::File(format!(
                         "no right to download files; on the node's machine, {remedy}"

@@ -75,7 +75,8 @@ impl Body {
     /// # Errors
     /// Fails if the body's file cannot be read, or was damaged since it was verified.
     pub(crate) fn read(&self, offset: usize, most: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
-        let (Body { pieces, key }, wanted) = (self.clone(), most.min(self.len().saturating_sub(offset)));
+        let Body { pieces, key } = self.clone();
+        let wanted = most.min(self.len().saturating_sub(offset));
         Box::pin(async move {
             let mut bytes = Vec::with_capacity(wanted);
             while bytes.len() < wanted {
@@ -155,7 +156,10 @@ pub(super) mod cipher {
 
     /// Encrypts a piece, or decrypts it: a stream cipher is its own inverse.
     pub(crate) fn apply(key: Option<&[u8; 32]>, number: usize, piece: &mut [u8]) {
-        let Some(key) = key.filter(|_| features::PRIVATE.is_built) else { return };
+        if !features::PRIVATE.is_built {
+            return;
+        }
+        let Some(key) = key else { return };
         let mut nonce = [0; 12];
         nonce[8..].copy_from_slice(&(number as u32).to_be_bytes());
         let sealed = UnboundKey::new(&CHACHA20_POLY1305, key).and_then(|key| {

@@ -103,12 +103,14 @@ impl EventBus {
     pub(crate) fn follow(&self, client: u32, feed: Feed) {
         let mut feed = Some(feed);
         self.each(&mut |Reader { queue, feeds, .. }| {
-            if let Some(mut feed) = feed.take_if(|_| queue.client == client) {
-                // The MQTT server need not pause: it skips its own messages from before a restart, so nothing
-                // can overtake them.
-                feed.is_paused &= !queue.is_broker();
-                // Without a disk, the broker stores its cursor only when it stops, and has read everything then.
+            if queue.client == client
+                && let Some(mut feed) = feed.take()
+            {
                 if queue.is_broker() {
+                    // The broker need not pause: it skips its own messages from before a restart, so nothing
+                    // can overtake them.
+                    feed.is_paused = false;
+                    // Without a disk, the broker stores its cursor only when it stops, and has read everything then.
                     feed.first_gap = None;
                 }
                 feeds.retain(|other| other.room != feed.room);
@@ -121,7 +123,9 @@ impl EventBus {
     /// Visits the feeds of a room.
     pub(crate) fn each_feed(&self, room: &Room, visit: &mut dyn FnMut(&mut Feed)) {
         self.each(&mut |Reader { feeds, .. }| {
-            feeds.iter_mut().filter(|feed| feed.room == *room).for_each(&mut *visit)
+            for feed in feeds.iter_mut().filter(|feed| feed.room == *room) {
+                visit(feed);
+            }
         });
     }
 
@@ -138,7 +142,9 @@ impl EventBus {
     pub(crate) fn catch_up(&self, read_on: &mut dyn FnMut(&mut Feed, &mut Queue)) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.is_hungry() {
-                feeds.iter_mut().filter(|feed| feed.bookmark.is_some()).for_each(|feed| read_on(feed, queue));
+                for feed in feeds.iter_mut().filter(|feed| feed.bookmark.is_some()) {
+                    read_on(feed, queue);
+                }
                 feeds.retain(|feed| feed.is_follower() || feed.bookmark.is_some());
                 // Rotate the feeds, so that no room always comes first.
                 if let Some(last) = feeds.pop() {
@@ -186,9 +192,10 @@ impl EventBus {
             // If the bus holds the only reference, the `EventReader` was dropped.
             let is_read = Arc::strong_count(shared) > 1;
             let mut reader = shared.lock();
-            match is_read {
-                true => visit(&mut reader),
-                false => *missed += reader.queue.missed_ever,
+            if is_read {
+                visit(&mut reader);
+            } else {
+                *missed += reader.queue.missed_ever;
             }
             is_read
         });
@@ -278,7 +285,10 @@ impl EventBus {
     /// Marks a client's readers as showing messages to a user. With `own`, they also receive the messages that
     /// the client sends.
     pub fn listen(&self, client: u32, own: bool) {
-        self.change(client, &|queue| (queue.is_listening, queue.has_own) = (true, own));
+        self.change(client, &|queue| {
+            queue.is_listening = true;
+            queue.has_own = own;
+        });
     }
 
     /// Sets whether a client counts as a receiver of its own messages.
@@ -402,7 +412,9 @@ impl EventReader {
 impl Reader {
     fn pop(&mut self) -> Option<Item> {
         let item = self.queue.pop();
-        if let Some(node) = self.node.take_if(|_| self.queue.is_hungry()) {
+        if self.queue.is_hungry()
+            && let Some(node) = self.node.take()
+        {
             node.wake();
         }
         item

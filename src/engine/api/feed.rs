@@ -93,8 +93,9 @@ impl Delivery<'_> {
             if !(is_ending && feed.is_follower()) {
                 feed.offer(self, queue);
             }
-        } else if let Some(offset) =
-            self.appended.offset.filter(|_| queue.wants(post) && !queue.has_room(post))
+        } else if let Some(offset) = self.appended.offset
+            && queue.wants(post)
+            && !queue.has_room(post)
         {
             let mut feed = Feed::new(self.room.clone(), offset);
             feed.offer(self, queue);
@@ -171,7 +172,12 @@ impl Feed {
     /// Returns the follower's walk through the retained messages, if a pass is under way or is due.
     pub(crate) fn walk(&mut self) -> Option<Walk> {
         let Follower { walk, is_owed_last, .. } = self.follower.as_mut()?;
-        walk.filter(|walk| walk.bookmark.is_some() || std::mem::take(is_owed_last))
+        let walk = (*walk)?;
+        if walk.bookmark.is_some() {
+            return Some(walk);
+        }
+        let is_due = std::mem::take(is_owed_last);
+        is_due.then_some(walk)
     }
 
     /// Stores the walk's progress, and queues [`Event::RetainedEnd`] when the first pass is complete.
@@ -185,10 +191,8 @@ impl Feed {
     /// Queues a retained message from the follower's walk, unless the follower receives it as a line of the log.
     /// `is_message` says whether the history also has it among its ordinary messages.
     pub(crate) fn give_last(&self, post: &Post, line: &LineInfo, is_message: bool, queue: &mut Queue) {
-        let (Some(Follower { start_point, walk, .. }), Some(message)) = (&self.follower, &post.message)
-        else {
-            return;
-        };
+        let Some(Follower { start_point, walk, .. }) = &self.follower else { return };
+        let Some(message) = &post.message else { return };
         let is_line = is_message
             && line.offset.is_none_or(|(offset, _)| offset >= start_point.offset)
             && start_point.wants(line);
@@ -271,7 +275,10 @@ impl Feed {
     /// Moves the bookmark to `end`, over offsets that the history lacks. Before the offset `forgotten`, the node
     /// may not even know to which runs the skipped lines belonged.
     pub(crate) fn skip_to(&mut self, end: u64, forgotten: u64) {
-        if let (Some(start), Some(follower)) = (self.bookmark.replace(end), &mut self.follower) {
+        let previous = self.bookmark.replace(end);
+        if let Some(start) = previous
+            && let Some(follower) = &mut self.follower
+        {
             let unknown =
                 if follower.start_point.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
             follower.untold = follower.untold.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
@@ -343,19 +350,26 @@ impl Feed {
 
     /// Finishes a [`Self::skip_to`], after all runs with lines at the skipped offsets have been handled.
     pub(crate) fn end_skip(&mut self) {
-        self.follower.iter_mut().for_each(|follower| follower.skipped = 0);
+        if let Some(follower) = &mut self.follower {
+            follower.skipped = 0;
+        }
     }
 
     /// Returns how many lines of its run the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
         let is_skipped =
             self.follower.as_ref().is_some_and(|follower| u64::from(post.place.number) <= follower.skipped);
-        let first = first_at(post, self.bookmark.filter(|_| is_skipped));
+        let first = first_at(post, if is_skipped { self.bookmark } else { None });
         // If the cursor has no position in a run, the reader may still have read the run, and the cursor has
         // forgotten it.
-        let unread =
-            || self.start_point().filter(|_| is_skipped || !self.cursor.has_forgotten)?.first_unread(&first);
-        self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
+        let mut next = self.next_in(first.end);
+        if next.is_none()
+            && (is_skipped || !self.cursor.has_forgotten)
+            && let Some(start_point) = self.start_point()
+        {
+            next = start_point.first_unread(&first);
+        }
+        next.map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
     /// Passes a newly appended post to [`Self::give`] if the reader wants it. If the queue is full, the reader
@@ -364,8 +378,9 @@ impl Feed {
         let Appended { post, gap, said_by, is_continued, unseen_until, offset, .. } = delivery.appended;
         let line = LineInfo::of(post, *offset);
         let is_wanted = self.wants(&line);
-        let Some(offset) = offset.filter(|_| is_wanted || post.lines == 0) else {
-            return self.offer_again(delivery, &line, queue);
+        let offset = match *offset {
+            Some(offset) if is_wanted || post.lines == 0 => offset,
+            _ => return self.offer_again(delivery, &line, queue),
         };
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
         let is_new_run = || {
@@ -430,7 +445,9 @@ impl Feed {
         let owed = std::mem::take(&mut self.owed);
         let bookmark = self.bookmark.take();
         let Some(follower) = &mut self.follower else { return queue.miss(owed as usize) };
-        self.bookmark = bookmark.filter(|_| follower.is_owed_last);
+        if follower.is_owed_last {
+            self.bookmark = bookmark;
+        }
         follower.is_current = true;
         self.cursor.unpin();
         let count = owed.max(std::mem::take(&mut follower.untold));
@@ -457,11 +474,10 @@ impl Feed {
     ) {
         let count = self.missing(post);
         let first = first_at(post, Some(offset));
-        let Some(Follower { start_point, untold, skipped, .. }) =
-            self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
-        else {
+        if count == 0 && !post.is_cut {
             return;
-        };
+        }
+        let Some(Follower { start_point, untold, skipped, .. }) = &mut self.follower else { return };
         let author = first.end.author;
         let mark = Mark { log: start_point.mark().log, offset };
         let read = self.cursor.position(author, post.place.run).copied();
@@ -487,6 +503,7 @@ impl Feed {
         *untold = untold.saturating_sub(count);
         *skipped = skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut));
         self.skip(position, count, true);
+        // Up to two gaps follow: the counted lines, and then a gap of unknown size (0) for the crash.
         for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
             let position = if count == 0 { Position { next: behind, ..position } } else { position };
             self.cursor.advance(position, now);
@@ -612,16 +629,19 @@ impl Feed {
 
     /// Returns the number of the reader's next line in the run of `line`, if the cursor has a position there.
     fn next_in(&self, line: Position) -> Option<u32> {
-        let read = self.cursor.position(line.author, line.next.run).filter(|_| line.next.run != 0);
-        read.map(|read| read.next.number)
+        if line.next.run == 0 {
+            return None;
+        }
+        self.cursor.position(line.author, line.next.run).map(|read| read.next.number)
     }
 
     /// Returns the number of lines that a post adds to [`Self::owed`].
     fn counted(&self, post: &Post, queue: &Queue) -> u32 {
-        let is_counted = match self.is_follower() {
-            true => post.place.run == 0 && post.message.is_some(),
+        let is_counted = if self.is_follower() {
+            post.place.run == 0 && post.message.is_some()
+        } else {
             // Earlier messages are not a loss, because the reader can request them.
-            false => !post.is_earlier() && queue.wants(post),
+            !post.is_earlier() && queue.wants(post)
         };
         if is_counted { post.lines } else { 0 }
     }
@@ -636,7 +656,10 @@ impl Queue {
     /// Queues the events of a post for a reader that is not a follower, if the reader wants the post.
     fn push_post(&mut self, delivery: &mut Delivery<'_>) {
         let post = &delivery.appended.post;
-        let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) else { return };
+        let Some(message) = &post.message else { return };
+        if !self.wants(post) {
+            return;
+        }
         if !self.has_batches && message.content.batch().is_some() {
             return message.unpack(&mut |line| self.push(&Arc::new(event_of(line, post.origin))));
         }

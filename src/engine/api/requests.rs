@@ -186,7 +186,9 @@ impl Drop for Requests {
     /// Drops the queued requests. The channel outlives a node that has panicked, and their clients would wait
     /// for ever.
     fn drop(&mut self) {
-        self.drain().for_each(drop);
+        for request in self.drain() {
+            drop(request);
+        }
     }
 }
 

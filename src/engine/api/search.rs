@@ -62,7 +62,8 @@ impl Bookmark {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let ((shown, time, id), lines) = (&self.before, self.lines.to_be_bytes());
+        let (shown, time, id) = &self.before;
+        let lines = self.lines.to_be_bytes();
         base64::encode(&[&shown.to_be_bytes()[..], &time.bits().to_be_bytes(), id, &lines].concat())
     }
 

@@ -72,7 +72,7 @@ impl Transfer {
     ///
     /// Such a transfer counts as failed, because programs rely on [`TransferState::Done`] meaning complete.
     pub(crate) fn exceptions(&self) -> Option<&str> {
-        self.cause.strip_prefix(obstacle::PARTIAL).filter(|_| self.state == TransferState::Failed)
+        if self.state == TransferState::Failed { self.cause.strip_prefix(obstacle::PARTIAL) } else { None }
     }
 }
 

@@ -172,7 +172,9 @@ impl Node {
                 Err(Refusal::NoPublicRooms(room))
             }
             Command::Visit { room, inviter, sends_only, subject, .. } => {
-                inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
+                if let Some(inviter) = inviter {
+                    self.on_mark(&room, inviter);
+                }
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx)).map(|()| {
                     Answer::Visiting {
@@ -353,9 +355,12 @@ impl Node {
     fn peers(&mut self) -> Answer {
         let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
         let peers = self.connections.table.infos(|peer| directory.name_of(peer));
-        let counted = peers.iter().filter(|_| features::WEB.is_built);
-        let bytes = counted.map(|info| self.traffic.of(Some(&info.peer))).collect();
-        Answer::Peers { peers, traffic: bytes }
+        let traffic = if features::WEB.is_built {
+            peers.iter().map(|info| self.traffic.of(Some(&info.peer))).collect()
+        } else {
+            Vec::new()
+        };
+        Answer::Peers { peers, traffic }
     }
 
     fn muted(&mut self) -> Answer {
