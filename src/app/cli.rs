@@ -83,11 +83,15 @@ fn part_ssh(args: &[String]) -> (Vec<String>, Vec<String>) {
             long if long.starts_with("--") && long.len() > 2 => {
                 (&mut ours, if long.contains('=') { 1 } else { 2 })
             }
-            _ => (&mut theirs, Some(ssh_option_words(word)).filter(|count| *count > 0).unwrap_or(rest.len())),
+            _ => match ssh_option_words(word) {
+                // The peer and everything after it are for OpenSSH.
+                0 => (&mut theirs, rest.len()),
+                count => (&mut theirs, count),
+            },
         };
-        let taken;
-        (taken, rest) = rest.split_at(count.min(rest.len()));
+        let (taken, remaining) = rest.split_at(count.min(rest.len()));
         list.extend_from_slice(taken);
+        rest = remaining;
     }
     (ours, if theirs.len() > 1 { theirs } else { Vec::new() })
 }

@@ -94,8 +94,10 @@ impl<'a> Line<'a> {
         // A later line takes precedence, as a later argument does.
         all.retain(|(at, _)| Some(*at) == row || !rows.contains(&Some(*at)));
         let first = all.len();
-        for _ in 0..times {
-            all.extend(row.map(|at| (at, String::new())));
+        if let Some(at) = row {
+            for _ in 0..times {
+                all.push((at, String::new()));
+            }
         }
         check(NodeOptions::given(mode, &all[first..].to_vec()))
     }
@@ -108,27 +110,34 @@ impl<'a> Line<'a> {
         all: &mut Values,
         check: Check<'_>,
     ) -> Result<Option<&str>, String> {
-        let mut add = |value: &str| {
+        let mut add = |value: &str| -> Result<(), String> {
             let values = self.parse(mode, Some(value))?;
-            check(NodeOptions::given(mode, &values)).map(|()| all.extend(values))
+            check(NodeOptions::given(mode, &values))?;
+            all.extend(values);
+            Ok(())
         };
         if self.is_quoted || self.name == "publish" {
             return add(value).map(|()| None);
         }
         let bare = bare(value);
         let repeats = TABLE[at].times == Times::Many;
-        let list = bare.strip_prefix('[').and_then(|list| list.strip_suffix(']')).filter(|_| repeats);
+        let list =
+            if repeats { bare.strip_prefix('[').and_then(|list| list.strip_suffix(']')) } else { None };
         // `check` cannot validate these two options without the other lines, but neither may contain blanks.
         let is_word =
             matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
         let is_list = list.is_some() || repeats && bare.contains(',') && !bare.contains("warren:");
         if !is_word && add(value).is_ok() {
-            return Ok(Some(value).filter(|_| is_list || bare != value && !bare.ends_with("room")));
+            let is_ambiguous = is_list || bare != value && !bare.ends_with("room");
+            return Ok(is_ambiguous.then_some(value));
         }
         for item in list.unwrap_or(bare).split(|c| c == ',' && is_list).map(str::trim) {
-            add(quoted(item).unwrap_or(item)).map_err(|why| match repeats && item.contains(' ') {
-                true => why + "; for several values, repeat the line",
-                false => why,
+            add(quoted(item).unwrap_or(item)).map_err(|why| {
+                if repeats && item.contains(' ') {
+                    why + "; for several values, repeat the line"
+                } else {
+                    why
+                }
             })?;
         }
         Ok(None)

@@ -60,7 +60,9 @@ pub(super) struct CommandLine {
 impl CommandLine {
     pub(super) fn new(grammar: Grammar) -> Self {
         let mut given = Given::default();
-        given.path.extend(Some(grammar.name).filter(|name| !name.is_empty()));
+        if !grammar.name.is_empty() {
+            given.path.push(grammar.name);
+        }
         CommandLine { grammar, given, operands: 0 }
     }
 
@@ -74,10 +76,9 @@ impl CommandLine {
         let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH } else { word }).collect();
         let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
         for (field, values) in &parsed.options {
-            values
-                .iter()
-                .try_for_each(|value| self.add_option(field, unmasked(value)))
-                .map_err(Stop::Wrong)?;
+            for value in values {
+                self.add_option(field, unmasked(value)).map_err(Stop::Wrong)?;
+            }
         }
         let operands: Vec<&str> = parsed.operands.iter().map(|word| unmasked(word)).collect();
         for (at, &word) in operands.iter().enumerate() {
@@ -85,13 +86,16 @@ impl CommandLine {
                 return Err(self.help(&operands));
             }
             if let Some(command) = self.grammar.command(word) {
-                return self.enter(command).and_then(|()| self.read(&operands[at + 1..]));
+                self.enter(command)?;
+                return self.read(&operands[at + 1..]);
             }
             let fits = |operand: &&Spec| word != "-" || operand.field == "file" || words.contains(&"--");
             let operand = self.operand().filter(fits).ok_or_else(|| Stop::Wrong(self.unknown(word)))?;
             let row = self.grammar.specs.len() - self.grammar.operands().len() + self.operands;
             self.given.own.push((row, word.into()));
-            self.operands += usize::from(operand.times != Times::Many);
+            if operand.times != Times::Many {
+                self.operands += 1;
+            }
         }
         Ok(())
     }
@@ -101,18 +105,24 @@ impl CommandLine {
         self.grammar = command;
         self.given.path.push(command.name);
         self.given.own.clear();
-        command
-            .missing
-            .map_or(Ok(()), |noun| Err(Stop::Wrong(format!("this warren was built without {noun}"))))
+        match command.missing {
+            Some(noun) => Err(Stop::Wrong(format!("this warren was built without {noun}"))),
+            None => Ok(()),
+        }
     }
 
     /// Descends into the subcommand whose help the words ask for, as in `warren help ctl send`.
     fn help(&mut self, words: &[&str]) -> Stop {
-        let mut names =
+        let names =
             words.iter().skip_while(|word| !matches!(**word, "-h" | "--help" | "--help-all" | "help"));
-        let entered =
-            names.try_for_each(|name| self.grammar.command(name).map_or(Ok(()), |next| self.enter(next)));
-        entered.err().unwrap_or(Stop::Help)
+        for name in names {
+            if let Some(command) = self.grammar.command(name)
+                && let Err(stop) = self.enter(command)
+            {
+                return stop;
+            }
+        }
+        Stop::Help
     }
 
     /// Converts an error of argh, and adds hints. argh's errors can be distinguished only by their text.
@@ -133,8 +143,8 @@ impl CommandLine {
     }
 
     fn add_option(&mut self, field: &str, value: &str) -> Result<(), String> {
-        let (Grammar { specs, shared, mode, .. }, option) =
-            (self.grammar, format!("--{}", field.replace('_', "-")));
+        let Grammar { specs, shared, mode, .. } = self.grammar;
+        let option = format!("--{}", field.replace('_', "-"));
         let row = |specs: &[Spec]| specs.iter().position(|spec| spec.is_in(mode) && spec.matches(&option));
         let (spec, at, values) = match (row(specs), row(shared)) {
             (Some(at), _) => (&specs[at], at, &mut self.given.own),
@@ -194,9 +204,14 @@ impl CommandLine {
     fn unknown(&self, word: &str) -> String {
         let word = &shortened(word);
         let mut known = Vec::new();
-        match word.starts_with('-') {
-            true => self.grammar.options().for_each(|option| known.push(option.field)),
-            false => (self.grammar.commands)().iter().for_each(|command| known.push(command.name)),
+        if word.starts_with('-') {
+            for option in self.grammar.options() {
+                known.push(option.field);
+            }
+        } else {
+            for command in (self.grammar.commands)() {
+                known.push(command.name);
+            }
         }
         let is_number = word.as_bytes().get(1).is_some_and(u8::is_ascii_digit) && self.operand().is_some();
         let hint = match self.misplaced(word).or_else(|| meant(word, &known)) {

@@ -155,8 +155,10 @@ impl Row {
     }
 
     pub(super) fn check_built(&self) -> Result<(), BadLine> {
-        self.missing
-            .map_or(Ok(()), |noun| Err(BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())))
+        match self.missing {
+            Some(noun) => Err(BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())),
+            None => Ok(()),
+        }
     }
 
     /// Returns the values that a command line has for the argument `name`.
@@ -243,7 +245,7 @@ impl Asked {
         let answer = Ok(answer);
         let line = privacy::of_answer(json::answer_line(self.row.name, None, &answer), &answer, node);
         let answer = &json::read(&line).unwrap_or(JsonValue::Null);
-        let room = answer.text("room").parse::<Room>().ok().filter(|_| is_terminal);
+        let room = if is_terminal { answer.text("room").parse::<Room>().ok() } else { None };
         let is_private = room.and_then(|room| node.room(Some(&room))).map(|(_, is_private)| is_private);
         let view = View { asked: &self.fields.value, answer, is_terminal, is_private };
         let words = view.fill(template, self.row.lines);

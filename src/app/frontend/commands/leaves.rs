@@ -62,8 +62,10 @@ fn approve(fields: &Fields) -> Result<Command, BadLine> {
 
 fn rollout(fields: &Fields) -> Result<Command, BadLine> {
     let value = fields.text("value")?;
-    let (room, subject) =
-        fields.optional("room")?.map(|room| (room, value)).or(value.split_once('/')).unwrap_or((value, ""));
+    let (room, subject) = match fields.optional("room")? {
+        Some(room) => (room, value),
+        None => value.split_once('/').unwrap_or((value, "")),
+    };
     Ok(Command::Roster(
         Some(json::value("room", room)?),
         if_private(RosterCommand::Rollout(json::value("subject", subject)?)),

@@ -79,8 +79,9 @@ pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
 pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), BadLine> {
     let seconds = |word| spelling::time(word, 1000).and_then(|time| u32::try_from(time.as_secs()).ok());
     let wait = args.wait.as_deref().map(|word| seconds(word).ok_or_else(|| bad_wait(word))).transpose()?;
+    let code = if args.code.is_empty() { None } else { Some(args.code.join(" ")) };
     let call = Object::command("pair")
-        .maybe("code", Some(args.code.join(" ")).filter(|_| !args.code.is_empty()).as_ref())
+        .maybe("code", code.as_ref())
         .maybe("name", args.name.as_ref())
         .text("allow", &args.allow.join(","))
         .maybe("room", args.room.as_ref())

@@ -92,7 +92,7 @@ pub(super) fn send_mode(fields: &Fields) -> SendMode {
 /// Quotes the text of the selected message, but only at a terminal.
 fn original(view: &View<'_>) -> Vec<String> {
     let text = view.answer.text(if view.answer.text("state") == "dropped" { "text" } else { "original" });
-    Vec::from_iter((view.is_terminal && !text.is_empty()).then(|| format!("'{}'", one_line(text))))
+    if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }
 
 fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {
@@ -108,12 +108,14 @@ fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine>
 fn named(fields: &Fields) -> Result<LineName, BadLine> {
     let bad =
         |word, why| BadLine::new("bad_value", format!("'{}' names no message; give {why}", quote(word)));
-    match fields.optional("match")?.filter(|_| !fields.value.has("messageId")) {
-        Some(given) => match given.strip_prefix('^').unwrap_or(given).trim() {
-            "" => Err(bad(given, "a word of it, or its ID")),
-            word => Ok(LineName::of(word)),
-        },
-        None => {
+    match fields.optional("match")? {
+        Some(given) if !fields.value.has("messageId") => {
+            match given.strip_prefix('^').unwrap_or(given).trim() {
+                "" => Err(bad(given, "a word of it, or its ID")),
+                word => Ok(LineName::of(word)),
+            }
+        }
+        _ => {
             let word = fields.text("messageId")?;
             parse_id(word).map(LineName::Id).ok_or_else(|| bad(word, "the 64 digits of its messageId"))
         }

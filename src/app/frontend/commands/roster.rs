@@ -88,7 +88,7 @@ pub(super) const RECOVER: Row = command("recover", recover)
 #[inline]
 pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
     let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
-    is_given.then(|| fields.parsed("as")).transpose()
+    if is_given { fields.parsed("as").map(Some) } else { Ok(None) }
 }
 
 /// Formats the recovery code of an answer, with advice on how to keep it.
@@ -177,7 +177,9 @@ fn recover(fields: &Fields) -> Result<Command, BadLine> {
         is_forced: fields.flag("force")?,
         is_preview: fields.flag("preview")?,
     };
-    fields.text("room").and_then(|_| in_room(fields, RosterCommand::Recover(recovery)))
+    // Unlike the other commands, this one has no default room.
+    fields.text("room")?;
+    in_room(fields, RosterCommand::Recover(recovery))
 }
 
 fn members(view: &View<'_>) -> Vec<String> {
@@ -196,9 +198,10 @@ fn members(view: &View<'_>) -> Vec<String> {
         }
     }
     if answer.has("recoveryKey") {
-        let reader = match answer.has("recoveryKeyUnverified") {
-            true => "a key that is not verified as the recovery code's",
-            false => "the recovery code",
+        let reader = if answer.has("recoveryKeyUnverified") {
+            "a key that is not verified as the recovery code's"
+        } else {
+            "the recovery code"
         };
         lines.push(format!("{reader} can also read {room} (key {:.8})", answer.text("recoveryKey")));
     }

@@ -124,7 +124,8 @@ pub(super) static TABLE: &[Row] = &[
     command("visit", |f| {
         // A program written for 0.2 may have its own field `inviter`, so an invalid value is ignored.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
-        let [sends_only, is_private_only] = ["sendOnly", "privateOnly"].map(|name| f.flag_if_any(name) == Some(true));
+        let sends_only = f.flag_if_any("sendOnly") == Some(true);
+        let is_private_only = f.flag_if_any("privateOnly") == Some(true);
         let subject = if LEAVES.is_built { f.parsed("subject").ok() } else { None };
         Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, is_private_only, subject })
     }),
@@ -255,11 +256,7 @@ pub(super) static TABLE: &[Row] = &[
         .shell(Group::Messages, "msg", "Send a message to one peer. The node keeps it until that peer has it.")
         .chat("msg", "write to one peer")
         .needs(MAIL),
-    command("typing", |f| match f.value.has("room") && f.peer_if_any()?.is_none() {
-        true => Ok(Command::Typing(f.parsed("room")?)),
-        false => Ok(Command::Mail(MailCommand::Typing(f.peer()?))),
-    })
-    .needs(MAIL),
+    command("typing", typing).needs(MAIL),
     command("inbox", |f| Ok(Command::Mail(MailCommand::Inbox { peer: f.peer_if_any()?, peek: f.flag("peek")? })))
         .takes(&[operand("peer", "peer ID or nickname of the peer (default: all)").fills("nick").times(Times::Optional)])
         .lists(display::inbox)
@@ -397,6 +394,14 @@ fn disconnect(fields: &Fields) -> Result<Command, BadLine> {
         return Ok(Command::DisconnectNamed(fields.peer()?));
     }
     Ok(Command::Disconnect(fields.parsed("peerId")?))
+}
+
+/// Builds `typing` for one peer, or for a room if only a room is named.
+fn typing(fields: &Fields) -> Result<Command, BadLine> {
+    if fields.value.has("room") && fields.peer_if_any()?.is_none() {
+        return Ok(Command::Typing(fields.parsed("room")?));
+    }
+    Ok(Command::Mail(MailCommand::Typing(fields.peer()?)))
 }
 
 fn send_file(fields: &Fields) -> Result<Command, BadLine> {
