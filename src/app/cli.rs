@@ -45,7 +45,7 @@ pub enum Exit {
 /// replaces the alias `peer` by `run`.
 pub(crate) fn split(args: &[String]) -> Vec<String> {
     let (args, for_ssh) = match args.first() {
-        Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => part_ssh(args),
+        Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => split_ssh_args(args),
         _ => (args.to_vec(), Vec::new()),
     };
     let mut split = Vec::with_capacity(args.len());
@@ -73,7 +73,7 @@ pub(crate) fn split(args: &[String]) -> Vec<String> {
 /// Splits the arguments of `warren ssh` into warren's own and those for OpenSSH, which get a leading `--`.
 ///
 /// warren's own options are long options, and come before the peer.
-fn part_ssh(args: &[String]) -> (Vec<String>, Vec<String>) {
+fn split_ssh_args(args: &[String]) -> (Vec<String>, Vec<String>) {
     let mut ours = args[..1].to_vec();
     let mut theirs = vec!["--".to_owned()];
     let mut rest = &args[1..];

@@ -278,7 +278,7 @@ impl Handle {
     ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
         let (command, mode) = command.take_mode();
-        let prepared = match self.missing_right(&command) {
+        let prepared = match self.refusal_for(&command) {
             Some(refusal) => Err(refusal),
             None if features::HAS_LARGE && command.is_large() => self.prepare(command, mode, is_remote).await,
             None => Ok(Prepared::Command(command)),
@@ -306,7 +306,7 @@ impl Handle {
     }
 
     /// Returns a refusal if this client may not give a command that other remote clients may give.
-    fn missing_right(&self, command: &Command) -> Option<Refusal> {
+    fn refusal_for(&self, command: &Command) -> Option<Refusal> {
         match command {
             Command::Mainline(_) if features::MAINLINE.is_built && self.is_operator => {
                 Some(Refusal::Mainline(

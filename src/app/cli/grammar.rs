@@ -155,19 +155,19 @@ pub(super) use arguments;
 
 /// Returns the entry of `words` that is closest to a mistyped `word`, with the leading dashes of `word`.
 /// Returns `None` if no entry is close enough.
-pub(super) fn meant(word: &str, words: &[&str]) -> Option<String> {
+pub(super) fn closest_match(word: &str, words: &[&str]) -> Option<String> {
     let name = word.trim_start_matches('-').replace('-', "_");
     let dashes = &word[..word.len() - word.trim_start_matches('-').len()];
-    let distance = |other: &&&str| changes(&name, other);
+    let distance = |other: &&&str| edit_distance(&name, other);
     let best = words
         .iter()
         .min_by_key(distance)
-        .filter(|best| changes(&name, best) <= name.len().div_ceil(2).min(3))?;
+        .filter(|best| edit_distance(&name, best) <= name.len().div_ceil(2).min(3))?;
     Some(format!("{dashes}{}", best.replace('_', "-")))
 }
 
 /// Returns the Levenshtein distance: the number of bytes that must be inserted, removed or replaced.
-fn changes(from: &str, to: &str) -> usize {
+fn edit_distance(from: &str, to: &str) -> usize {
     let mut row: Vec<usize> = (0..=to.len()).collect();
     for (line, a) in from.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], line + 1);

@@ -7,7 +7,7 @@ use argh::EarlyExit;
 
 use super::{
     Exit,
-    grammar::{Given, Grammar, meant},
+    grammar::{Given, Grammar, closest_match},
     help,
     parser::duplicate,
     spec::{Spec, Times},
@@ -21,7 +21,7 @@ impl Grammar {
     /// Parses the words that follow the name of this subcommand, or of the program.
     pub(crate) fn parse(self, words: &[&str]) -> Result<Given, Exit> {
         let mut line = CommandLine::new(self);
-        let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Wrong)) {
+        let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Invalid)) {
             Ok(()) => return Ok(line.into_given()),
             Err(Stop::Help) => {
                 return Err(Exit::Help(help::text(
@@ -30,7 +30,7 @@ impl Grammar {
                     words.contains(&"--help-all"),
                 )));
             }
-            Err(Stop::NoValue(_, why) | Stop::Wrong(why)) => why,
+            Err(Stop::NoValue(_, why) | Stop::Invalid(why)) => why,
         };
         Err(Exit::Usage(format!("{why}; see '{} --help'", line.name())))
     }
@@ -45,7 +45,7 @@ pub(super) enum Stop {
     Help,
     /// The command line ends with this option, which needs a value. The string is the error message.
     NoValue(&'static Spec, String),
-    Wrong(String),
+    Invalid(String),
 }
 
 /// The state of parsing a command line, which may be incomplete.
@@ -77,7 +77,7 @@ impl CommandLine {
         let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
         for (field, values) in &parsed.options {
             for value in values {
-                self.add_option(field, unmasked(value)).map_err(Stop::Wrong)?;
+                self.add_option(field, unmasked(value)).map_err(Stop::Invalid)?;
             }
         }
         let operands: Vec<&str> = parsed.operands.iter().map(|word| unmasked(word)).collect();
@@ -90,7 +90,8 @@ impl CommandLine {
                 return self.read(&operands[at + 1..]);
             }
             let fits = |operand: &&Spec| word != "-" || operand.field == "file" || words.contains(&"--");
-            let operand = self.operand().filter(fits).ok_or_else(|| Stop::Wrong(self.unknown(word)))?;
+            let operand =
+                self.operand().filter(fits).ok_or_else(|| Stop::Invalid(self.unknown_argument(word)))?;
             let row = self.grammar.specs.len() - self.grammar.operands().len() + self.operands;
             self.given.own.push((row, word.into()));
             if operand.times != Times::Many {
@@ -106,7 +107,7 @@ impl CommandLine {
         self.given.path.push(command.name);
         self.given.own.clear();
         match command.missing {
-            Some(noun) => Err(Stop::Wrong(format!("this warren was built without {noun}"))),
+            Some(noun) => Err(Stop::Invalid(format!("this warren was built without {noun}"))),
             None => Ok(()),
         }
     }
@@ -133,13 +134,13 @@ impl CommandLine {
         }
         let word = why.strip_prefix("Unrecognized argument: ").or(why.split('\'').nth(1)).unwrap_or(why);
         let Some(option) = self.grammar.options().find(|option| option.matches(word)) else {
-            return Stop::Wrong(self.unknown(word));
+            return Stop::Invalid(self.unknown_argument(word));
         };
         if why.starts_with("No value") {
             return Stop::NoValue(option, why.trim_end_matches('.').into());
         }
         let oversized = words.iter().filter(|word| word.len() > limits::OPTION_BYTES);
-        Stop::Wrong(oversized.fold(why.replace(DASH, "-"), |why, word| why.replace(word, &shortened(word))))
+        Stop::Invalid(oversized.fold(why.replace(DASH, "-"), |why, word| why.replace(word, &shortened(word))))
     }
 
     fn add_option(&mut self, field: &str, value: &str) -> Result<(), String> {
@@ -154,7 +155,7 @@ impl CommandLine {
                 self.operands = 1;
                 (&specs[specs.len() - 1], specs.len() - 1, &mut self.given.own)
             }
-            _ => return Err(self.unknown(&option)),
+            _ => return Err(self.unknown_argument(&option)),
         };
         if value.len() > limits::OPTION_BYTES && spec.value != Some("text") {
             let start = shortened(value);
@@ -201,7 +202,7 @@ impl CommandLine {
     }
 
     /// Returns the error message for an unknown argument, with a suggestion if there is one.
-    fn unknown(&self, word: &str) -> String {
+    fn unknown_argument(&self, word: &str) -> String {
         let word = &shortened(word);
         let mut known = Vec::new();
         if word.starts_with('-') {
@@ -214,7 +215,7 @@ impl CommandLine {
             }
         }
         let is_number = word.as_bytes().get(1).is_some_and(u8::is_ascii_digit) && self.operand().is_some();
-        let hint = match self.misplaced(word).or_else(|| meant(word, &known)) {
+        let hint = match self.with_subcommand(word).or_else(|| closest_match(word, &known)) {
             _ if features::CONTROL.is_built && is_number => {
                 "; put -- before a text that begins with a dash".into()
             }
@@ -225,7 +226,7 @@ impl CommandLine {
     }
 
     /// If `word` is an option of a subcommand, returns both words, such as `run --room`.
-    fn misplaced(&self, word: &str) -> Option<String> {
+    fn with_subcommand(&self, word: &str) -> Option<String> {
         if !features::CONTROL.is_built {
             return None;
         }

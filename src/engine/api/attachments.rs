@@ -53,7 +53,9 @@ impl Handle {
                 }
                 Chore::Download { transfer, offset } => {
                     let all = self.transfers().await?;
-                    on_thread::run(move || part_of(&all, transfer, offset)).await.map_err(no_thread)??
+                    on_thread::run(move || read_received_part(&all, transfer, offset))
+                        .await
+                        .map_err(no_thread)??
                 }
                 Chore::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
@@ -138,7 +140,7 @@ fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
 }
 
 /// Reads one part of the received file `number`, from `offset` on. `all` lists the node's transfers.
-fn part_of(all: &[Transfer], number: u64, offset: u64) -> Result<Answer, Refusal> {
+fn read_received_part(all: &[Transfer], number: u64, offset: u64) -> Result<Answer, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot read file {number}: {why}"));
     let found =
         all.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);

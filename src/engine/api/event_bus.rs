@@ -80,7 +80,7 @@ impl EventBus {
             let is_followed = feeds.iter().any(|feed| feed.is_follower() && Some(&feed.room) == room);
             // Skipping history is not a loss, because the reader can request it later. It must not crowd out
             // events that cannot be requested.
-            let is_spare = matches!(*event, Event::History(_))
+            let is_skippable = matches!(*event, Event::History(_))
                 && (queue.is_live || queue.has_all || queue.bytes + size(&event) > queue.limit / 2);
             let is_meant = match *event {
                 Event::History(_) => !is_followed && !queue.is_broker(),
@@ -88,7 +88,7 @@ impl EventBus {
                 Event::Withdrawn(_) => queue.is_for_chat || queue.filter.is_some(),
                 _ => !is_followed,
             };
-            if is_meant && !is_spare && (queue.has_own || Some(queue.client) != client) {
+            if is_meant && !is_skippable && (queue.has_own || Some(queue.client) != client) {
                 queue.push(&event);
             }
         });
@@ -141,7 +141,7 @@ impl EventBus {
     /// Calls `read_on` to refill the queue of each reader that is behind and has nearly emptied its queue.
     pub(crate) fn catch_up(&self, read_on: &mut dyn FnMut(&mut Feed, &mut Queue)) {
         self.each(&mut |Reader { queue, feeds, .. }| {
-            if queue.is_hungry() {
+            if queue.needs_refill() {
                 for feed in feeds.iter_mut().filter(|feed| feed.bookmark.is_some()) {
                     read_on(feed, queue);
                 }
@@ -164,7 +164,7 @@ impl EventBus {
                     .iter()
                     .any(|feed| feed.bookmark.is_some() && !feed.is_paused && !feed.is_waiting);
                 reader.node = is_behind.then(|| cx.waker().clone());
-                if is_behind && reader.queue.is_hungry() {
+                if is_behind && reader.queue.needs_refill() {
                     result = Poll::Ready(());
                 }
                 if reader.queue.is_broker() {
@@ -412,7 +412,7 @@ impl EventReader {
 impl Reader {
     fn pop(&mut self) -> Option<Item> {
         let item = self.queue.pop();
-        if self.queue.is_hungry()
+        if self.queue.needs_refill()
             && let Some(node) = self.node.take()
         {
             node.wake();

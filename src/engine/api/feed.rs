@@ -59,7 +59,7 @@ struct Follower {
     /// Whether the follower has reached the end of the history, and was offered each post since.
     is_current: bool,
     /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
-    untold: u32,
+    unreported: u32,
     /// The progress through the retained messages, if the follower wants them regardless of their age.
     walk: Option<Walk>,
     /// Whether another pass of `walk` may find retained messages for the follower.
@@ -95,7 +95,7 @@ impl Delivery<'_> {
             }
         } else if let Some(offset) = self.appended.offset
             && queue.wants(post)
-            && !queue.has_room(post)
+            && !queue.has_space_for(post)
         {
             let mut feed = Feed::new(self.room.clone(), offset);
             feed.offer(self, queue);
@@ -153,7 +153,7 @@ impl Feed {
             is_current: start_point.is_from_now,
             start_point,
             skipped: 0,
-            untold: 0,
+            unreported: 0,
             walk,
             is_owed_last: false,
         });
@@ -281,7 +281,7 @@ impl Feed {
         {
             let unknown =
                 if follower.start_point.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
-            follower.untold = follower.untold.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
+            follower.unreported = follower.unreported.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
             follower.skipped = end - start;
         }
     }
@@ -380,7 +380,7 @@ impl Feed {
         let is_wanted = self.wants(&line);
         let offset = match *offset {
             Some(offset) if is_wanted || post.lines == 0 => offset,
-            _ => return self.offer_again(delivery, &line, queue),
+            _ => return self.offer_unwanted(delivery, &line, queue),
         };
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
         let is_new_run = || {
@@ -406,11 +406,11 @@ impl Feed {
             self.enter_run(first);
             self.cursor.advance(first, delivery.now);
         }
-        if self.bookmark.is_none() && queue.has_room(post) {
+        if self.bookmark.is_none() && queue.has_space_for(post) {
             return self.give(delivery, queue);
         }
         self.fall_behind(offset.saturating_sub(delivery.appended.lost_offsets().into()));
-        self.owed = self.owed.saturating_add(self.counted(post, queue));
+        self.owed = self.owed.saturating_add(self.owed_lines(post, queue));
     }
 
     /// Queues a post from the history. Returns `false`, without queueing it, if a loss had to be reported first.
@@ -425,7 +425,7 @@ impl Feed {
             return false;
         }
         if delivery.appended.offset >= Some(self.first_offset) {
-            self.owed = self.owed.saturating_sub(self.counted(post, queue));
+            self.owed = self.owed.saturating_sub(self.owed_lines(post, queue));
         }
         if missing > 0 || delivery.appended.offset >= Some(delivery.mark) {
             self.cursor.pin((author_of(&post.author), post.place.run));
@@ -450,7 +450,7 @@ impl Feed {
         }
         follower.is_current = true;
         self.cursor.unpin();
-        let count = owed.max(std::mem::take(&mut follower.untold));
+        let count = owed.max(std::mem::take(&mut follower.unreported));
         if count > 0 {
             queue.push_at(
                 Event::Gap { room: self.room.clone(), peer: None, nick: None, count, is_of_leaf: false },
@@ -477,7 +477,7 @@ impl Feed {
         if count == 0 && !post.is_cut {
             return;
         }
-        let Some(Follower { start_point, untold, skipped, .. }) = &mut self.follower else { return };
+        let Some(Follower { start_point, unreported, skipped, .. }) = &mut self.follower else { return };
         let author = first.end.author;
         let mark = Mark { log: start_point.mark().log, offset };
         let read = self.cursor.position(author, post.place.run).copied();
@@ -500,7 +500,7 @@ impl Feed {
                 || read.is_some_and(|read| read.time > Timestamp::default())
                 || start_point.wants(&first)
                 || start_point.is_since_start(&first));
-        *untold = untold.saturating_sub(count);
+        *unreported = unreported.saturating_sub(count);
         *skipped = skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut));
         self.skip(position, count, true);
         // Up to two gaps follow: the counted lines, and then a gap of unknown size (0) for the crash.
@@ -515,7 +515,7 @@ impl Feed {
     }
 
     /// Handles a post that the cursor has already passed, or that is not in the log.
-    fn offer_again(&mut self, delivery: &mut Delivery<'_>, line: &LineInfo, queue: &mut Queue) {
+    fn offer_unwanted(&mut self, delivery: &mut Delivery<'_>, line: &LineInfo, queue: &mut Queue) {
         let Appended { post, is_late, offset, .. } = delivery.appended;
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
         let is_data = post.message.as_ref().is_some_and(|message| message.content.data().is_some());
@@ -636,7 +636,7 @@ impl Feed {
     }
 
     /// Returns the number of lines that a post adds to [`Self::owed`].
-    fn counted(&self, post: &Post, queue: &Queue) -> u32 {
+    fn owed_lines(&self, post: &Post, queue: &Queue) -> u32 {
         let is_counted = if self.is_follower() {
             post.place.run == 0 && post.message.is_some()
         } else {

@@ -106,7 +106,7 @@ impl Queue {
     }
 
     /// Whether a post fits, and still leaves space for events that cannot be recovered from the history.
-    pub(super) fn has_room(&self, post: &Post) -> bool {
+    pub(super) fn has_space_for(&self, post: &Post) -> bool {
         let size = post.message.as_ref().map_or(0, |message| message.content.size());
         let events = if self.has_batches { 1 } else { post.lines as usize };
         let count = self.events.len() + events;
@@ -123,7 +123,7 @@ impl Queue {
     }
 
     /// Whether the queue has drained enough for the node to fill it from the history again.
-    pub(super) fn is_hungry(&self) -> bool {
+    pub(super) fn needs_refill(&self) -> bool {
         self.missed == 0 && self.bytes < FEED_BYTES.min(self.limit / 2) / 2
     }
 

@@ -135,14 +135,14 @@ impl Requests {
     /// waiting for a slow peer.
     pub(crate) async fn recv(&mut self, is_blocked: bool) -> Option<Queued> {
         if !is_blocked && let Some(request) = self.waiting.pop_front() {
-            return Some(self.note(request));
+            return Some(self.record_sender(request));
         }
         loop {
             let request = self.requests.recv().await.ok()?;
             let is_behind = |client: u32| self.waiting.iter().any(|other| other.client() == client);
             let must_wait = request.client() == self.sender || request.is_message();
             if !(is_blocked && must_wait || is_behind(request.client())) {
-                return Some(self.note(request));
+                return Some(self.record_sender(request));
             }
             self.waiting.push_back(request);
         }
@@ -167,7 +167,7 @@ impl Requests {
     }
 
     /// Records the client of a message as the latest sender.
-    fn note(&mut self, request: Queued) -> Queued {
+    fn record_sender(&mut self, request: Queued) -> Queued {
         if request.is_message() {
             self.sender = request.client();
         }

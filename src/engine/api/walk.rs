@@ -30,16 +30,16 @@ impl Walk {
 
     /// Whether the message with `serial` belongs to this pass. `next` is the history's next unused serial.
     pub(crate) fn has(&self, serial: u32, next: u32) -> bool {
-        !is_among(serial, self.until, next) && !self.had(serial, next)
+        !is_in_range(serial, self.until, next) && !self.had(serial, next)
     }
 
     /// Whether the message with `serial` belonged to an earlier pass.
     pub(crate) fn had(&self, serial: u32, next: u32) -> bool {
-        self.from.is_some_and(|from| !is_among(serial, from, next))
+        self.from.is_some_and(|from| !is_in_range(serial, from, next))
     }
 }
 
 /// Whether `serial` lies in `from..until`, where serials wrap around.
-fn is_among(serial: u32, from: u32, until: u32) -> bool {
+fn is_in_range(serial: u32, from: u32, until: u32) -> bool {
     serial.wrapping_sub(from) < until.wrapping_sub(from)
 }

@@ -77,7 +77,7 @@ pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, Bad
         chosen = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
             .map_err(|why| BadLine::new("bad_value", why))?;
     }
-    Ok(Command::Invite { room: fields.room()?, role, name: roster::guest(fields)?, terms: chosen })
+    Ok(Command::Invite { room: fields.room()?, role, name: roster::roster_name(fields)?, terms: chosen })
 }
 
 /// Builds the terms of an invitation from `--once` and `--for`. The error is a message for the user.

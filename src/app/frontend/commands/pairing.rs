@@ -45,7 +45,7 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
         Some(wait) => return Err(bad_wait(&wait.as_secs().to_string())),
     };
     let room = fields.room()?;
-    let roster_name = super::roster::guest(fields)?;
+    let roster_name = super::roster::roster_name(fields)?;
     if room.is_none() && roster_name.is_some() {
         return Err(bad("--as gives a name in a private room; name that with --room".into()));
     }

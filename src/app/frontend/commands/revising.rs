@@ -35,21 +35,23 @@ const LINE: Spec = operand(
 const TEXT: Spec = operand("text", "the new text").fills("text").times(Times::Many);
 const TYPED: Spec = operand("[^word] text", "").fills("text").times(Times::Many);
 
-pub(super) const REPLY: Row = command("reply", |f| wish(f, named(f)?, Deed::Reply(f.text("text")?.into())))
-    .takes(&[IN_ROOM, LINE, TEXT])
-    .shell(Group::Messages, "reply", "Answer a message of a room.")
-    .lists(original)
-    .says("replied in {@room} to {@lines}|replied in {@room}")
-    .only_with(HISTORY);
+pub(super) const REPLY: Row =
+    command("reply", |f| revise_command(f, selected_message(f)?, Deed::Reply(f.text("text")?.into())))
+        .takes(&[IN_ROOM, LINE, TEXT])
+        .shell(Group::Messages, "reply", "Answer a message of a room.")
+        .lists(original)
+        .says("replied in {@room} to {@lines}|replied in {@room}")
+        .only_with(HISTORY);
 
-pub(super) const EDIT: Row = command("edit", |f| wish(f, named(f)?, Deed::Edit(f.text("text")?.into())))
-    .takes(&[IN_ROOM, LINE, TEXT])
-    .shell(Group::Messages, "edit", "Change the text of one of this node's messages.")
-    .lists(original)
-    .says("edited in {@room}; it was {@lines}|edited in {@room}")
-    .only_with(HISTORY);
+pub(super) const EDIT: Row =
+    command("edit", |f| revise_command(f, selected_message(f)?, Deed::Edit(f.text("text")?.into())))
+        .takes(&[IN_ROOM, LINE, TEXT])
+        .shell(Group::Messages, "edit", "Change the text of one of this node's messages.")
+        .lists(original)
+        .says("edited in {@room}; it was {@lines}|edited in {@room}")
+        .only_with(HISTORY);
 
-pub(super) const DELETE: Row = command("delete", |f| wish(f, named(f)?, Deed::Delete))
+pub(super) const DELETE: Row = command("delete", |f| revise_command(f, selected_message(f)?, Deed::Delete))
     .takes(&[IN_ROOM, LINE])
     .shell(
         Group::Messages,
@@ -73,7 +75,11 @@ pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, Deed::Edit))
     .only_with(HISTORY);
 
 pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
-    wish(f, if f.value.has("match") { named(f)? } else { LineName::Latest }, Deed::Delete)
+    revise_command(
+        f,
+        if f.value.has("match") { selected_message(f)? } else { LineName::Latest },
+        Deed::Delete,
+    )
 })
 .takes(&[operand("^word", "").fills("match").times(Times::Optional)])
 .chat("delete", "delete your last line [with WORD]")
@@ -95,7 +101,7 @@ fn original(view: &View<'_>) -> Vec<String> {
     if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }
 
-fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {
+fn revise_command(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {
     Ok(fields.mode().apply(Command::Revise(Box::new(LineWish {
         room: fields.room()?,
         name,
@@ -105,7 +111,7 @@ fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine>
 }
 
 /// Reads which message is meant from the field `messageId`, or else from `match`.
-fn named(fields: &Fields) -> Result<LineName, BadLine> {
+fn selected_message(fields: &Fields) -> Result<LineName, BadLine> {
     let bad =
         |word, why| BadLine::new("bad_value", format!("'{}' names no message; give {why}", quote(word)));
     match fields.optional("match")? {
@@ -128,7 +134,7 @@ fn typed(fields: &Fields, deed: fn(String) -> Deed) -> Result<Command, BadLine> 
     let (first, rest) = first_word(text);
     // Emoticons such as `^^` and `^_^` are text.
     match first.strip_prefix('^').filter(|word| !word.is_empty() && !word.ends_with('^')) {
-        Some(word) => wish(fields, LineName::of(word), deed(rest.trim_start().into())),
-        None => wish(fields, LineName::Latest, deed(text.into())),
+        Some(word) => revise_command(fields, LineName::of(word), deed(rest.trim_start().into())),
+        None => revise_command(fields, LineName::Latest, deed(text.into())),
     }
 }

@@ -86,7 +86,7 @@ pub(super) const RECOVER: Row = command("recover", recover)
 /// Reads the field `as`: the roster name for devices that join by an invitation. A program written for 0.3 may
 /// have its own field `as`, so only a string counts.
 #[inline]
-pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
+pub(super) fn roster_name(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
     let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
     if is_given { fields.parsed("as").map(Some) } else { Ok(None) }
 }
