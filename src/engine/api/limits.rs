@@ -37,7 +37,3 @@ pub const HISTORY_SHOWN_MOST: usize = 1000;
 
 /// Maximum size of the words of a search, in bytes: a long sentence. Each word costs a pass over each text.
 pub(crate) const SEARCH_WORD_BYTES: usize = 256;
-
-/// Total size of the hits at which a search stops, in bytes. In JSON they may be six times as large, which
-/// still fits one line to an operator.
-pub(crate) const SEARCH_HIT_BYTES: usize = 128 * 1024;

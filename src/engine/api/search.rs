@@ -2,11 +2,14 @@
 //!
 //! `scanning.rs` passes this state to the node, which feeds it the messages of one slice at a time.
 
-use super::limits;
 use crate::base::{
     base64,
     model::{Message, MessageId, Room, Timestamp, words::Words},
 };
+
+/// Total size of the hits at which a search stops, in bytes. In JSON they may be six times as large, which
+/// still fits one line to an operator.
+const SEARCH_HIT_BYTES: usize = 128 * 1024;
 
 /// A search, and what it has found so far.
 #[derive(Clone, Debug)]
@@ -46,7 +49,7 @@ impl Search {
         if line.is_deleted() || !self.words.are_in(text.as_bytes()) {
             return true;
         }
-        self.is_full = self.hits.len() >= self.limit || self.bytes >= limits::SEARCH_HIT_BYTES;
+        self.is_full = self.hits.len() >= self.limit || self.bytes >= SEARCH_HIT_BYTES;
         if !self.is_full {
             self.bytes += line.content.size();
             self.hits.push(line);
