@@ -1,7 +1,8 @@
-//! The `warren` program: its command line, its configuration file, and the frontends through which people and programs use
-//! a node.
+//! The `warren` program: its command line, its configuration file, and the frontends through which people and
+//! programs use a node.
 //!
-//! It may use `base`, `net`, `engine` and `embed`.
+//! The binary calls `entry`, which parses the command line with `cli` and runs a subcommand from `program`.
+//! This layer may use `base`, `net`, `engine` and `embed`.
 
 pub(crate) mod cli;
 pub(crate) mod config;

@@ -1,5 +1,7 @@
-//! What the `warren` binary and the generator of its man page call. It is no interface for other programs, and may
-//! change in any release.
+//! The entry point of the `warren` binary: parses the command line and dispatches to a subcommand.
+//!
+//! The generator of the man page also reads the list of subcommands from here. This module is not an
+//! interface for other programs, and may change in any release.
 
 use std::{
     io::{self, ErrorKind::Unsupported},
@@ -35,7 +37,7 @@ use crate::{
     },
 };
 
-/// What needs unsafe code, and so comes from the binary.
+/// Operations that need unsafe code, and are therefore supplied by the binary. See [`main`].
 struct Process {
     trim: Option<fn()>,
     ssh: fn(&[String]) -> io::Error,
@@ -43,7 +45,8 @@ struct Process {
 }
 
 impl Process {
-    /// Only the commands for tunnels and for the service start other programs.
+    /// Drops `ssh` and `spawn` in a build without tunnels, since only the commands for tunnels and for the
+    /// service start other programs.
     fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> Self {
         match features::HAS_TUNNELS {
             true => Process { trim, ssh, spawn },
@@ -51,7 +54,7 @@ impl Process {
         }
     }
 
-    /// For a command that may start the node that commands share.
+    /// Allows this command to start the node that commands share (see `program::shared`). Returns `given`.
     fn sharing<'a>(&self, given: &'a Given) -> &'a Given {
         if features::HAS_TUNNELS {
             clients::SPAWN.get_or_init(|| self.spawn);
@@ -60,10 +63,10 @@ impl Process {
     }
 }
 
-/// What a subcommand does.
+/// A function that runs a subcommand.
 type Run = fn(&Given, &Process) -> Result<(), Fault>;
 
-/// The program itself.
+/// The grammar of the whole command line.
 const WARREN: Grammar = Grammar {
     commands: subcommands,
     ..cli::subcommand("").with_help_word().described(
@@ -73,14 +76,16 @@ const WARREN: Grammar = Grammar {
     )
 };
 
-/// Its commands share its options.
+/// The grammar of `warren ctl`, whose options also apply to each of its subcommands.
 const CTL: Grammar =
     Grammar { specs: &[], shared: Ctl::GRAMMAR.specs, commands: commands::grammars, ..Ctl::GRAMMAR };
 
-/// What the man page and each group of the help have first. The others follow in the order of their tables.
+/// The commands that come first in the man page and in each group of the help. The others follow in the order
+/// of their tables.
 const EVERYDAY: [&str; 12] =
     ["up", "down", "run", "invite", "join", "pair", "allow", "ssh", "send-file", "files", "msg", "status"];
 
+/// The subcommands that have their own implementation. All others are commands of `warren ctl`.
 static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (node_grammar(Mode::Run), |given, process| node(Mode::Run, given, process)),
     (node_grammar(Mode::Relay), |given, process| node(Mode::Relay, given, process)),
@@ -128,7 +133,7 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
     let version = || concat!("warren ", env!("CARGO_PKG_VERSION"), "\n").into();
     let text = match words[..] {
         [_, ..] if words.iter().all(is_version) => version(),
-        // Only the scripts for shells ask this.
+        // Only the shell completion scripts use this form.
         ["completions", "--after", ..] if features::COMPLETIONS.is_built => {
             cli::proposals(WARREN, &args[2.min(args.len())..])
         }
@@ -142,20 +147,20 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
     end(print(&text).map_err(Fault::Stdio))
 }
 
-/// Reports a wrong command line. Exit code 2 is the convention of Unix.
+/// Reports an invalid command line, and returns exit code 2, as is the convention on Unix.
 pub fn usage(message: &str) -> ExitCode {
     print_error(message);
     ExitCode::from(2)
 }
 
-/// Names the function that returns the bytes which the kernel holds for the sockets of the process.
+/// Sets the function that returns how many bytes the kernel holds for the sockets of this process.
 #[inline]
 pub fn set_socket_meter(bytes: fn() -> usize) {
     memory::set_socket_meter(bytes);
 }
 
-/// For the allocator: adds `bytes`, wrapping, to the heap's account with a number, or to the one for which this thread works.
-/// Returns its number.
+/// Adds `bytes` to a heap account, with wrapping arithmetic, and returns the account's number. If `account`
+/// is `None`, the current account of this thread is used. The allocator calls this.
 pub fn charge(account: Option<u8>, bytes: usize) -> u8 {
     accounts::charge(account, bytes)
 }
@@ -165,6 +170,7 @@ pub fn args_info() -> CommandInfoWithArgs {
     WARREN.info()
 }
 
+/// Returns the grammars of all subcommands, in the order of the help.
 fn subcommands() -> Vec<Grammar> {
     let mut all = commands::grammars();
     // `warren nat` examines the machine, and `warren ctl nat` asks the node.
@@ -179,6 +185,7 @@ fn subcommands() -> Vec<Grammar> {
     all
 }
 
+/// Runs the subcommand that the command line names.
 fn run(given: &Given, process: &Process) -> Result<(), Fault> {
     if features::CONTROL.is_built
         && let Some(dir) = &given.state_dir
@@ -195,6 +202,7 @@ fn node(mode: Mode, given: &Given, process: &Process) -> Result<(), Fault> {
     program::check_and_run(NodeOptions::given(mode, &given.own), process.trim)
 }
 
+/// Prints the error, if any, and returns the exit code.
 fn end(result: Result<(), Fault>) -> ExitCode {
     let code = result
         .inspect_err(|failure| print_error(&failure.to_string()))

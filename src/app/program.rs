@@ -1,4 +1,8 @@
-//! The subcommands: each runs with a valid configuration until it ends.
+//! Implements the subcommands to which `entry` dispatches.
+//!
+//! This file has `run`, `relay`, `id`, `nat` and `completions`. Most of it starts a node: it opens the
+//! control socket and the servers, connects standard input and output to a frontend, and handles signals. The
+//! subcommands that are clients of a node are in `clients`.
 
 mod attaching;
 pub(crate) mod backup;
@@ -72,7 +76,7 @@ use crate::{
     net::transport::proxy::Proxy,
 };
 
-/// Why the program ends without success.
+/// An error with which the program exits.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// The command line or a configuration file is wrong.
@@ -96,7 +100,7 @@ pub(crate) enum Fault {
     Threads(io::Error),
     #[error("cannot receive signals: {0}")]
     Signals(io::Error),
-    /// There is no control socket, although the operator named one.
+    /// The control socket given with `--control` cannot be created.
     #[error("{0}")]
     Control(String),
     #[error("the node has ended without saving all: {0}")]
@@ -111,7 +115,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// The exit code. docs/reference/exit-codes.md lists them.
+    /// Returns the exit code. docs/reference/exit-codes.md lists them.
     pub(crate) fn code(&self) -> u8 {
         match self {
             Fault::Usage(_) | Fault::Completions(_) => 2,
@@ -130,11 +134,12 @@ impl From<NoKey> for Fault {
     }
 }
 
-/// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
+/// Implements `warren run` and `warren relay`, including `--check`. `trim` returns freed memory to the
+/// system.
 pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
     let config = configure(args)?;
-    // A node warns of a room when it joins it.
+    // Warn about names that look mistyped. A node does that itself for each room that it joins.
     for room in config.rooms.iter().filter(|_| is_check).chain(&config.batch_texts) {
         spelling::doubt("room", room.as_str()).inspect(|doubt| print_error(doubt));
     }
@@ -142,10 +147,11 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
         spelling::doubt("nickname", nick.as_str()).inspect(|doubt| print_error(doubt));
     }
     if is_check {
-        // The smallest build has no room for this.
+        // The smallest build leaves the path checks out, to save space.
         return if features::CONTROL.is_built { check::paths(&config) } else { Ok(()) };
     }
-    // A node that has nothing to say still starts: it may be the only way into its machine.
+    // An empty room file is only an error if there is something to send. Otherwise the node still starts,
+    // since it may be the only way into its machine.
     let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());
     if let Some(file) = config.source.empty_file.as_ref().filter(|_| has_input || !config.publish.is_empty())
     {
@@ -158,7 +164,8 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     node(config, trim, None)
 }
 
-/// The configuration of a node that a user starts.
+/// Builds a node's configuration from the command line and the configuration file. Without `--config`,
+/// `warren run` reads the user's default file.
 fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let file = args.config.as_ref().map(os_text::decode).or_else(settings::user_file_path);
     let _watch = file.map(|file| Watch::printing(&file, print_error));
@@ -175,16 +182,16 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     if let Some(file) = found {
         let note = format!("options are read from '{file}'");
         logs::set(config.log);
-        // Without -v the log has only warnings, and nobody may have this file in mind.
+        // Use a warning, which is shown without -v: the user may have forgotten about this file.
         if config.is_interactive { print_error(&note) } else { logs::warn!("{note}") }
     }
     Ok(config)
 }
 
-/// `warren id`.
+/// Implements `warren id`: prints the peer ID and the public key, and creates the key if it is missing.
 pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
-    // It is the identity that `warren run` has.
+    // Follow the user's configuration file, to show the identity that `warren run` would use.
     if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
         let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
         let options = &ReadOptions::of(&of_file.source).all;
@@ -207,7 +214,7 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     let public = key.public();
     let peer = public.to_peer_id();
     let encoded = public.encode_protobuf();
-    // Other commands go to a service, whose key is elsewhere.
+    // Other commands talk to the running node, which may be a service with another key.
     if features::CONTROL.is_built
         && is_usual
         && let Some(running) = ctl::of_running_node("peerId").filter(|running| *running != peer.to_base58())
@@ -225,7 +232,7 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     print(&text).map_err(Fault::Stdio)
 }
 
-/// `warren nat`.
+/// Implements `warren nat`: examines this machine's NAT and prints a report.
 pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     if !features::STUN.is_built {
         return Err(Fault::Nat(format!("this warren was built without {}", features::STUN.noun)));
@@ -241,14 +248,15 @@ pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     print(&text).map_err(Fault::Stdio)
 }
 
-/// `warren completions`.
+/// Implements `warren completions`: prints the completion script for a shell.
 pub(crate) fn show_completions(args: cli::Completions) -> Result<(), Fault> {
     print(args.script()?).map_err(Fault::Stdio)
 }
 
-/// What a running node does before its terminal begins. If the result is `false`, it ends instead.
+/// A task that runs on the started node before the frontend does. If it returns `false`, the node stops.
 type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
 
+/// Prepares the process, opens the node's key and state directory, and runs the node until it stops.
 fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
     memory::begin(config.keep.bytes, std::time::Instant::now());
     if !config.has_output {
@@ -260,7 +268,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         ports::raise_file_limit();
     }
 
-    // It outlives the host, since closing a file can hang, too.
+    // Declared first so that it outlives the host, since closing a file can hang too.
     let deadline = Deadline::default();
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
@@ -278,7 +286,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     run_node(config, &host, &deadline, trim, prelude)
 }
 
-/// Runs a node with its frontends and servers until it ends.
+/// Runs a node with its frontends and servers until it stops.
 fn run_node(
     mut config: Config,
     host: &Host,
@@ -287,7 +295,8 @@ fn run_node(
     prelude: Option<Prelude>,
 ) -> Result<(), Fault> {
     let executor = &host.executor;
-    // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
+    // SIGHUP reloads the configuration if that is possible, and otherwise stops a node whose terminal was
+    // closed. If neither applies, SIGHUP keeps its default action, or stays ignored (nohup).
     let is_reloadable = config.source.is_reloadable;
     let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
     let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
@@ -296,7 +305,7 @@ fn run_node(
     let output = Output::stdout().map_err(Fault::Stdio)?;
     let metrics = bind(features::METRICS, config.metrics, &config.faults, MetricsServer::bind)?;
     let web = open_web(&config)?;
-    // Before the node starts, since `--history` may name the former path of this file.
+    // This must happen before the node starts, since `--history` may name the former path of this file.
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
     open_mqtt(&mut config, host, &node, &handle)?;
@@ -326,7 +335,8 @@ fn run_node(
     }
     let stop = handle_signals(signals, handle.clone(), deadline);
     let ending = handle.clone();
-    // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
+    // A calm terminal shows fewer details. That does not suit a relay, whose operator wants to see its
+    // addresses, or plain rooms, whose members have no names.
     let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
     let face = async {
         if features::PAIRING.is_built
@@ -344,7 +354,7 @@ fn run_node(
     host.run(Box::pin(async {
         result = run_to_end(node, &ending, face, stop).await;
         if matches!(result, Ok(true) | Err(Fault::Unsaved(_))) {
-            // The clients of the servers receive the last events, unless they do not read.
+            // Give the servers a short time to deliver the last events to their clients.
             let finished = async {
                 for server in [control, web].into_iter().flatten() {
                     server.await;
@@ -356,7 +366,7 @@ fn run_node(
     result.map(drop)
 }
 
-/// Starts the tasks that need no option.
+/// Spawns the background tasks that run regardless of the options.
 fn spawn_chores(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
     if features::FLEET.is_built {
         task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
@@ -378,7 +388,7 @@ fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
     })
 }
 
-/// The handle of the node's page, with the rights of its token.
+/// Returns the handle for the node's web page, restricted to the permissions of the page's token.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().granting(has_grants);
@@ -425,7 +435,7 @@ async fn keep_trimming(trim: fn()) {
     }
 }
 
-/// Runs a server as soon as it is open, unless the node has ended before.
+/// Spawns a task that runs a server as soon as its socket is open, unless the node stops first.
 fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     executor: &Arc<Executor<'static>>,
     handle: &Handle,
@@ -441,8 +451,9 @@ fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     })
 }
 
-/// Listens at the address of the option that has a feature's name, if it was given. Inlined, so that a build without the
-/// feature has none of its server.
+/// Opens a server at `addr`, if one was given. The server's option has the same name as its feature.
+///
+/// This function is inlined so that a build without the feature does not link the server.
 #[inline(always)]
 fn bind<T: Send + 'static>(
     Feature { name: option, is_built, .. }: Feature,
@@ -457,7 +468,7 @@ fn bind<T: Send + 'static>(
         .map_err(|why| Fault::Bind { option, addr, why })
 }
 
-/// Opens the control socket. A failure that does not pass is fatal only if the operator named the path.
+/// Opens the control socket. A permanent failure is fatal only if the path was given with `--control`.
 fn open_control(
     wanted: &settings::ControlSocket,
     faults: &FaultList,
@@ -489,8 +500,8 @@ fn open_control(
     }
 }
 
-/// Opens a socket for the commands with `--state-dir`, for a node that has no other. A node that a program steers through its
-/// standard input needs none.
+/// Opens a control socket in the directory given with `--state-dir`, for a node that has no other socket. A
+/// node that a program controls through standard input does not need one.
 fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
     let options = &ReadOptions::of(&config.source).all;
     if !features::CONTROL.is_built
@@ -500,7 +511,7 @@ fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
     {
         return None;
     }
-    // Some file systems have no sockets. The commands then say that they need --control.
+    // Some file systems do not support sockets. Commands then report that they need --control.
     let control = Control::new(&config.kept.as_ref()?.named("control")).ok()?;
     if let settings::ControlSocket::Usual(taken) = &config.control {
         control::report_lack(taken, None, &config.faults);
@@ -508,9 +519,10 @@ fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
     Some(Named::new(Some(control.without_renewal()), || None))
 }
 
-/// Runs the node and its frontend. After the node has ended, the frontend may take a little longer to write the last events. If
-/// the frontend ends first, for example because its output was closed, the node says goodbye to its peers and ends, too.
-/// Returns whether the node has ended in an orderly way.
+/// Runs the node and its frontend, and returns whether the node has finished stopping.
+///
+/// If the node stops first, the frontend gets a short time to write the last events. If the frontend exits
+/// first, for example because its output was closed, the node says goodbye to its peers and stops too.
 async fn run_to_end(
     node: Node,
     handle: &Handle,
@@ -518,7 +530,8 @@ async fn run_to_end(
     stop: impl Future<Output = ()>,
 ) -> Result<bool, Fault> {
     let face = std::pin::pin!(face);
-    // Frontend and node share a task, and each would be polled for the wake-ups of the other.
+    // The frontend and the node share a task. Without `WhenWoken`, each would be polled whenever the other is
+    // woken.
     let mut face = WhenWoken::new(face);
     let saved = node.saved();
     let until_saved = || async {
@@ -534,7 +547,8 @@ async fn run_to_end(
         let closed = async { Some((&mut face).await) };
         let stop = async {
             stop.await;
-            // Some supervisors signal both the process and its group.
+            // A second signal may be no sign of impatience: some supervisors signal both the process and its
+            // group. So allow a short time for saving.
             timeout(GOODBYE, until_saved()).await;
             None
         };
@@ -563,7 +577,7 @@ async fn run_to_end(
     }
 }
 
-/// The first signal stops the node in an orderly way, the second one at once.
+/// Starts an orderly shutdown at the first signal, and returns at the second one.
 async fn handle_signals(signals: Signals, handle: Handle, deadline: &Deadline) {
     signals.next().await;
     deadline.begin(handle.faults.clone());
@@ -571,11 +585,11 @@ async fn handle_signals(signals: Signals, handle: Handle, deadline: &Deadline) {
     signals.next().await;
 }
 
-/// SIGHUP reloads the files of the configuration.
+/// Reloads the configuration files at each SIGHUP.
 async fn keep_reloading(hangups: Signals, handle: Handle) {
     loop {
         hangups.next().await;
-        // All that have come so far would read the same files.
+        // One reload covers all pending signals.
         while hangups.take() {}
         // The node logs the result.
         drop(handle.request(Command::Reload).await);

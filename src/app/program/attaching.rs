@@ -1,4 +1,7 @@
-//! `warren run` at a terminal, while a node with the same key runs: the terminal attaches to that node.
+//! Attaches the terminal of `warren run` to a running node.
+//!
+//! Only one node can use a key. If an interactive `warren run` finds its key locked, it looks for that node's
+//! control socket and chats through it, instead of starting a node.
 
 use std::{
     env, io,
@@ -30,10 +33,11 @@ use crate::{
     },
 };
 
-/// The options that find the node, or that an attached terminal carries out.
+/// The options that still have an effect when attaching: they locate the node, or name rooms to join.
 const APPLIED: [&str; 6] = ["config", "control", "identity", "room", "room-file", "state-dir"];
 
-/// Chats until the user ends that. Returns `false` at once if this process is to run a node of its own.
+/// Attaches to the running node, and returns `true` when the user ends the chat. Returns `false` if this
+/// process should run a node of its own.
 pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = &config.identity else { return Ok(false) };
     let given = &ReadOptions::of(&config.source).given;
@@ -43,13 +47,13 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
         return Ok(false);
     }
     let is_in_use = |key: &PathBuf| key.is_file() && store::lock(key, Duration::ZERO).is_err();
-    // After `sudo warren up`, root has no node but the machine's service.
+    // After `sudo warren up`, root's only node is the system service.
     let is_usual = given.state_dir.is_none() && given.identity.is_none() && given.config.is_none();
     let services = if is_usual && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
     let of_services = services.iter().map(|dir| Path::new(dir).join("identity.key"));
     let Some(key) = &[key.clone()].into_iter().chain(of_services).find(is_in_use) else {
         match other_node::check(config) {
-            // A user may well chat under a key of their own.
+            // Only warn, since a user may well want to chat with a key of their own.
             Ok(()) | Err(OtherNode::NeedsSudo) if is_usual && Path::new(SERVICE_SOCKETS[0]).exists() => {
                 print_error(
                     "this is not the node of the machine's service; for that one: sudo warren run --state-dir /var/lib/warren",
@@ -66,7 +70,7 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
                    or stop the node first";
         return Err(Fault::Ctl { code: 1, why: why.into() });
     }
-    // The start of a node reports what is wrong with the key.
+    // If the key is invalid, starting a node reports the reason.
     let Ok(key) = identity::load_for(key, &config.faults) else { return Ok(false) };
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let mut rooms = given.room.clone();
@@ -90,7 +94,7 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     future::block_on(attached.run(history)).map(|()| true).map_err(failed)
 }
 
-/// Where this node would listen, and where other commands look for one.
+/// Returns the sockets to try: where this node would listen, and where other commands look for a node.
 fn sockets(config: &Config) -> Vec<PathBuf> {
     let mut sockets = match &config.control {
         ControlSocket::At(path) => return vec![path.clone()],
@@ -107,6 +111,7 @@ fn sockets(config: &Config) -> Vec<PathBuf> {
     sockets
 }
 
+/// Warns about the given options that have no effect on a running node.
 fn tell_ignored(given: &NodeOptions) {
     let none = NodeOptions::new(given.mode);
     let mut names = given.differences(&none, Needs::Reload);

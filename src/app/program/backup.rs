@@ -1,4 +1,7 @@
-//! `warren backup` and `warren restore`.
+//! Implements `warren backup` and `warren restore`.
+//!
+//! This module finds the node's files from the options, opens the backup file or stream, and prints a
+//! summary. `engine::backup` reads and writes the backup itself.
 
 use std::{
     fs::{self, File},
@@ -35,6 +38,7 @@ use crate::{
     },
 };
 
+/// Implements `warren backup`.
 pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
     let is_usual = args.identity.is_none() && args.state_dir.is_none();
@@ -92,6 +96,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     print(&summary(&contents, None, &[])).map_err(Fault::Stdio)
 }
 
+/// Implements `warren restore`.
 pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
     let input: File = match named(args.file) {
@@ -134,6 +139,7 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
     print(&summary(&contents, Some(&to.dir), &replaced)).map_err(Fault::Stdio)
 }
 
+/// Writes a backup to standard output, a pipe or a device.
 fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
     if output.is_terminal() {
         return Err(usage(
@@ -141,7 +147,7 @@ fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
         ));
     }
     if output.metadata().is_ok_and(|about| about.is_file()) {
-        // The shell has made it. Some file systems keep no modes.
+        // The shell created this file, so restrict its mode. Some file systems do not store modes.
         let _ = rustix::fs::fchmod(&output, Mode::RUSR | Mode::WUSR);
     }
     let contents = backup::take(source, &mut output).map_err(failure)?;
@@ -149,7 +155,8 @@ fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
     Ok(contents)
 }
 
-/// An earlier backup stays until the new one is complete and verified. `may_lose`: the user has given up the earlier one.
+/// Writes a backup to a regular file. An earlier backup at `path` stays until the new one is complete and
+/// verified. Unless `may_lose` is set, it also stays if it may have data that the new one lacks.
 fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, String> {
     let earlier = files::open(path).ok().filter(backup::is_backup_file);
     if earlier.is_none() && store::exists(path) && !path.metadata().is_ok_and(|there| there.len() == 0) {
@@ -161,7 +168,7 @@ fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, Str
     // A missing directory may be a disk that is not mounted.
     let dir = durable::dir_of(path).canonicalize().map_err(|e| cannot("write", path, e))?;
     let target = path.canonicalize().unwrap_or_else(|_| dir.join(path.file_name().unwrap_or_default()));
-    // Another backup to the same file, if one is under way, then fails at its end.
+    // If another backup to the same file is in progress, this makes it fail at its end.
     files::remove_leftovers(&target);
     let mut taken = Ok(Contents::default());
     let mut write = |file: &mut File, temporary: &Path| {
@@ -182,7 +189,7 @@ fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, Str
     taken.and_then(|contents| written.map(|()| contents))
 }
 
-/// Reads a new backup back from its disk.
+/// Verifies a new backup by reading it back from the disk.
 fn verify(file: &File, path: &Path) -> io::Result<()> {
     durable::sync(file)?;
     // If this fails, the bytes come from the cache.
@@ -192,7 +199,7 @@ fn verify(file: &File, path: &Path) -> io::Result<()> {
         .map_err(|_| io::Error::other("its disk does not return what was written; use another disk"))
 }
 
-/// Why an earlier backup may be the only copy of something.
+/// Returns why the earlier backup may hold the only copy of something, or `None` if it can be replaced.
 fn loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
     damage(new).or_else(|| match backup::examine(&mut BufReader::new(earlier)).ok()? {
         old if old.peer != new.peer => Some("the earlier backup has another key than the node".into()),
@@ -213,17 +220,18 @@ fn loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
     })
 }
 
+/// Returns a message that lists the node's damaged files, if there are any.
 fn damage(contents: &Contents) -> Option<String> {
     (!contents.damaged.is_empty())
         .then(|| format!("the node has damaged files ({})", contents.damaged.join(", ")))
 }
 
-/// `None` stands for standard input or output.
+/// Returns the path in a file argument, or `None` for standard input or output.
 fn named(file: Option<String>) -> Option<PathBuf> {
     file.filter(|file| file != "-").map(os_text::decode)
 }
 
-/// The options `identity`, `state-dir` and `history` of the user's configuration file.
+/// Returns the options `identity`, `state-dir` and `history` from the user's configuration file.
 fn configured() -> Result<[Option<String>; 3], Fault> {
     let config @ Some(_) = settings::user_file() else { return Ok(Default::default()) };
     let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;

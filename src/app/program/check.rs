@@ -1,4 +1,7 @@
-//! `--check`: whether this user can use the files and directories that a start needs. Nothing is created or changed.
+//! Implements the file checks of `--check`.
+//!
+//! It tests whether this user can use the files and directories that the node needs in order to start.
+//! Nothing is created or changed.
 
 use std::{
     fs, io,
@@ -28,13 +31,15 @@ use crate::{
     },
 };
 
+/// How messages refer to a directory for received files.
 const INBOX: &str = "the directory for received files";
 
-/// What is wrong with the paths that the node needs.
+/// The problems found so far that make the check fail. Warnings are printed at once instead.
 #[derive(Default)]
 struct Findings(Vec<String>);
 
-/// Reports all that is wrong. A place that no option names, and without which a node runs, is only a warning.
+/// Checks all paths, and reports every problem. A default path that the node can run without only causes a
+/// warning.
 pub(super) fn paths(config: &Config) -> Result<(), Fault> {
     let mut findings = Findings::default();
     findings.key(config);
@@ -57,7 +62,8 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
     }
     let Some(why) = findings.0.pop() else { return Ok(()) };
     findings.0.iter().for_each(|why| print_error(why));
-    // Not 2: the options are valid, and scripts drop those that are not, although a disk may be mounted later.
+    // Not exit code 2, which means invalid options: scripts drop those, but a disk may still be mounted
+    // later.
     Err(Fault::Ctl { code: 1, why })
 }
 
@@ -88,7 +94,8 @@ impl Findings {
         let names =
             ["contacts", "paired-rooms", "private-rooms.names", "remembered", "runs", "mqtt-sessions"];
         let later = names.map(|name| kept.named(name));
-        // They are written by replacing them. `history` may be the directory of `--history`.
+        // These files are replaced, not modified, so read access is enough. `history` is skipped, since it
+        // may be the directory of `--history`.
         for path in kept.all().into_iter().chain(&later).filter(|path| **path != kept.history) {
             self.note("the state file", path, file(path, Access::READ_OK), is_needed);
         }
@@ -104,7 +111,8 @@ impl Findings {
         let may_be_typed = kept.is_some_and(|kept| kept.history == *dir);
         let has_journal = config.mqtt.is_some();
         let has_answered = self.on_optional_disk("--history", dir, move |findings, dir| {
-            // An earlier release has left its typed lines under this name, and a start moves them away.
+            // An earlier release stored the terminal's input history in a file of this name. The node moves
+            // that file away when it starts.
             if !may_be_typed || !dir.is_file() {
                 findings.history_files(dir, has_journal);
             }
@@ -139,13 +147,14 @@ impl Findings {
 
     fn inbox(&mut self, dir: &Path) {
         let usable = directory(dir);
-        // Root may still make it before a file arrives, as Debian's service does.
+        // Root may still create the directory before a file arrives, as Debian's service does.
         let may_come = !store::exists(dir) && usable.as_ref().is_err_and(is_denied);
         self.note(INBOX, dir, usable, !may_come);
     }
 
-    /// Examines a directory on a thread, since a service checks its options before it starts, and must start while that disk
-    /// hangs. Returns whether the disk has answered.
+    /// Runs `examine` on a thread with a time limit, and returns whether the disk responded.
+    ///
+    /// A service checks its options before it starts, and must be able to start while such a disk hangs.
     fn on_optional_disk(
         &mut self,
         what: &str,
@@ -168,7 +177,8 @@ impl Findings {
         has_answered
     }
 
-    /// Returns whether the path is usable.
+    /// Records a failure if the path `is_needed`, and otherwise prints a warning. Returns whether it is
+    /// usable.
     fn note(&mut self, what: &str, path: &Path, usable: io::Result<()>, is_needed: bool) -> bool {
         let Err(e) = usable else { return true };
         let remedy = match is_denied(&e) {
@@ -190,7 +200,7 @@ fn is_denied(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied
 }
 
-/// Whether files can be made in a directory, after it has been made if it is missing.
+/// Checks that files can be created in a directory, or that a missing directory can be created.
 fn directory(dir: &Path) -> io::Result<()> {
     let is_missing =
         |path: &Path| fs::symlink_metadata(path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound);
@@ -199,14 +209,14 @@ fn directory(dir: &Path) -> io::Result<()> {
         return Err(Errno::NOTDIR.into());
     }
     rustix::fs::access(nearest, Access::WRITE_OK | Access::EXEC_OK)?;
-    // There root has access, and still can make nothing.
+    // In these file systems root has write access, but still cannot create anything.
     if Mount::of(nearest).is_some_and(|mount| matches!(mount.kind.as_str(), "proc" | "sysfs" | "devpts")) {
         return Err(Errno::ROFS.into());
     }
     Ok(())
 }
 
-/// Whether a file is missing, or allows this access.
+/// Checks that a path is missing, or is a regular file that allows `access`.
 fn file(path: &Path, access: Access) -> io::Result<()> {
     if store::exists(path) {
         rustix::fs::access(path, access)?;
@@ -214,12 +224,13 @@ fn file(path: &Path, access: Access) -> io::Result<()> {
     missing_or(path, fs::FileType::is_file)
 }
 
-/// Whether a new file of a kind can take this name.
+/// Checks that a file of a given kind can be created at `path`, or can replace the one that is there.
 fn replaceable(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
     missing_or(path, is_of_kind)?;
     directory(dir_of(path))
 }
 
+/// Checks that a path is missing, or is a file of a given kind.
 fn missing_or(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(there) if !is_of_kind(&there.file_type()) => {

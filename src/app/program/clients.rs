@@ -1,4 +1,7 @@
-//! The subcommands that are clients of a node, and the node that some of them run if there is none.
+//! Entry points of the subcommands that are clients of a node, such as `pub`, `sub` and `forward`.
+//!
+//! The clients themselves are in `frontend::ctl`. Some of them need a temporary node if none is running. This
+//! module provides it, either on a thread of this process or as a separate process (see `shared`).
 
 use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle, time::Instant};
 
@@ -41,10 +44,11 @@ use crate::{
     net::transport::proxy::Proxy,
 };
 
-/// The node of this process, if its client has upgraded and so cannot ask it to quit.
+/// The node with the user's identity that runs in this process, and its thread. [`finish`] stops it, since a
+/// client that has upgraded its connection can no longer send `quit`.
 static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
 
-/// `warren ctl`, and its commands that work without that word.
+/// Implements `warren ctl COMMAND`, and the short form `warren COMMAND`.
 pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
     let name = given.path.last().copied().unwrap_or_default();
     client(features::CONTROL, || {
@@ -52,7 +56,7 @@ pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
     })
 }
 
-/// `warren id`. It is also how a user asks for a second key beside the system service.
+/// Implements `warren id`. It is also how a user deliberately creates a key beside the system service's.
 pub(crate) fn id(mut args: cli::Id) -> Result<(), Fault> {
     let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
     if features::CONTROL.is_built && is_usual {
@@ -68,19 +72,19 @@ pub(crate) fn id(mut args: cli::Id) -> Result<(), Fault> {
     super::show_id(args)
 }
 
-/// `warren invite`.
+/// Implements `warren invite`.
 pub(crate) fn invite(args: cli::Invite) -> Result<(), Fault> {
     client(features::CONTROL, || ctl::print_invitation(args))
 }
 
-/// `warren page`.
+/// Implements `warren page`.
 pub(crate) fn page(args: cli::Page) -> Result<(), Fault> {
     client(if features::HAS_BROWSERS { features::CONTROL } else { features::WEBSOCKET }, || {
         ctl::print_page(args)
     })
 }
 
-/// `warren pub`.
+/// Implements `warren pub`.
 pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
     client(features::CONTROL, || {
         let options = node_options(args.mainline, &args.mainline_node)?;
@@ -88,7 +92,7 @@ pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
     })
 }
 
-/// `warren sub`.
+/// Implements `warren sub`.
 pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
     client(features::CONTROL, || {
         let options = node_options(args.mainline, &args.mainline_node)?;
@@ -96,7 +100,7 @@ pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
     })
 }
 
-/// `warren forward`.
+/// Implements `warren forward`. With [`shared::VARIABLE`] set and no ports, it runs the shared node instead.
 pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
     if features::HAS_TUNNELS && args.ports.is_empty() && env::var_os(shared::VARIABLE).is_some() {
         let cli::Forward { bootstrap, mainline, mainline_node, .. } = args;
@@ -109,7 +113,7 @@ pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
     })
 }
 
-/// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
+/// Implements `warren ssh`. `execute` replaces this process with `ssh`, and only returns if that fails.
 pub(crate) fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Fault> {
     client(features::FORWARD, || {
         let error = execute(&ctl::ssh_arguments(args)?);
@@ -117,12 +121,12 @@ pub(crate) fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result
     })
 }
 
-/// `warren serve`.
+/// Implements `warren serve`.
 pub(crate) fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Fault> {
     client(features::REQUESTS, || ctl::answer_requests(args, spawn))
 }
 
-/// `warren ask`.
+/// Implements `warren ask`.
 pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
     client(features::REQUESTS, || {
         let options = node_options(args.mainline, &args.mainline_node)?;
@@ -130,7 +134,7 @@ pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
     })
 }
 
-/// Inlined, so that a build without the feature has none of `run`.
+/// Runs a client, or fails if its feature is not built. Inlined so that such a build does not link `run`.
 #[inline(always)]
 pub(crate) fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Fault> {
     match feature.is_built {
@@ -139,11 +143,12 @@ pub(crate) fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError
     }
 }
 
+/// Stops or releases the temporary node, if there is one, and converts the client's error.
 fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
     let node = OWN_NODE.lock().take();
     if let Some((handle, thread)) = node {
         handle.stop();
-        // It fails only after a panic, which was reported.
+        // Joining only fails after a panic, which has been reported already.
         let _ = thread.join();
     }
     if features::HAS_TUNNELS {
@@ -152,7 +157,7 @@ fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
     ctl::unless_closed(result).map_err(|e| Fault::Ctl { code: e.code(), why: e.to_string() })
 }
 
-/// The options of a command that are those of the node that it may run.
+/// Validates the command's DHT options, and returns them as options for its temporary node.
 fn node_options(mainline: bool, nodes: &[String]) -> Result<cli::NodeOptions, CtlError> {
     let options = cli::NodeOptions { mainline, mainline_node: nodes.to_vec(), ..cli::NodeOptions::default() };
     options.check_built().map_err(|e| CtlError::Usage(e.to_string()))?;
@@ -160,18 +165,19 @@ fn node_options(mainline: bool, nodes: &[String]) -> Result<cli::NodeOptions, Ct
     Ok(options)
 }
 
-/// Runs a node for one client, whose end of the connection is returned. It ends with the program.
+/// Starts a temporary node with the given options. See [`start_node`].
 fn own_node(wanted: OwnNode, options: &cli::NodeOptions) -> Result<UnixStream, String> {
     start_node(wanted, options, false)
 }
 
-/// The same for a command without options for a node.
+/// Starts a temporary node with the user's identity, for a command that has no node options.
 fn users_node(is_offline: bool) -> Result<UnixStream, String> {
     let wanted = OwnNode { bootstrap: Vec::new(), identity: None, is_user: true };
     start_node(wanted, &cli::NodeOptions::default(), is_offline)
 }
 
-/// `is_offline`: it is only there to read and write its files.
+/// Starts a temporary node, or joins the shared one, and returns a control connection to it. If `is_offline`
+/// is set, a new node stays off the network and only reads and writes its files.
 fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> Result<UnixStream, String> {
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
@@ -204,7 +210,8 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     on_thread::start_reactor().map_err(|e| format!("the system refuses a thread ({e})"))?;
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
-    // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.
+    // Catch signals so that an interrupted command still says goodbye to its peers. ssh stops its
+    // ProxyCommand with SIGHUP.
     let signals = Signals::stop(is_user).map_err(|e| e.to_string())?;
     let ending = handle.clone();
     let run = move || {
@@ -222,9 +229,9 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     Ok(ours)
 }
 
-/// The configuration of a command's node.
+/// Builds the configuration of a temporary node. `is_user` is whether it has the user's identity.
 fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
-    // With the user's identity go the user's options, but not the rooms and what is said there.
+    // The user's identity comes with the user's options, except for the rooms and the messages to publish.
     let args = cli::NodeOptions {
         config: user_file().filter(|_| is_user),
         state_dir: ctl::sockets::state_dir(),
@@ -236,30 +243,31 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     }
     (config.rooms, config.publish, config.inviters) = Default::default();
     config.drop_forwards();
-    // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
+    // The node remembers state, so it has the user's nickname, and a room that it joins through a pairing is
+    // available to a later `warren run`.
     config.history = None;
     config.remembers = is_user && !config.source.forbids_memory;
     config.mail.is_off = true;
     config.proxy = Proxy::from_environment();
     logs::set(config.log);
-    // A temporary identity would have no rights.
+    // Insist on the key file, since a temporary identity would have no permissions at any peer.
     if let IdentitySource::State(path) = &config.identity
         && is_user
     {
         config.identity = IdentitySource::File(path.clone());
     }
-    // Before the lock of the shared node makes the directory.
+    // Check the disk first, because the lock file of the shared node creates the directory.
     if let IdentitySource::File(path) = &config.identity {
         state_dir::check_disk(path, &config).map_err(|e| e.to_string())?;
     }
     Ok(config)
 }
 
-/// Runs the node that commands share, until the last of them has ended.
+/// Runs the node that commands share, until the last command has exited.
 fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     detach_errors();
     let mut config = configure(options, true)?;
-    // Without a place or a socket, the command runs a node itself.
+    // If the lock file or the socket cannot be created, the command runs a node itself.
     let (Some(place), began) = (Place::of(&config), Instant::now()) else { return Ok(()) };
     let host = loop {
         match Host::open(&mut config, CONTROL_LOCK) {
@@ -279,6 +287,7 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
         ending.stop();
     })
     .map_err(|e| e.to_string())?;
+    // The end of the output signals to the command that the socket is ready.
     socket2::SockRef::from(&io::stdout()).shutdown(Shutdown::Write).map_err(|e| e.to_string())?;
     let deadline = Deadline::default();
     let stop = handle_signals(signals, handle.clone(), &deadline);
@@ -289,6 +298,7 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns the message for a key that cannot be used.
 fn no_key(why: NoKey, is_user: bool) -> String {
     match why {
         NoKey::InUse(path) if is_user => {

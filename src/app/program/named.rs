@@ -1,5 +1,7 @@
-//! What the operator named with an option, and what may be there only later: an address that DHCP assigns after the
-//! start, or a port that another program still uses.
+//! Listening sockets that are retried in the background until they can be opened.
+//!
+//! A configured address may only become usable after the start: DHCP may not have assigned it yet, or another
+//! program may still use the port. The node then runs without that server in the meantime.
 
 use std::{fmt::Display, sync::Arc};
 
@@ -17,10 +19,10 @@ use crate::{
     engine::{api::Handle, limits},
 };
 
-/// Between attempts to open it.
+/// Delays between attempts to open a socket.
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
 
-/// Opened, or to be opened as soon as that works.
+/// A server that is either open, or will be opened as soon as that succeeds.
 pub(super) struct Named<T> {
     opened: Option<T>,
     /// Makes another attempt, and reports its result.
@@ -32,10 +34,10 @@ impl<T: Send + 'static> Named<T> {
         Self { opened, open: Box::new(open) }
     }
 
-    /// Opens it, or reports why that does not work yet.
+    /// Makes the first attempt to open the server. While attempts fail, a fault for `option` is active.
     ///
     /// # Errors
-    /// `is_permanent` is true for the error.
+    /// Returns the error of the first attempt if `is_permanent` is true for it.
     pub(super) fn open<E: Display>(
         option: String,
         open: impl Fn() -> Result<T, E> + Send + 'static,
@@ -56,7 +58,7 @@ impl<T: Send + 'static> Named<T> {
         }))
     }
 
-    /// Waits until it is open. `None`: the node has ended before.
+    /// Waits until the server is open. Returns `None` if the node stops first.
     pub(super) async fn opened(self, node: &Handle) -> Option<T> {
         let Named { opened: None, mut open } = self else { return self.opened };
         let opened = Arc::new(Mutex::new(None));
@@ -66,14 +68,14 @@ impl<T: Send + 'static> Named<T> {
     }
 }
 
-/// Repeats an attempt until it returns `true`, or the node ends.
+/// Repeats `attempt` until it returns `true` or the node stops.
 async fn retry(attempt: Box<dyn FnMut() -> bool + Send>, node: &Handle) {
     let attempt = Arc::new(Mutex::new(attempt));
     let mut delay = RETRY.first;
     let succeeded = async {
         loop {
             Delay::new(RETRY.advance(&mut delay)).await;
-            // A socket may be on a disk that hangs. Without a thread, the next attempt has to do.
+            // Use a thread, since a socket may be on a disk that hangs. If no thread starts, try again later.
             let attempt = attempt.clone();
             if on_thread::run(move || attempt.lock()()).await.unwrap_or(false) {
                 return;
@@ -83,7 +85,7 @@ async fn retry(attempt: Box<dyn FnMut() -> bool + Send>, node: &Handle) {
     future::or(succeeded, node.ended()).await;
 }
 
-/// `why`: it does not work.
+/// Raises the fault that `option` is not listening, or clears the fault if `why` is `None`.
 fn report(option: &str, why: Option<&String>, faults: &FaultList) {
     let message = |why| format!("{option} does not work yet ({why}): free that address, or give another one");
     faults!(faults, Kind::NotListening).set(&option, why.map(message));

@@ -1,4 +1,7 @@
-//! `warren pair`. Where no node runs, it is `warren run` with a pairing before the chat.
+//! Entry point of `warren pair`, which introduces two nodes to each other by a short code.
+//!
+//! If a node is running, the command is only its client (see `ctl::pairing`). Otherwise it starts a node like
+//! `warren run`, and runs the same client against it before the chat begins.
 
 use std::{
     cell::Cell,
@@ -22,7 +25,7 @@ use crate::{
     engine::settings::IdentitySource,
 };
 
-/// `trim` gives freed memory back to the system.
+/// Implements `warren pair`. `trim` returns freed memory to the system.
 pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     let fault = |e: CtlError| Fault::Ctl { code: e.code(), why: e.to_string() };
     if ctl::pair_running_node(&args).map_err(fault)? {
@@ -34,16 +37,16 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
         state_dir: args.state_dir.clone(),
         json: args.json,
         mainline_node: args.mainline_node.clone(),
-        // The node must not end with an input that nobody meant for it.
+        // The node must not stop at the end of an input that was not meant for it.
         no_stdin: !io::stdin().is_terminal(),
         ..NodeOptions::default()
     })?;
     other_node::check_lasting(&config).map_err(|other| fault(CtlError::Failed(other.to_string())))?;
-    // Nobody has asked for the public room that is the default.
+    // Do not join the default public room, which the user has not asked for.
     if !config.source.names_rooms {
         config.rooms.clear();
     }
-    // A contact of a temporary identity would be of no use.
+    // Insist on the key file, since pairing with a temporary identity would be useless.
     match &config.identity {
         IdentitySource::State(path) => config.identity = IdentitySource::File(path.clone()),
         IdentitySource::Temporary => {
@@ -56,7 +59,7 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     let shared = result.clone();
     let prelude = move |handle| -> future::BoxedLocal<bool> {
         Box::pin(async move {
-            // The client blocks, as it does in a process of its own.
+            // The client uses blocking I/O, so it needs a thread.
             let thread = on_thread::begin(move || ctl::pair_own_node(ours, &args));
             control::serve_client(theirs, handle).await;
             let result = match thread {

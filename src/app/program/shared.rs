@@ -1,9 +1,10 @@
-//! The node that a user's commands share while no other one runs. It is a process of its own, so that it outlasts the command
-//! that has started it, and it ends with the last one.
+//! The temporary node that a user's commands share while no other node is running.
 //!
-//! Its control socket is `commands` in the state directory, where no other client looks. Each command holds a shared lock of
-//! `commands-lock`. The node waits for the exclusive lock, and keeps it until its end: so a command that comes too late for this
-//! node waits, and starts the next one.
+//! It is a separate process, so it outlives the command that started it, and exits with the last command. Its
+//! control socket is `commands` in the state directory, where no other client looks.
+//!
+//! Each command holds a shared lock on `commands-lock`. The node waits for the exclusive lock, and holds it
+//! until it exits. A command that comes too late for this node therefore waits, and then starts a new one.
 
 use std::{
     env,
@@ -25,16 +26,19 @@ use crate::{
     },
 };
 
-/// Makes `warren forward` the shared node. Its standard input and output are a socket of the command that starts it.
+/// The environment variable that makes `warren forward` run the shared node. The node's standard input and
+/// output are a socket whose other end belongs to the command that started it.
 pub(super) const VARIABLE: &str = "WARREN_SHARED_NODE";
 
-/// Set only for the commands that may start the node.
+/// The function that starts a child process. It is only set for commands that may start the shared node.
 pub(crate) static SPAWN: OnceLock<Spawn> = OnceLock::new();
 
-/// What this command holds while it uses the node.
+/// The locked files that this command holds while it uses the shared node and, if it started the node, its
+/// end of the node's standard input and output.
 static USE: Mutex<Option<(Place, Option<UnixStream>)>> = Mutex::new(None);
 
-/// The files by which commands and their node find each other.
+/// The files through which commands and the shared node coordinate: the control socket, the lock file and the
+/// node's key.
 pub(super) struct Place {
     pub(super) socket: PathBuf,
     lock: File,
@@ -42,12 +46,13 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// `None`: the identity has no directory, or that is of no use for this.
+    /// Opens the lock file. Returns `None` if the node has no key file or state directory, if the socket's
+    /// path is too long, or if the lock file cannot be opened.
     pub(super) fn of(config: &Config) -> Option<Self> {
         let (Some(kept), IdentitySource::File(key)) = (&config.kept, &config.identity) else { return None };
         let socket = kept.named("commands");
         socket2::SockAddr::unix(&socket).ok()?;
-        // It usually exists.
+        // The directory usually exists. If it cannot be created, opening the lock file fails below.
         let _ = files::make_private_dir(socket.parent().unwrap_or(Path::new(".")));
         let flags = OFlags::CREATE | OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let lock = rustix::fs::open(kept.named("commands-lock"), flags, Mode::RUSR | Mode::WUSR).ok()?;
@@ -55,8 +60,8 @@ impl Place {
         Some(Place { socket, lock: lock.into(), key: key.clone() })
     }
 
-    /// Connects with the node. If there is none, `options` are those with which to start it. `None`: this process has to run
-    /// a node itself.
+    /// Connects to the shared node. If it is not running and `options` is given, starts it with those
+    /// options. Returns `None` if this process has to run a node itself.
     pub(super) fn join(self, options: Option<Vec<String>>) -> Option<Result<UnixStream, String>> {
         let spawn = SPAWN.get()?;
         flock(&self.lock, FlockOperation::LockShared).ok()?;
@@ -69,7 +74,8 @@ impl Place {
             let command = [vec![program, "forward".into()], options?].concat();
             spawn(&command, &format!("{VARIABLE}=1"), [theirs.as_fd(); 2]).ok()?;
             drop(theirs);
-            // It ends its output when it listens, or has said why not. The node of another command may have been faster.
+            // The child closes its output once it listens or has printed an error. Connect in either case,
+            // since another command's node may have been faster.
             let _ = ours.read_to_string(&mut why);
             node = UnixStream::connect(&self.socket);
             child = Some(ours);
@@ -82,9 +88,10 @@ impl Place {
         Some(node.map_err(|_| why))
     }
 
-    /// In the node: blocks until no command uses it any more.
+    /// Blocks until no command uses the shared node any more. Called in the node's process.
     pub(super) fn wait_until_unused(self) {
-        // The command that has started the node shows its warnings. Whoever reads that output waits for its end.
+        // The node shares standard error with the command that started it. Release it when that command is
+        // done, since a reader of the stream waits for all writers to close it.
         let _ = io::stdin().read(&mut [0]);
         let _ = File::create("/dev/null").map(rustix::stdio::dup2_stderr);
         while flock(&self.lock, FlockOperation::LockExclusive) == Err(rustix::io::Errno::INTR) {}
@@ -92,7 +99,8 @@ impl Place {
     }
 }
 
-/// This command is done. The last one waits until the node has stored its state and released the key.
+/// Releases this command's use of the shared node. The last command waits until the node has saved its state
+/// and unlocked the key.
 pub(super) fn leave() {
     let Some((Place { lock, key, .. }, child)) = USE.lock().take() else {
         return;
@@ -100,7 +108,7 @@ pub(super) fn leave() {
     let is_last = flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok();
     drop((lock, child));
     if is_last {
-        // A later command may keep the node.
+        // This may time out, if a later command keeps the node running.
         let _ = store::lock(&key, limits::KEY_LOCK);
     }
 }

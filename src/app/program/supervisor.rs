@@ -1,4 +1,6 @@
-//! What the supervisor of a node can rely on.
+//! Cooperation with a service manager such as systemd or Docker.
+//!
+//! The node exits within a fixed time after a signal, and sends systemd readiness and watchdog notifications.
 
 use std::{
     env,
@@ -23,12 +25,12 @@ use crate::{
     engine::api::{Command, Handle},
 };
 
-/// Ends the process if a node that was told to stop is held up, as by a disk. Dropping it calls that off.
+/// Exits the process if a stopping node hangs, for example on a disk. Dropping it cancels the deadline.
 #[derive(Default)]
 pub(super) struct Deadline(Arc<()>);
 
 impl Deadline {
-    /// Begins the time of [`limits::STOP`].
+    /// Starts the countdown of [`limits::STOP`].
     pub(super) fn begin(&self, faults: FaultList) {
         let pending = Arc::downgrade(&self.0);
         // Without a thread, the supervisor has to kill a node that hangs.
@@ -44,7 +46,8 @@ impl Deadline {
     }
 }
 
-/// Tells systemd that the node is ready, and feeds its watchdog for as long as the node's loop answers. See sd_notify(3).
+/// Notifies systemd that the node is ready, and feeds the watchdog while the node's event loop responds. See
+/// sd_notify(3).
 pub(super) async fn notify(node: Handle) {
     let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     let (socket, addr) = match open(name.into_vec()) {
@@ -69,7 +72,7 @@ pub(super) async fn notify(node: Handle) {
 }
 
 fn open(mut name: Vec<u8>) -> io::Result<(Socket, SockAddr)> {
-    // Such a name is in the abstract namespace.
+    // A leading `@` denotes a name in the abstract namespace.
     if let [first @ b'@', ..] = &mut name[..] {
         *first = 0;
     }
