@@ -1,8 +1,11 @@
-//! The control socket: the JSON lines of standard input and output, for several clients at once.
+//! The server side of the control socket, through which local programs such as `warren ctl` use a node.
 //!
-//! A Unix stream socket that only its owner can connect to, from the moment that it exists. The queues of events and
-//! answers of each client are limited. A client that does not read loses events and receives their number; it does not
-//! block the others.
+//! It is a Unix stream socket that only its owner can ever connect to. Each client speaks the protocol of
+//! `json_lines`, and has bounded queues for events and answers. A client that does not read loses events and
+//! is notified of their number; it does not block the others.
+//!
+//! A client can *upgrade* its connection, which then stops carrying commands and serves a tunnel (see
+//! `upgraded`) or an attached terminal instead.
 
 pub(super) mod passing;
 mod upgraded;
@@ -52,13 +55,13 @@ use crate::{
 pub struct Control {
     listener: Async<UnixListener>,
     path: PathBuf,
-    /// Device and inode of the file: another node may have replaced it since.
+    /// Device and inode of the socket file, to detect that it was removed or that another node replaced it.
     file: (u64, u64),
-    /// The socket is made again if its file is removed.
+    /// Whether the socket is recreated if its file is removed.
     is_renewed: bool,
 }
 
-/// Why there is no control socket.
+/// An error from creating the control socket.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     #[error("another warren listens at the control socket '{}'; give this one its own with --control", .0.display())]
@@ -70,8 +73,8 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// Whether another attempt at the same path has the same result. A node that listens there may end, and a file system
-    /// may be mounted later.
+    /// Whether retrying at the same path is pointless. Other errors may go away: a node that listens there
+    /// may exit, and a file system may be mounted later.
     pub fn is_permanent(&self) -> bool {
         match self {
             ControlError::InUse(_) => false,
@@ -87,7 +90,7 @@ impl Control {
     /// Listens at `path`, and creates the directory if it is missing. The socket of a dead node is replaced.
     ///
     /// # Errors
-    /// A node listens there, there is another kind of file, or the file system refuses.
+    /// Fails if another node listens there, if the path is another kind of file, or on an I/O error.
     pub fn new(path: &Path) -> Result<Self, ControlError> {
         let error = |why: io::Error| ControlError::Io { path: path.into(), why };
         let dir = match path.parent() {
@@ -97,7 +100,8 @@ impl Control {
         if !dir.exists() {
             files::make_private_dir(dir).map_err(error)?;
         }
-        // Held until the end of this function: two nodes must not take each other's new socket for that of a dead node.
+        // Held until this function returns, so that two nodes do not mistake each other's new socket for that
+        // of a dead node.
         let _lock = lock(dir);
         remove_dead_socket(path)?;
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(error)?;
@@ -110,13 +114,14 @@ impl Control {
         Ok(Self { listener, path: path.into(), file, is_renewed: true })
     }
 
-    /// For a socket in a state directory. If its disk is gone, a new directory must not take that one's place.
+    /// Disables recreating the socket. This is for a socket in a state directory: if that directory's disk
+    /// disappears, no new directory must be created in its place.
     pub(crate) fn without_renewal(mut self) -> Self {
         self.is_renewed = false;
         self
     }
 
-    /// Serves clients until the node has ended and they have received the last events.
+    /// Serves clients until the node has stopped and they have received the last events.
     pub async fn serve(mut self, handle: Handle) {
         let mut clients = Clients::default();
         let mut renewal = Box::pin(renew(self.path.clone(), self.file, &handle.faults));
@@ -129,13 +134,14 @@ impl Control {
                 handle.ended().await;
                 Turn::Ended
             };
-            // Serving the clients never completes, but goes on while the others wait.
+            // `serve_clients` never completes. It drives the clients while the other futures are pending.
             match future::or(future::or(ended, renewed), future::race(accepted, serve_clients(&mut clients)))
                 .await
             {
                 Turn::Accepted(Ok(stream))
                     if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
                 {
+                    // Clients above the regular limit are served for a short time only.
                     let is_brief = clients.lines.len() >= limits::CONTROL_CLIENTS;
                     let time = is_brief.then_some(limits::CONTROL_VISIT);
                     clients.lines.push(Box::pin(serve_lines(stream, handle.clone(), time, Carrier::Socket)));
@@ -158,20 +164,21 @@ impl Control {
     }
 }
 
-/// What the server has waited for.
+/// An event that wakes the loop of [`Control::serve`].
 enum Turn {
     Accepted(io::Result<UnixStream>),
     Renewed(Control),
     Ended,
 }
 
-/// Completes with a new socket after the present one has lost its name, as when a logout removes the runtime directory.
+/// Waits until the socket file is gone, as when a logout removes the runtime directory, and returns a new
+/// socket.
 async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
     loop {
         Delay::new(limits::CONTROL_LOOK).await;
         let owned = path.clone();
         let look = move || (!is_at(&owned, file)).then(|| Control::new(&owned)).transpose();
-        // The socket may be on a disk that hangs. Without a thread, the next look has to do.
+        // Use a thread, since the socket may be on a disk that hangs. If no thread starts, try again later.
         let Ok(result) = on_thread::run(look).await else { continue };
         report_lack(&path, result.as_ref().err(), faults);
         if let Ok(Some(control)) = result {
@@ -181,12 +188,13 @@ async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
     }
 }
 
-/// Begins the fault of a node that has no socket, or without a reason ends it.
+/// Raises the fault that the node has no control socket, or clears the fault if `why` is `None`.
 pub(crate) fn report_lack(path: &Path, why: Option<&ControlError>, faults: &FaultList) {
     let message = why.map(|why| format!("{why}; this node runs without a control socket"));
     faults!(faults, Kind::Unavailable).set(&path.display(), message);
 }
 
+/// Whether `path` refers to the file with this device and inode.
 fn is_at(path: &Path, file: (u64, u64)) -> bool {
     fs::symlink_metadata(path).is_ok_and(|there| (there.dev(), there.ino()) == file)
 }
@@ -206,7 +214,7 @@ impl Drop for Control {
     }
 }
 
-/// Removes the socket of a dead node.
+/// Removes the socket at `path` if no node listens there. Fails if the path is in use.
 fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
     let error = |why: io::Error| ControlError::Io { path: path.into(), why };
     match fs::symlink_metadata(path) {
@@ -215,7 +223,7 @@ fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(e) => return Err(error(e)),
     }
-    // Only a refused connection shows a dead node. A full queue does not.
+    // Only a refused connection proves that the node is dead. A full backlog does not.
     let probe = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(error)?;
     probe.set_nonblocking(true).map_err(error)?;
     match probe.connect(&SockAddr::unix(path).map_err(error)?) {
@@ -227,7 +235,8 @@ fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
     }
 }
 
-/// Whether a socket is root's, and the kernel lists none that may have its path. Only root could connect to find that out.
+/// Whether a socket file belongs to root, and `/proc/net/unix` lists no socket that may be bound to it. Other
+/// users cannot test such a socket by connecting.
 fn is_left_by_root(path: &Path) -> bool {
     let (Ok(file), Ok(sockets)) = (fs::symlink_metadata(path), fs::read("/proc/net/unix")) else {
         return false;
@@ -240,30 +249,33 @@ fn is_left_by_root(path: &Path) -> bool {
     file.uid() == 0 && !sockets.lines().filter(|line| line.ends_with(&*name)).any(may_be_it)
 }
 
-/// Locks a directory, so that no other node examines its sockets meanwhile. If the lock is never released, or the file
-/// system has none, the node goes on without it.
+/// Locks a directory, so that no other node examines its sockets meanwhile. Returns `None` if the lock is not
+/// released in time or the file system has no locks. The node then continues without the lock.
 fn lock(dir: &Path) -> Option<fs::File> {
     store::lock(dir, CONTROL_LOCK * CONTROL_LOCK_TRIES as u32).ok().flatten()
 }
 
-/// One task for each client.
+/// The futures that serve the connected clients.
 #[derive(Default)]
 struct Clients {
+    /// Clients that speak JSON lines. A future returns its client if that asks for an upgrade.
     lines: FuturesUnordered<future::Boxed<Option<Upgraded>>>,
     upgraded: FuturesUnordered<future::Boxed<()>>,
 }
 
-/// A client that has left JSON lines.
+/// A client that has asked for an upgrade.
 struct Upgraded(Wish, UnixStream, Handle);
 
+/// The kind of upgrade that a client has asked for.
 enum Wish {
-    /// An upgrade, and its line, which may have further fields.
+    /// The parsed request, and its original line, which may have further fields.
     Tunnel(Result<Upgrade, BadLine>, String),
-    /// The line with which a terminal attaches.
+    /// A terminal attaches with this line.
     Chat(String),
 }
 
 impl Wish {
+    /// Returns `None` if the line does not ask for an upgrade.
     fn parse(line: &str) -> Option<Self> {
         let upgrade = Upgrade::parse(line)?;
         let is_chat =
@@ -272,9 +284,10 @@ impl Wish {
     }
 }
 
-/// The commands of a client. They end at an upgrade, if it may ask for one.
+/// The command lines of a client. The input ends at a request for an upgrade.
 struct Commands<'a> {
     lines: Lines,
+    /// Receives the request for an upgrade. `None` if this client may not upgrade.
     upgrade: Option<&'a mut Option<Wish>>,
 }
 
@@ -309,7 +322,7 @@ impl Upgraded {
     }
 }
 
-/// Serves the clients. Never completes.
+/// Drives all clients, and starts serving those that upgrade. Never completes.
 fn serve_clients<T>(clients: &mut Clients) -> impl Future<Output = T> {
     future::poll_fn(|cx| {
         while let Poll::Ready(Some(client)) = clients.lines.poll_next_unpin(cx) {
@@ -326,19 +339,21 @@ fn serve_clients<T>(clients: &mut Clients) -> impl Future<Output = T> {
     })
 }
 
-/// Serves one client on this machine until it disconnects or the node ends.
+/// Serves one local client until it disconnects or the node stops.
 pub async fn serve_client(stream: UnixStream, handle: Handle) {
     if let Some(client) = serve_lines(stream, handle.clone(), None, Carrier::Socket).await {
         future::or(handle.ended(), client.serve()).await;
     }
 }
 
-/// The same for an operator on another machine, which cannot upgrade: that would lend it the rights of this node at others.
+/// Serves an operator, which is a peer that may control this node remotely. An operator cannot upgrade, since
+/// it could then use this node's permissions at other nodes.
 pub(super) async fn serve_operator(stream: UnixStream, handle: Handle) {
     serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
 }
 
-/// Serves JSON lines until the client disconnects or upgrades, until the node ends, or for some `time`.
+/// Serves JSON lines until the client disconnects or upgrades, the node stops, or `time` has passed. Returns
+/// the client if it has asked for an upgrade.
 async fn serve_lines(
     stream: UnixStream,
     handle: Handle,
@@ -374,7 +389,7 @@ async fn serve_lines(
     Some(Upgraded(upgrade?, stream, handle))
 }
 
-/// Sends an error to a client above the limit, if that does not block.
+/// Sends the error `too_many_clients`, if that is possible without blocking.
 pub(super) fn refuse(mut stream: &UnixStream) {
     let message = format!("there are {} clients already; try again later", limits::CONTROL_CLIENTS);
     let line = json::error(None, None, "too_many_clients", &message) + "\n";

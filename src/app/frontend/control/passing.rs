@@ -1,4 +1,7 @@
-//! Sockets that a node and its client hand to each other (`SCM_RIGHTS`, unix(7)).
+//! Passes sockets between a node and a client of its control socket (`SCM_RIGHTS`, see unix(7)).
+//!
+//! A client hands over the sockets of a tunnel in this way, and the node hands incoming requests to
+//! `warren serve`.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},
@@ -12,10 +15,10 @@ use rustix::net::{
 };
 use socket2::Socket;
 
-/// For the two sockets of a port on loopback.
+/// Size of the ancillary buffer. A forwarded port on loopback has two sockets.
 const SPACE: usize = rustix::cmsg_space!(ScmRights(2));
 
-/// Sends one or two sockets with a few bytes.
+/// Sends one or two sockets, together with a few bytes, over a Unix socket.
 pub(in crate::app::frontend) fn pass(
     over: BorrowedFd<'_>,
     bytes: &[u8],
@@ -29,7 +32,8 @@ pub(in crate::app::frontend) fn pass(
     Ok(())
 }
 
-/// Receives them, and returns the number of bytes. A process that has too many files gets the bytes alone.
+/// Receives bytes, appends any passed sockets to `sockets`, and returns the number of bytes. A process with
+/// too many open files receives only the bytes.
 pub(in crate::app::frontend) fn take(
     from: BorrowedFd<'_>,
     bytes: &mut [u8],

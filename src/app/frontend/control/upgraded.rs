@@ -1,4 +1,8 @@
-//! Clients of the control socket after an [`Upgrade`]: channels, forwarded ports and services.
+//! Serves a client of the control socket after an [`Upgrade`].
+//!
+//! Such a client no longer sends commands. It opens one channel (a byte stream to a service of a peer),
+//! forwards a port, offers a service to peers, or makes a single query. The client side is in `ctl::forward`,
+//! `ctl::requests` and `ctl::fleet`.
 
 use std::{
     future::poll_fn,
@@ -23,7 +27,7 @@ use crate::{
     net::transport::readiness::PolledSocket,
 };
 
-/// Serves a client until it disconnects, or its socket belongs to a channel.
+/// Serves a client until it is done or disconnects, or until a channel takes over its socket.
 pub(super) async fn serve(
     (upgrade, line): (Result<Upgrade, BadLine>, String),
     socket: OwnedFd,
@@ -43,9 +47,10 @@ pub(super) async fn serve(
 struct UpgradedClient {
     socket: Arc<Socket>,
     handle: Handle,
-    /// See [`Upgrade::offers_sockets`].
+    /// Whether the client passes its own sockets. See [`Upgrade::offers_sockets`].
     has_sockets: bool,
-    /// The ID of the peer, and the name that the client has given it. Errors use that.
+    /// The peer's ID, and the name that the client used for it. Error messages show the name instead of the
+    /// ID.
     called: Option<[String; 2]>,
 }
 
@@ -83,7 +88,8 @@ impl UpgradedClient {
         Ok(())
     }
 
-    /// A Unix socket shows no reset, so only the last answer tells the client that it has all data.
+    /// Opens a channel on a socket that the client passes, and forwards the node's answers. A Unix socket
+    /// cannot signal a reset, so only the last answer shows the client that it has received all data.
     async fn open(&self, peer: PeerId, service: Service) -> Result<(), Refusal> {
         let mut client = self.watch()?;
         let mut sockets = Vec::new();
@@ -105,6 +111,7 @@ impl UpgradedClient {
         Ok(())
     }
 
+    /// Opens a channel to the peer for each connection to the local port, until the client disconnects.
     async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
         let mut listen = Port { is_udp: service.is_udp(), ..listen };
         let mut sockets = if self.has_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
@@ -128,6 +135,8 @@ impl UpgradedClient {
         }
     }
 
+    /// Offers a service to the peers in `from`, and passes each incoming call to the client as a socket. The
+    /// client asks for each call by sending one byte.
     async fn pass_calls(
         &self,
         service: Service,
@@ -144,18 +153,18 @@ impl UpgradedClient {
                 if wanted > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
             };
             match future::or(call, async { read(&mut client, &mut Vec::new()).await.map(|()| None) }).await {
-                // If this fails, the caller sees its channel end.
+                // If passing fails, the caller sees its channel close.
                 Some(Some(call)) => wanted -= usize::from(self.pass(call)),
                 Some(None) => wanted = wanted.saturating_add(1),
                 None => break,
             }
         }
-        // The calls that wait would stay in the queue for as long as the node has its other end.
+        // Close the waiting calls, which would stay queued for as long as the node holds the sender.
         while queue.try_recv().is_ok() {}
         Ok(())
     }
 
-    /// Returns whether the client has the call.
+    /// Passes a call's socket and peer ID to the client. Returns whether that succeeded.
     fn pass(&self, call: Call) -> bool {
         passing::pass(self.socket.as_fd(), call.peer.to_base58().as_bytes(), &[call.socket]).is_ok()
     }
@@ -167,6 +176,7 @@ impl UpgradedClient {
         Ok(peer)
     }
 
+    /// Sends the first answer to the upgrade.
     fn greet(&self, peer: &PeerId, listen: Option<&Port>) {
         self.write(json::upgrade_answer(peer, listen).flag_if("sockets", self.has_sockets).line());
     }
@@ -175,6 +185,7 @@ impl UpgradedClient {
         self.handle.request(Command::Tunnel(command))
     }
 
+    /// Registers the client's socket for readiness events.
     fn watch(&self) -> Result<PolledSocket, Refusal> {
         PolledSocket::new(self.socket.clone()).map_err(|e| Refusal::Tunnel(e.to_string()))
     }
@@ -190,12 +201,13 @@ impl UpgradedClient {
     }
 
     fn write(&self, line: String) {
-        // A client that does not read has hundreds of errors waiting, and loses the next ones.
+        // This fails if the client does not read. It then has hundreds of errors queued, and loses further
+        // ones.
         let _ = self.socket.send((line + "\n").as_bytes());
     }
 }
 
-/// Reads one byte, and the sockets that come with it. `None`: the client has disconnected.
+/// Reads one byte and the sockets passed with it. Returns `None` if the client has disconnected.
 fn read(client: &mut PolledSocket, sockets: &mut Vec<Socket>) -> impl Future<Output = Option<()>> {
     poll_fn(|cx| {
         client
