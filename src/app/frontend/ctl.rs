@@ -1,6 +1,8 @@
-//! `warren ctl`, `warren pub` and `warren sub`: clients of a node's control socket.
+//! The subcommands that are clients of a node's control socket: `warren ctl`, `pub`, `sub`, `up` and others.
 //!
-//! This is a separate process with one thread and one socket, so it uses blocking I/O.
+//! A client is a short-lived process that mostly talks over one socket, so it uses blocking I/O. `sockets`
+//! finds the node, `client` speaks its JSON protocol, and most other submodules implement a subcommand. This
+//! file has their error type, their output helpers, and `warren invite`.
 
 mod client;
 mod contacts;
@@ -77,13 +79,13 @@ use crate::{
     engine::settings::AddressError,
 };
 
-/// Why `warren ctl` ends without success.
+/// An error with which a client subcommand exits.
 #[derive(Debug, thiserror::Error)]
 pub enum CtlError {
     /// An argument is invalid.
     #[error("{0}")]
     Usage(String),
-    /// A peer or a command did not do what it was asked for.
+    /// A peer or a command failed.
     #[error("{0}")]
     Failed(String),
     #[error("{0}")]
@@ -143,7 +145,7 @@ pub enum CtlError {
     Since(String),
     #[error("cannot run a node: {0}")]
     Start(String),
-    /// `has_more`: the input had not ended when its lines were counted.
+    /// `has_more` means that the input had not ended when the unsent lines were counted.
     #[error("nobody else was in room '{room}' for {} s, and {}{unsent} {} not sent; --wait SECONDS waits longer, and --queue leaves messages with a running node",
         wait.as_secs(), if *has_more { "more than " } else { "" },
         if *unsent == 1 { "message was" } else { "messages were" })]
@@ -161,7 +163,7 @@ pub enum CtlError {
 pub struct RefusedCommand {
     /// A message for humans.
     why: String,
-    /// The node's line, if the node refused.
+    /// The node's JSON answer, if the refusal came from the node.
     line: Option<String>,
 }
 
@@ -172,7 +174,7 @@ impl RefusedCommand {
         refusal.is_some_and(|refusal| refusal.text("error") == code)
     }
 
-    /// Whether a private room is closed only because the node has not reached a member yet.
+    /// Whether a private room is unavailable only because the node has not reached a member yet.
     fn is_opening(&self) -> bool {
         self.line.as_deref().and_then(json::read).is_some_and(|refusal| refusal.has("opening"))
     }
@@ -183,7 +185,7 @@ impl CtlError {
         CtlError::NotAllowed { path: path.into(), owner: owner(path) }
     }
 
-    /// Whether no node runs, as opposed to one that hangs or is closed to this user.
+    /// Whether no node is running, as opposed to a node that hangs or that this user may not access.
     fn is_not_running(&self) -> bool {
         match self {
             CtlError::Nowhere => true,
@@ -194,8 +196,8 @@ impl CtlError {
         }
     }
 
-    /// 1: the node refused, or a file failed; 2: an argument is invalid; 3: no node answers; 4: messages were sent, and did
-    /// not arrive.
+    /// Returns the exit code: 2 for an invalid argument, 3 if no node answers, 4 if messages were sent but
+    /// did not arrive, and 1 for any other failure.
     pub fn code(&self) -> u8 {
         match self {
             CtlError::Usage(_) | CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,
@@ -215,7 +217,7 @@ impl CtlError {
     }
 }
 
-/// A closed output is not an error.
+/// Turns the error of a closed output (a broken pipe) into success.
 pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
     match result {
         Err(CtlError::Stdio(e)) if e.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -223,7 +225,7 @@ pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
     }
 }
 
-/// Prints an invitation to a room, at a terminal with a QR code.
+/// Implements `warren invite`: prints an invitation to a room, with a QR code at a terminal.
 pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     let room: Option<Room> = args.room.as_deref().map(Room::read).transpose()?;
     if let Some(name) = &args.r#as {
@@ -281,6 +283,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     show_code_if_new(&mut client, role, &answer)
 }
 
+/// Revokes all invitations to a room or, with `keepers`, the keepers (nodes that store its messages).
 fn revoke_all(
     client: &mut ControlClient,
     room: Option<Room>,
@@ -302,7 +305,8 @@ fn revoke_all(
     print(&format!("{room}: {words}"))
 }
 
-/// A script gets the line alone. `is_for_people`: it is not meant for an image or a manifest.
+/// Prints an invitation. A script gets only the invitation itself. `is_for_people` adds the command to type,
+/// which is of no use for an invitation that goes into a system image or a manifest.
 fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlError> {
     let line = answer.text("invitation");
     if is_terminal() {
@@ -323,7 +327,8 @@ fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlErr
     Ok(())
 }
 
-/// `answer`: that to `invite`. For a keeper, it does not have the room's name.
+/// Shows the recovery code if `answer`, the answer to `invite`, is for a newly created private room. A
+/// keeper's invitation is skipped, since its answer lacks the room's name.
 fn show_code_if_new(
     client: &mut ControlClient,
     role: Option<Role>,
@@ -337,7 +342,8 @@ fn show_code_if_new(
     }
 }
 
-/// An older node would ignore `--as`, and make an invitation for anybody.
+/// Fails if `--as` is given and the node does not support it. An older node would ignore the option, and
+/// create an invitation for anybody.
 fn check_names(client: &mut ControlClient, name: Option<&String>) -> Result<(), CtlError> {
     match name.map(|_| client.ask(&Object::command("members"))) {
         Some(Err(CtlError::Refused(refusal))) if refusal.is("bad_command") => Err(CtlError::Failed(
@@ -347,7 +353,8 @@ fn check_names(client: &mut ControlClient, name: Option<&String>) -> Result<(), 
     }
 }
 
-/// A node before 0.5 would ignore the terms of an invitation. It does not know this command either, which changes nothing.
+/// Fails if the node is older than 0.5, and would ignore the terms of an invitation. The probe is a command
+/// that such a node does not know, and that has no effect on a newer one.
 fn check_terms(client: &mut ControlClient, what: &str) -> Result<(), CtlError> {
     match client.ask(&Object::command("revoke_invitation").text("invitation", "")) {
         Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(format!(
@@ -357,11 +364,12 @@ fn check_terms(client: &mut ControlClient, what: &str) -> Result<(), CtlError> {
     }
 }
 
-/// Notes go to standard error, since scripts read the output.
+/// Prints the notes of an answer to standard error, since scripts read standard output.
 fn print_notes(answer: &JsonValue) {
     answer.texts("notes").iter().for_each(|note| print_error(&one_line(note)));
 }
 
+/// Asks the node for an invitation. A `role` makes it an invitation to a private room.
 fn invitation(
     client: &mut ControlClient,
     room: Option<Room>,
@@ -380,7 +388,8 @@ fn invitation(
     let room = answer.value.text("room");
     let is_new = !answer.value.has("existing");
     match special {
-        // Nobody reads such a line, so a mistyped name would send all its holders to another room.
+        // No person reads such an invitation, so a mistyped name would silently send all its holders to
+        // another room.
         Some(_) if is_new => print_error(&format!("the private room '{room}' is new")),
         None if !is_new && role != Some(Role::Keeper) => print_error(&display::not_new(room)),
         _ => {}
@@ -388,12 +397,12 @@ fn invitation(
     Ok(answer)
 }
 
-/// The advice of a node that runs on this machine, if there is one that this user may ask.
+/// Returns the advice in the status of the local node, if one is running and this user may ask it.
 pub fn advice() -> Option<String> {
     of_running_node("advice")
 }
 
-/// A text in the status of that node.
+/// Returns a text field from the status of the local node, unless it is empty or the node is unavailable.
 pub(crate) fn of_running_node(field: &str) -> Option<String> {
     let status = connect(None).ok()?.ask(&Object::command("status")).ok()?.value;
     Some(status.text(field).to_owned()).filter(|text| !text.is_empty())
@@ -403,7 +412,7 @@ fn address(word: String) -> Result<Multiaddr, CtlError> {
     spelling::multiaddr(&word).map_err(|e| CtlError::Address(AddressError::new(&word, &e)))
 }
 
-/// The user that a socket belongs to, or the first directory above it that can be seen, by name if it has one.
+/// Describes the user who owns `path`, or else its nearest accessible ancestor, for an error message.
 fn owner(path: &Path) -> String {
     let Some(file) = path.ancestors().find_map(|path| fs::metadata(path).ok()) else {
         return "another user".into();
@@ -414,7 +423,8 @@ fn owner(path: &Path) -> String {
     name.map_or_else(|| format!("user {}", file.uid()), |name| format!("user '{name}'"))
 }
 
-/// Prints the node's line, even if it is a refusal. A closed output does not hide the refusal.
+/// Prints the node's JSON answer, even if it is a refusal. A refusal is returned even if the output is
+/// closed.
 fn print_json(answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
     match &answer {
         Ok(ReceivedLine { line, .. }) => print(line)?,
@@ -424,12 +434,12 @@ fn print_json(answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
     answer.map(drop)
 }
 
-/// Prints a line before the command's work is done. The work goes on if the reader has closed the output.
+/// Prints a line and ignores a closed output, so that the command can finish its work.
 fn print_progress(text: &str) -> Result<(), CtlError> {
     unless_closed(print(text))
 }
 
-/// Whether a person reads the output.
+/// Whether standard output is a terminal.
 fn is_terminal() -> bool {
     rustix::termios::isatty(io::stdout().as_fd())
 }

@@ -1,4 +1,8 @@
-//! The client's end of a control socket.
+//! A blocking client for a node's control socket, used by all subcommands in `ctl`.
+//!
+//! The protocol has one JSON object per line. Each command carries an ID, which its answer repeats, and
+//! events may arrive between the answers. An *upgrade* is a request that turns the connection into something
+//! else, such as a channel to a peer. Its answers have the ID 0.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -35,41 +39,41 @@ use crate::{
     engine::{limits::TUNNEL_READ_BYTES, settings::Service},
 };
 
-/// The least time that a running node gets for its first answer, since a busy router may need a few seconds.
+/// Minimum time that a running node gets for its first answer, since a busy router may need a few seconds.
 const FIRST_ANSWER_LEAST: Duration = Duration::from_secs(3);
 
-/// How long the local node gets to show that it works, after a peer has not answered in time.
+/// How long the local node has to answer a probe, after a request to a peer has timed out.
 const PROBE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long a running node may take for its first answer. A process runs one command, so it holds for the process.
+/// Time limit for the first answer of a running node. It is global, since a process runs only one command.
 static FIRST_ANSWER: OnceLock<Duration> = OnceLock::new();
 
-/// Applies a command's `--wait` or `--timeout` to a running node that hangs. A time of zero means "do not wait for others",
-/// and sets no limit for the node.
+/// Applies a command's `--wait` or `--timeout` to the node's first answer, in case the node hangs. Zero means
+/// "do not wait for peers", and sets no limit for the node.
 pub(super) fn limit_first_answer(time: Option<Duration>) {
     if let Some(time) = time.filter(|time| !time.is_zero()) {
         FIRST_ANSWER.get_or_init(|| time.max(FIRST_ANSWER_LEAST));
     }
 }
 
-/// A connection with a node.
+/// A control connection to a node.
 pub(super) struct ControlClient {
     stream: BufReader<UnixStream>,
-    /// The number of commands so far, which are their IDs.
+    /// The number of commands sent so far, which is also the ID of the latest one.
     pub(super) asked: u32,
-    /// Where the node listens, unless it runs in this process.
+    /// The node's socket. It is `None` for a node in this process, and after the first exchange.
     path: Option<PathBuf>,
-    /// The socket is where the packages for Debian and OpenWrt have theirs.
+    /// Whether the socket's path is one that the packages for Debian and OpenWrt use.
     is_service: bool,
     /// The room that this client has joined, in quotes. The node's warnings about it go to standard error.
     room: Option<String>,
-    /// How long an answer may take.
+    /// Time limit for an answer.
     pub(super) patience: Duration,
-    /// The peer that answers from now on, if that is not the node on this machine.
+    /// The remote peer that answers, after [`Self::open`] has connected this client to it.
     remote: Option<String>,
-    /// The longest line.
+    /// Maximum length of a received line.
     pub(super) line_bytes: usize,
-    /// These end a wait, instead of the process.
+    /// If set, these signals interrupt [`Self::wait`] instead of terminating the process.
     pub(super) signals: Option<Signals>,
 }
 
@@ -79,8 +83,8 @@ pub(super) struct ReceivedLine {
     pub(super) value: JsonValue,
 }
 
-/// A timeout that is due to a peer, while the node on this machine works. It travels in [`CtlError::Broken`], since the
-/// variants of that enum are released.
+/// The error that a peer has timed out while the local node works. It is wrapped in [`CtlError::Broken`],
+/// since that enum is released and cannot get a new variant.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{peer} has not answered within {time:?}: it is offline, out of reach or busy; --timeout waits longer"
@@ -100,18 +104,19 @@ impl PeerSilent {
     }
 }
 
-/// What a client waits for.
+/// The condition that [`ControlClient::wait`] waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Awaited {
-    /// Bytes from the node.
+    /// The node's socket is readable.
     Node,
-    /// Room in the output.
+    /// The output is writable.
     Output,
+    /// The output is writable. Signals do not interrupt this wait.
     OutputDespiteSignals,
 }
 
 impl ControlClient {
-    /// A client of a node that is connected already.
+    /// Wraps an established connection.
     pub(super) fn new(stream: UnixStream) -> Self {
         let path = stream.peer_addr().ok().and_then(|addr| addr.as_pathname().map(PathBuf::from));
         let stream = BufReader::with_capacity(TUNNEL_READ_BYTES, stream);
@@ -146,16 +151,16 @@ impl ControlClient {
         }
     }
 
-    /// The client is about to enter this room.
+    /// Enables warnings about a room that the client is about to enter, and warns if its name looks mistyped.
     pub(super) fn warn_of(&mut self, room: &Room) {
         self.room = Some(format!("'{room}'"));
-        // The log of a node in this process has it.
+        // A node in this process logs this warning itself.
         if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| self.path.is_some()) {
             print_error(&doubt);
         }
     }
 
-    /// A command has taken the node into this public room. The services of the packages do not remember that.
+    /// Warns, after joining a public room, that the service of a package will not rejoin it after a restart.
     pub(super) fn warn_of_restart(&self, room: &str) {
         if self.is_service && super::is_terminal() {
             print_error(&format!(
@@ -192,12 +197,13 @@ impl ControlClient {
         self.exchange(&lines, first)
     }
 
-    /// Waits for the answer to a later one of these. `after`: how many commands follow it.
+    /// Waits for the answer to a further command of [`Self::ask_together`]. `after` is the number of commands
+    /// that were sent after it.
     pub(super) fn answer_before(&mut self, after: u32) -> Result<ReceivedLine, CtlError> {
         self.answer(self.asked - after, Instant::now())
     }
 
-    /// Sends a command whose answer comes among the events.
+    /// Sends a command without waiting for its answer.
     pub(super) fn tell(&mut self, command: Object) -> Result<(), CtlError> {
         self.stream
             .get_mut()
@@ -205,7 +211,7 @@ impl ControlClient {
             .map_err(|e| broken(e, self.patience))
     }
 
-    /// Waits for the next answer to a command that was [told](Self::tell) with the ID 0.
+    /// Waits for the next answer to a command that was [sent](Self::tell) with the ID 0.
     pub(super) fn next_answer(&mut self) -> Result<ReceivedLine, CtlError> {
         self.answer(0, Instant::now())
     }
@@ -215,14 +221,14 @@ impl ControlClient {
         self.upgrade_with(upgrade, &[])
     }
 
-    /// Asks for the nodes of the fleet.
+    /// Returns the nodes of the fleet, which are the nodes that `--all` addresses.
     pub(super) fn fleet(mut self, or_members: bool) -> Result<JsonValue, CtlError> {
         self.patience = FIRST_ANSWER.get().map_or(self.patience, |limit| self.patience.min(*limit));
         Ok(self.upgrade(&Upgrade::Fleet { or_members })?.value)
     }
 
-    /// Opens a channel to a service of a peer. The node answers only when the peer has, so a timeout is the peer's unless
-    /// the node fails to answer another client, too.
+    /// Opens a channel to a service of a peer. The node only answers once the peer has, so a timeout is
+    /// blamed on the peer, unless the node also fails to answer a probe on a second connection.
     pub(super) fn open(&mut self, peer: PeerName, service: Service, time: Duration) -> Result<(), CtlError> {
         let name = peer.to_string();
         let socket =
@@ -238,7 +244,8 @@ impl ControlClient {
         }
     }
 
-    /// Sends an upgrade with sockets for the node. Unless the answer has `sockets`, the node is older and has ignored them.
+    /// Sends an upgrade, and passes `sockets` to the node if its answer has the field `sockets`. An older
+    /// node does not accept sockets, and omits that field.
     pub(super) fn upgrade_with(
         &mut self,
         upgrade: &Upgrade,
@@ -260,7 +267,8 @@ impl ControlClient {
         Ok(answer)
     }
 
-    /// An upgrade to a service, with the names in rosters that its peers need, each in JSON.
+    /// Sends the upgrade that offers a service. `namings` are the roster names, each encoded as JSON, on
+    /// which the permissions of its callers depend.
     pub(super) fn serve(&mut self, upgrade: &Upgrade, namings: &[String]) -> Result<ReceivedLine, CtlError> {
         let _waiting = waiting(&"the node");
         self.exchange(&(upgrade.object().array("namings", namings.iter().cloned()).line() + "\n"), 0)
@@ -271,18 +279,21 @@ impl ControlClient {
         self.answer(0, Instant::now())
     }
 
-    /// The connection after an upgrade, without time limits.
+    /// Returns the connection after an upgrade, with its timeouts removed.
     pub(super) fn into_stream(self) -> Result<BufReader<UnixStream>, CtlError> {
         let socket = self.stream.get_ref();
         socket.set_read_timeout(None).and(socket.set_write_timeout(None)).map_err(CtlError::Broken)?;
         Ok(self.stream)
     }
 
-    /// Clients that upgrade come in bursts, and soon make way. So a first line that is refused for them is tried again.
+    /// Sends `line`, and waits for the answer with this ID.
+    ///
+    /// The first exchange is retried if the node has too many clients, since clients that upgrade come in
+    /// bursts and soon free their slots.
     fn exchange(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let path = self.path.take();
         let patience = self.patience;
-        // The answer to an upgrade may wait for a peer.
+        // Upgrades are exempt from the limit, since their answer may have to wait for a peer.
         if let Some(limit) = FIRST_ANSWER.get()
             && path.is_some()
             && id != 0
@@ -299,7 +310,8 @@ impl ControlClient {
         }
     }
 
-    /// `path`: where to connect again if the node has too many clients.
+    /// Sends `line` and waits for its answer. Reconnects to `path` for a while if the node has too many
+    /// clients.
     fn exchange_at(&mut self, path: Option<PathBuf>, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let began = Instant::now();
         loop {
@@ -355,13 +367,14 @@ impl ControlClient {
         is_full.then(|| CtlError::Full(received.value.text("message").into()))
     }
 
-    /// Waits for the next line; `None` when the reader of `output` has closed it, at a signal, or at the deadline.
+    /// Waits for the next line. Returns `None` if the reader of `output` closes it, at a signal, or at the
+    /// deadline.
     pub(super) fn next_event(
         &mut self,
         output: BorrowedFd<'_>,
         deadline: Option<Instant>,
     ) -> Result<Option<ReceivedLine>, CtlError> {
-        // Also while messages come without a pause.
+        // Check the deadline first, so that it also applies while messages arrive without a pause.
         if deadline.is_some_and(|deadline| deadline <= Instant::now())
             || self.stream.buffer().is_empty() && !self.wait(Awaited::Node, output, deadline)?
         {
@@ -370,7 +383,8 @@ impl ControlClient {
         self.read(Instant::now())?.map(Some).ok_or(CtlError::Gone)
     }
 
-    /// Returns `false` when the reader of `output` has closed it, at a signal, or at the deadline.
+    /// Waits for a condition. Returns `false` if the reader of `output` closes it, at a signal, or at the
+    /// deadline.
     pub(super) fn wait(
         &self,
         awaited: Awaited,
@@ -395,7 +409,7 @@ impl ControlClient {
         ];
         loop {
             let rest = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            // The time that is left is less than the greatest one.
+            // The remaining time always fits into a `Timespec`.
             let rest = rest.and_then(|rest| Timespec::try_from(rest).ok());
             match rustix::event::poll(&mut fds, rest.as_ref()) {
                 Err(Errno::INTR) => {}
@@ -408,13 +422,14 @@ impl ControlClient {
         }
     }
 
-    /// Reads a line, however slowly it comes within the patience since `began`; `None` at the end.
+    /// Reads a JSON line, which must be complete within the time limit counted from `began`. Returns `None`
+    /// at the end of the stream.
     fn read(&mut self, began: Instant) -> Result<Option<ReceivedLine>, CtlError> {
         let mut line = Vec::new();
         let patience = self.patience;
         loop {
             if self.stream.buffer().is_empty() {
-                // The system refuses a time of 0.
+                // Setting a timeout of zero fails, which means that the time is up.
                 let rest =
                     self.stream.get_ref().set_read_timeout(Some(patience.saturating_sub(began.elapsed())));
                 rest.map_err(|_| broken(io::ErrorKind::TimedOut.into(), patience))?;
@@ -432,7 +447,7 @@ impl ControlClient {
                 let why = format!("a line has more than {} bytes, or no end", self.line_bytes);
                 return Err(CtlError::Broken(io::Error::new(io::ErrorKind::InvalidData, why)));
             }
-            // Another version of the node may send other lines.
+            // Skip lines that are not JSON, which another version of the node may send.
             if line.pop_if(|byte| *byte == b'\n').is_some()
                 && let Ok(line) = String::from_utf8(std::mem::take(&mut line))
                 && let Some(value) = json::read(&line)
@@ -458,6 +473,7 @@ fn is_answering(socket: PathBuf) -> bool {
     })
 }
 
+/// Converts an I/O error of the control connection. `patience` is the time limit to report for a timeout.
 fn broken(e: io::Error, patience: Duration) -> CtlError {
     match e.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {

@@ -1,4 +1,7 @@
-//! The peer ID of a contact, for a client that needs it before its command. A nickname would not do.
+//! Resolves the name of a contact (a paired peer) or of a device to its peer ID.
+//!
+//! `warren ssh` and `warren serve` need that before their actual work. Nicknames are not resolved here, since
+//! any peer can take one.
 
 use libp2p::PeerId;
 use tinyjson::JsonValue;
@@ -10,7 +13,7 @@ use crate::{
     engine::settings::Grantee,
 };
 
-/// A contact in this user's state directory, by name or peer ID.
+/// Looks up a contact in this user's state directory by name or peer ID, without asking a node.
 pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
     if !features::PAIRING.is_built {
         return None;
@@ -23,7 +26,7 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
     .map(|contact| contact.peer)
 }
 
-/// The peer ID if the word names a contact or a device at the node that runs, or else the word.
+/// Returns the peer ID of the contact or device that the running node knows as `word`, or else `word` itself.
 pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
     holder(control, word).ok().flatten().map_or(word.into(), |holder| holder.text("peerId").into())
 }

@@ -1,4 +1,5 @@
-//! The file of `warren sub --cursor`.
+//! The file of `warren sub --cursor`, which records how far a room has been read, so that the next
+//! `warren sub` continues there.
 //!
 //! ```text
 //! warren cursor 1 ROOM
@@ -6,8 +7,9 @@
 //! POSITION        one line for each event since
 //! ```
 //!
-//! Positions are appended without waiting for the disk until `sub` ends: after a power cut the latest lines come again. A torn
-//! last line is ignored, and any other kind of file is refused.
+//! The position of each event is appended, but the file is not synced each time, so after a power cut the
+//! latest messages are printed again. An incomplete last line is ignored. A file in any other format is
+//! rejected.
 
 use std::{
     fs::{self, File},
@@ -30,19 +32,19 @@ use crate::{
     engine::settings::home_state_dir,
 };
 
-/// A cursor file, which no other process uses.
+/// An open cursor file, locked against other processes.
 pub(in crate::app::frontend) struct CursorFile {
     path: PathBuf,
-    /// It holds the lock.
+    /// The open file, which holds the lock.
     file: File,
-    /// The first line, with its end.
+    /// The first line, including its newline.
     head: String,
-    /// The lines after that.
+    /// The remaining lines: the cursor and the appended positions.
     words: String,
 }
 
 impl CursorFile {
-    /// Returns the file, and its cursor unless it was missing or empty.
+    /// Opens or creates the file, and returns it with its cursor. A new or empty file has no cursor.
     pub(in crate::app::frontend) fn open(
         path: String,
         room: &Room,
@@ -54,7 +56,7 @@ impl CursorFile {
         if !was_there {
             owner::inherit(&path);
         }
-        // The file is replaced from time to time, and a link to it must stay one.
+        // Resolve symbolic links: the file is replaced from time to time, and a link to it must stay a link.
         let path = fs::canonicalize(&path).unwrap_or(path);
         let mut this =
             CursorFile { path, file, head: format!("warren cursor 1 {room}\n"), words: String::new() };
@@ -68,13 +70,13 @@ impl CursorFile {
         Ok((this, cursor))
     }
 
-    /// Replaces all by the cursor with which the node has answered.
+    /// Replaces the content with the cursor from the node's answer.
     pub(super) fn begin(&mut self, cursor: &str) -> Result<(), CtlError> {
         self.words = cursor.into();
         self.rewrite().map_err(|e| failure(&self.path, &e))
     }
 
-    /// The event at a position is printed, or not wanted.
+    /// Records that the event at `position` has been printed or skipped.
     pub(super) fn advance(&mut self, position: &str) -> Result<(), CtlError> {
         let end = self.words.len();
         self.words += position;
@@ -96,7 +98,8 @@ impl CursorFile {
             Some(_) if bytes.len() == most => {
                 Err(io::Error::other(format!("it has more than {} bytes", most - 1)))
             }
-            // A last line without an end is torn, unless it is the cursor: that is not appended.
+            // Ignore a last line without a newline as incomplete, unless it is the cursor, which is never
+            // appended.
             Some(words) => parse(words.rsplit_once('\n').map_or(words, |(whole, _)| whole)).map(Some),
             None => {
                 let first: String = text.chars().take_while(|c| *c != '\n').take(CURSOR_WORD_CHARS).collect();
@@ -108,11 +111,12 @@ impl CursorFile {
         }
     }
 
-    /// The new file is locked before it has the name, so that no other process gets between.
+    /// Merges the positions into the cursor, and replaces the file. The new file is locked before it is
+    /// renamed, so that no other process can take it in between.
     fn rewrite(&mut self) -> io::Result<()> {
         self.words = format!("{}\n", parse(&self.words)?);
         let temporary = store::with_suffix(&self.path, ".warren-new");
-        // A process that was killed may have left one.
+        // A process that was killed may have left a temporary file.
         let _ = fs::remove_file(&temporary);
         let mut file = open_locked(&temporary)?;
         owner::succeed(&temporary, self.file.metadata().ok());
@@ -126,7 +130,8 @@ impl CursorFile {
 
 impl Drop for CursorFile {
     fn drop(&mut self) {
-        // The output may be a file, which must have the lines before the cursor says so. After a failure, lines come again.
+        // Sync the output first: if it is a file, it must have the messages before the cursor moves past
+        // them. After a failure, messages are merely printed again.
         let _ = durable::sync(io::stdout()).and_then(|()| durable::sync(&self.file));
     }
 }
@@ -135,7 +140,8 @@ fn parse(words: &str) -> io::Result<Cursor> {
     words.parse::<Cursor>().map_err(|e| io::Error::other(e.to_string()))
 }
 
-/// Fails if the file is missing because its disk is. A new cursor would skip the lines that the old one has not passed.
+/// Fails if the file is missing because its disk is not mounted. A new cursor would skip the messages that
+/// the old one has not reached.
 fn check_disk(path: &Path) -> io::Result<()> {
     let mut note = MountNote::read(home_state_dir().map(|dir| dir.join("cursor-disks")));
     let dir = durable::dir_of(path);
@@ -156,13 +162,13 @@ fn check_disk(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates the file if it is missing. A file system without locks is not an error.
+/// Opens or creates the file, and locks it. A file system without locks is not an error.
 fn open_locked(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
     let is_locked =
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK);
     match file.metadata()? {
-        // Without a name, its user has just replaced it.
+        // A file without links has just been replaced by the process that uses it.
         found if is_locked || found.nlink() == 0 => Err(io::Error::other("another 'warren sub' uses it")),
         found if found.is_file() => Ok(file),
         _ => Err(io::Error::other("it is not a regular file")),

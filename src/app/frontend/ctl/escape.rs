@@ -1,19 +1,20 @@
-//! A message as one line of output, and the way back. Pure.
+//! Formats a message as one line of output, either readably ([`flatten`]) or reversibly (`--escape`).
 //!
-//! The form of `--escape` is that of `printf %b`: `\\`, `\n`, `\r` and `\t`, `\xHH` for each other byte that is no printable text,
-//! and `\c` for an empty message, since an empty line is none.
+//! `--escape` uses the format of `printf %b`: `\\`, `\n`, `\r` and `\t`, and `\xHH` for any other byte that
+//! is not printable text. An empty message is `\c`, since empty lines are skipped on input.
 
 use crate::base::{model::unprintable, scan};
 
-/// The bytes that have a letter, and their letters.
+/// The bytes that are escaped by a letter, each with its letter.
 const LETTERS: [(u8, u8); 4] = [(b'\\', b'\\'), (b'\n', b'n'), (b'\r', b'r'), (b'\t', b't')];
 
+/// The escaped form of an empty message.
 const EMPTY: &[u8] = br"\c";
 
-/// Adds a text for a pipe. A line break becomes a space, so that JSON stays what it was. Other control characters but the tab
-/// become U+FFFD, since the pipe may lead to a terminal.
+/// Appends a text to `line`, for output to a pipe. A line break becomes a space, so that JSON keeps its
+/// meaning. Other control characters except tab become U+FFFD, since the pipe may lead to a terminal.
 pub(in crate::app::frontend) fn flatten(text: &str, line: &mut Vec<u8>) {
-    // All control characters begin with one of these bytes.
+    // Fast path. In UTF-8, every control character begins with a byte below 0x20, 0x7f or 0xc2.
     if scan::plain_length(text.as_bytes(), [0x7f, 0xc2, 0xc2], false) == text.len() {
         return line.extend_from_slice(text.as_bytes());
     }
@@ -27,7 +28,7 @@ pub(in crate::app::frontend) fn flatten(text: &str, line: &mut Vec<u8>) {
     }
 }
 
-/// Adds any bytes as printable text, from which [`read`] gets them back.
+/// Appends arbitrary bytes to `line` as printable text, which [`read`] decodes.
 pub(in crate::app::frontend) fn write(bytes: &[u8], line: &mut Vec<u8>) {
     if bytes.is_empty() {
         line.extend_from_slice(EMPTY);
@@ -45,7 +46,8 @@ pub(in crate::app::frontend) fn write(bytes: &[u8], line: &mut Vec<u8>) {
     }
 }
 
-/// Replaces `bytes` by those that a line stands for. `None`: a backslash in it means nothing.
+/// Decodes an escaped line into `bytes`, replacing its content. Returns `None` for an invalid escape
+/// sequence.
 pub(in crate::app::frontend) fn read(line: &[u8], bytes: &mut Vec<u8>) -> Option<()> {
     bytes.clear();
     let mut rest = if line == EMPTY { &[] } else { line }.iter().copied();

@@ -1,7 +1,7 @@
-//! `warren search` and `warren export`.
+//! Implements `warren search` and `warren export`.
 //!
-//! The node lists a room from its latest message back. An export collects these pages in a file without a name and then
-//! copies them in reverse, so its memory does not grow with the room.
+//! The node lists a room in pages, starting with the latest messages. An export collects the pages in an
+//! unlinked file and then copies them in reverse order, so its memory does not grow with the room.
 
 use std::{
     fs::{self, File},
@@ -39,13 +39,16 @@ const ATTACHMENTS: &str = "attachments";
 const FIELDS: &str =
     "room timeMs messageId peerId nick nickTaken kind text edited replyTo name mediaType size";
 
-/// Hexadecimal digits of a message's ID before the name of its file. Two files of one name do not share so many by chance.
+/// Number of hexadecimal digits of the message ID that prefix an attachment's file name. Two files of the
+/// same name will not share that many by chance.
 const ID_DIGITS: usize = 12;
 
+/// The state of an export in progress.
 struct Export {
     client: ControlClient,
     folder: PathBuf,
-    /// No member or keeper is connected, so it is useless to wait for an attachment that the node lacks.
+    /// Whether no member or keeper is connected, so that it is useless to wait for an attachment that the
+    /// node lacks.
     is_alone: bool,
     messages: usize,
     saved: usize,
@@ -93,7 +96,7 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
 }
 
 impl Export {
-    /// `page`: the latest messages.
+    /// Writes all messages and attachments to the folder. `page` is the first page, with the latest messages.
     fn write(&mut self, mut page: JsonValue) -> Result<(), CtlError> {
         let path = self.folder.join(MESSAGES);
         let failed = |e| unwritable(&path, &e);
@@ -117,7 +120,7 @@ impl Export {
         }
     }
 
-    /// The line of a message. An attachment is saved first.
+    /// Returns the exported JSON of a message, after saving its attachment if it has one.
     fn line(&mut self, message: &JsonValue) -> Result<Object, CtlError> {
         self.messages += 1;
         let mut line = Object::new();
@@ -132,7 +135,7 @@ impl Export {
         if !message.has("reference") {
             return Ok(line);
         }
-        // With --peer, another machine has chosen the ID as well.
+        // Sanitise the ID along with the name, since with --peer both come from another machine.
         let id = message.text("messageId").get(..ID_DIGITS).unwrap_or_default();
         let mut name = name::safe(&[id, "-", message.text("name")].concat());
         let folder = self.folder.join(ATTACHMENTS);
@@ -147,7 +150,7 @@ impl Export {
                 Ok(line.text("file", &[ATTACHMENTS, "/", &name].concat()))
             }
             Err(error) => {
-                // The first error says more than one of the removal.
+                // The first error is more useful than one from the removal.
                 let _ = fs::remove_file(&path);
                 let CtlError::Refused(refusal) = error else { return Err(error) };
                 self.missing += 1;
@@ -174,7 +177,7 @@ impl Export {
     }
 }
 
-/// The command for a page of all messages.
+/// Returns the command that lists one page of messages.
 fn listing() -> Object {
     Object::command("search").flag("all", true).number("limit", limits::EXPORT_MESSAGES)
 }
@@ -189,7 +192,7 @@ fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlE
     }
 }
 
-/// The messages and attachments of an answer, the oldest first.
+/// Returns the messages and attachments of an answer, oldest first.
 fn in_order(page: &JsonValue) -> Vec<&JsonValue> {
     let mut all: Vec<&JsonValue> = page.list("messages").iter().collect();
     for large in page.list("large") {
@@ -198,7 +201,7 @@ fn in_order(page: &JsonValue) -> Vec<&JsonValue> {
     all
 }
 
-/// Copies pages of these lengths, the last one first. The copy gets its name when it is complete.
+/// Copies the pages, which have these lengths, in reverse order. The copy is renamed to `path` once complete.
 fn reverse(pages: &File, lengths: &[usize], path: &Path) -> io::Result<()> {
     let partial = path.with_file_name([MESSAGES, ".part"].concat());
     let mut file = create(&partial)?;
@@ -213,7 +216,7 @@ fn reverse(pages: &File, lengths: &[usize], path: &Path) -> io::Result<()> {
     durable::rename(&partial, path)
 }
 
-/// A new file that only this user can read.
+/// Creates a new file that only this user can read.
 fn create(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
 }

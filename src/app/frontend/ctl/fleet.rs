@@ -1,4 +1,8 @@
-//! `warren ctl --peer` and `--all`: the same commands for other nodes, through the one on this machine.
+//! Directs a command of `warren ctl` to the local node, to one remote node (`--peer`), or to a fleet
+//! (`--all`).
+//!
+//! A remote node is reached through a channel that the local node opens to its control service. The local
+//! node also supplies the list of the fleet's nodes.
 
 use std::{
     collections::VecDeque,
@@ -33,28 +37,29 @@ use crate::{
     engine::{api::Command, settings::Service},
 };
 
-/// Runs a node with the user's identity and contacts until the command ends, and returns the client's end of a control
-/// connection with it. With `true`, it stays off the network.
+/// A function that starts a temporary node with the user's identity and contacts, and returns a control
+/// connection to it. If the argument is `true`, the node stays off the network.
 pub(crate) type StartUsers = fn(bool) -> Result<UnixStream, String>;
 
-/// The nodes that a command is for.
+/// The node or nodes that a command addresses.
 #[derive(Clone)]
 pub(super) struct Addressee {
     control: Option<String>,
     peer: Option<String>,
     is_all: bool,
+    /// The value of `--timeout`.
     time: Option<Duration>,
     start: StartUsers,
 }
 
-/// What a command needs of the node on this machine.
+/// The requirement that a command has of the local node. It decides whether a temporary node is enough.
 #[derive(Clone, Copy)]
 pub(super) enum Need<'a> {
-    /// That it runs, and stays.
+    /// A node that keeps running after the command.
     Running,
-    /// Only what it has stored.
+    /// Only the node's stored state.
     Files,
-    /// A connection to this peer. If that is a contact, any node of this user finds it.
+    /// A connection to this peer. If the peer is a contact, a temporary node can find it.
     Contact(&'a str),
 }
 
@@ -83,17 +88,18 @@ impl Addressee {
         features::FLEET.is_built && self.is_all
     }
 
-    /// Whether it is the node on this machine.
+    /// Whether `--peer` was not given.
     pub(super) fn is_local(&self) -> bool {
         self.peer.is_none()
     }
 
-    /// Connects with the one node that is meant.
+    /// Connects to the addressed node. Fails with `--all`, or if no local node is running.
     pub(super) fn connect(&self) -> Result<ControlClient, CtlError> {
         self.connect_for(Need::Running).map(|(client, _)| client)
     }
 
-    /// The same, with a node of this process if none runs and such a one will do. Also returns whether it is that.
+    /// Like [`Self::connect`], but starts a temporary node if none is running and that satisfies `need`. Also
+    /// returns whether the commands go to a temporary node.
     pub(super) fn connect_for(&self, need: Need<'_>) -> Result<(ControlClient, bool), CtlError> {
         if self.is_all() && self.peer.is_none() {
             return Err(CtlError::Usage("this command is for one node; use --peer instead of --all".into()));
@@ -130,7 +136,8 @@ impl Addressee {
         if matches!(command, Command::Quit) {
             return Err(CtlError::Usage("--all quit would leave no node to ask; use --peer".into()));
         }
-        // Any member of a room can pretend to obey, and other commands have arguments, such as an invitation.
+        // Only commands without arguments may fall back to the members of a room: any member can pretend to
+        // obey, and would then learn an argument such as an invitation.
         let or_members = matches!(
             command,
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
@@ -167,8 +174,8 @@ impl Addressee {
     }
 }
 
-/// Asks some nodes at a time, each on a thread, and prints what `show` makes of each node, its name and its answer. Fails with the
-/// names of those that gave none within `time`.
+/// Runs `ask` for each node, on a limited number of threads, and prints the answers in order. Fails with the
+/// names of the nodes that refused, or did not answer within `time`.
 pub(super) fn ask_each<T: Send + 'static>(
     nodes: &[JsonValue],
     time: Duration,
@@ -210,4 +217,5 @@ pub(super) fn ask_each<T: Send + 'static>(
     }
 }
 
+/// A function that formats a node's answer, given the node's entry in the fleet and its name.
 type Show<'a, T> = &'a dyn Fn(&JsonValue, &str, &Result<T, CtlError>) -> String;

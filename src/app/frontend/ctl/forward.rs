@@ -1,4 +1,7 @@
-//! `warren forward` and `warren ssh`.
+//! Implements `warren forward` and `warren ssh`, which reach a port of a peer through the local node.
+//!
+//! `forward` passes the node either a listening socket or, with `--stdio`, a socket for one connection. `ssh`
+//! runs OpenSSH with `warren forward --stdio` as its `ProxyCommand`.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -45,7 +48,8 @@ use crate::{
     },
 };
 
-/// Forwards a port until it is interrupted, or standard input and output until the peer closes.
+/// Forwards a local port until interrupted. With `--stdio`, forwards standard input and output until the
+/// connection closes.
 pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlError> {
     let usage = || {
         CtlError::Usage(format!("'{}' is not like '2222 PEER:22' or '--stdio PEER:22'", args.ports.join(" ")))
@@ -63,7 +67,8 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     if args.stdio {
         return join_stdio(client, &Upgrade::Open(peer, Service::Port(port)));
     }
-    // This process holds the port, so that it stays bound while no node runs. If it may not bind it, perhaps the node may.
+    // Bind the port here, so that it stays bound while the node restarts. If this process may not bind it,
+    // the node tries instead.
     let mut sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
     let upgrade = Upgrade::Forward(peer, Service::Port(port), listen);
     let answer = match client.upgrade_with(&upgrade, &sockets) {
@@ -78,7 +83,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     let id = answer.value.text("peerId");
     let listen = answer.value.text("listen");
     print_progress(&if args.json { answer.line } else { format!("forwarding {listen} to {port} at {id}") })?;
-    // A nickname may mean another peer after a restart.
+    // Reconnect by peer ID, since a nickname may mean another peer after a restart.
     let upgrade =
         Upgrade::Forward(id.parse()?, Service::Port(port), listen.parse().map_err(CtlError::Usage)?);
     loop {
@@ -87,7 +92,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
             Ok(None) => return Ok(()),
             Err(e) if is_own => return Err(e),
             Err(_) => {
-                // A node of this command would take the key from the one that restarts.
+                // Start no temporary node, which would lock the key of the node that is restarting.
                 let mut attempt = || {
                     let mut client = find(&|_| Err(String::new()))?.0;
                     client.upgrade_with(&upgrade, &sockets).map(|_| client)
@@ -98,7 +103,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     }
 }
 
-/// The node has ended: repeats an attempt until it succeeds with the next one, or the command is stopped.
+/// Repeats `attempt` after the node has stopped, until it succeeds. Returns `None` once `is_stopped` is true.
 pub(super) fn find_again(
     attempt: &mut dyn FnMut() -> Result<ControlClient, CtlError>,
     is_stopped: &dyn Fn() -> bool,
@@ -122,7 +127,8 @@ pub(super) fn find_again(
     None
 }
 
-/// The command line of an `ssh` that reaches the peer through `warren forward --stdio`. No port is open to other users.
+/// Returns the command line for an `ssh` that reaches the peer through `warren forward --stdio`. This opens
+/// no local port that other users could connect to.
 pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let mut words = args.peer;
     let mut at = 0;
@@ -156,7 +162,8 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
             }
         },
     };
-    // ssh and its proxy name the host in their errors. Any peer can take a nickname, and ssh refuses some characters.
+    // ssh and its proxy show the host in their errors, so prefer a contact's name to the peer ID. A nickname
+    // is unsafe, since any peer can take it, and ssh rejects some characters.
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     let host = if is_contact && is_plain && !name.starts_with('-') { name } else { &peer };
     let program = crate::base::files::own_program();
@@ -177,7 +184,8 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     Ok([vec!["ssh".into(), proxy, format!("-oHostKeyAlias={peer}")], words].concat())
 }
 
-/// The node that runs, or else one with this user's identity: rights belong to a peer ID. Also returns whether it is that.
+/// Connects to the running node, or else starts a temporary one with this user's identity, since permissions
+/// belong to a peer ID. `words` are bootstrap addresses. Also returns whether the node is temporary.
 pub(super) fn node(
     control: Option<String>,
     words: &[String],
@@ -188,7 +196,7 @@ pub(super) fn node(
         own.bootstrap.push(address(word.clone())?);
     }
     let (mut client, is_own) = open(control, own, start)?;
-    // Another command may have started it, with other addresses.
+    // Another command may have started the shared node, with other addresses.
     for word in words.iter().filter(|_| is_own) {
         // It may be dialling that one already.
         let _ = client.ask(&Object::command("connect").text("addr", word));
@@ -196,11 +204,12 @@ pub(super) fn node(
     Ok((client, is_own))
 }
 
+/// Opens a channel, and copies between it and standard input and output until both directions have closed.
 fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError> {
     let (ours, theirs) = UnixStream::pair().map_err(CtlError::Broken)?;
     client.patience = limits::TUNNEL_ANSWER;
     let is_taken = client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
-    // With a node of 0.2, the control connection is the channel, and nothing tells how it has ended.
+    // A node of 0.2 uses the control connection as the channel, and cannot report how the channel ended.
     let (mut channel, client) = match is_taken {
         true => (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client)),
         false => (client.into_stream()?, None),
@@ -210,14 +219,15 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         let mut input = BufReader::with_capacity(TUNNEL_READ_BYTES, io::stdin());
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
-    // Nobody waits for the result after a failure of the other direction.
+    // If the download fails, nobody waits for this thread.
     let uploaded = on_thread::begin(upload).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
-        // The node says why.
+        // The node reports the reason below.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
         copied => copied.map_err(CtlError::Stdio)?,
     }
-    // The reader has its end now, and the peer may still read. poll(2) reports when both directions have ended.
+    // Close the output so that its reader sees the end, while the peer may still be reading. poll(2) returns
+    // when both directions have closed.
     stdio::discard_output().map_err(CtlError::Stdio)?;
     while rustix::event::poll(&mut [PollFd::new(channel.get_ref(), PollFlags::empty())], None)
         == Err(Errno::INTR)
@@ -233,7 +243,8 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     }
 }
 
-/// `io::copy` would bring `splice` and `sendfile` into the binary, and leave lines without an end in a buffer.
+/// Copies until the end of the input. `io::copy` would link `splice` and `sendfile` into the binary, and
+/// leave incomplete lines in a buffer.
 fn copy(from: &mut dyn BufRead, to: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
     loop {
         let bytes = from.fill_buf()?;
@@ -246,7 +257,7 @@ fn copy(from: &mut dyn BufRead, to: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> 
     }
 }
 
-/// One word for the shell that runs a `ProxyCommand`, in which ssh expands `%`.
+/// Quotes a word for the shell that runs a `ProxyCommand`, and escapes `%`, which ssh would expand.
 fn quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''").replace('%', "%%"))
 }

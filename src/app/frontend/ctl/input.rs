@@ -1,4 +1,4 @@
-//! Standard input: each line is a message.
+//! Reads messages from standard input, one per line, for `warren pub` and `warren send`.
 
 use std::{fs::File, io, ops::Range, os::fd::AsFd, time::Instant};
 
@@ -14,27 +14,28 @@ use crate::{
     engine::limits::LARGE_BYTES,
 };
 
-/// The lines that are not empty. A line costs no allocation and no system call.
+/// A reader for the non-empty lines of standard input. It needs no allocation or system call per line.
 pub(super) struct InputLines {
     input: File,
     splitter: Splitter,
     /// The number of the last line that was found, counted from 1.
     number: usize,
-    /// Bytes of the longest message.
+    /// Maximum size of a message, in bytes.
     most: usize,
-    /// What was found and not yet returned: the place of a line, or none if it is too long.
+    /// The line that was found but not yet returned: its range in the splitter, or `None` if it is too long.
     ahead: Option<io::Result<Option<Range<usize>>>>,
-    /// The last line without its escapes.
+    /// The last line, with its escape sequences decoded.
     unescaped: Vec<u8>,
 }
 
-/// Standard input without the buffer of the standard library.
+/// Returns standard input as a file, which bypasses the buffer of the standard library.
 pub(super) fn standard() -> io::Result<File> {
     io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
 impl InputLines {
-    /// `is_data`: the lines go under a subject. `is_escaped`: they are as `warren sub --escape` prints them.
+    /// Creates a reader. `is_data` means that the lines are payloads for a subject instead of chat texts, and
+    /// `is_escaped` that they have the format of `warren sub --escape`.
     pub(super) fn new(is_data: bool, is_escaped: bool) -> Result<Self, CtlError> {
         let most = if is_data { LARGE_BYTES } else { TEXT_BYTES };
         let mut splitter = Splitter::new(most);
@@ -44,8 +45,8 @@ impl InputLines {
         Ok(InputLines { input, splitter, number: 0, most, ahead: None, unescaped: Vec::new() })
     }
 
-    /// Waits for the next message, and returns it with the number of its line; `None` at the end. It is UTF-8, unless it is data
-    /// and was escaped.
+    /// Waits for the next message, and returns its line number and bytes, or `None` at the end of the input.
+    /// The bytes are UTF-8, except for escaped data.
     pub(super) fn next(&mut self) -> Option<Result<(usize, &[u8]), CtlError>> {
         self.look_ahead(None);
         let place = match self.ahead.take()? {
@@ -73,13 +74,13 @@ impl InputLines {
         }
     }
 
-    /// Whether [`next`](Self::next) has a whole line, or an error, without waiting for the writer.
+    /// Whether [`next`](Self::next) can return a line or an error without blocking.
     pub(super) fn is_ready(&mut self) -> bool {
         self.look_ahead(Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))
     }
 
-    /// Reads what is there, until nothing comes for a moment. Returns the number of lines, and whether there are more: some
-    /// inputs never end.
+    /// Counts the remaining lines, until the input ends or pauses. Also returns whether counting was cut
+    /// short, since some inputs never end.
     pub(super) fn count_rest(&mut self) -> (usize, bool) {
         let mut lines = 0;
         let give_up = Instant::now() + limits::PUBLISH_COUNT;
@@ -94,7 +95,7 @@ impl InputLines {
         (lines, true)
     }
 
-    /// Finds the next line, and returns whether there is one. `patience`: for each read; `None` is without end.
+    /// Finds the next line, and returns whether there is one. `patience` is the timeout of each read, if any.
     fn look_ahead(&mut self, patience: Option<&Timespec>) -> bool {
         while self.ahead.is_none() {
             if let Some(line) = self.splitter.next() {
@@ -111,7 +112,7 @@ impl InputLines {
         true
     }
 
-    /// Returns `false` at the end, and if nothing comes in time.
+    /// Reads more input. Returns `false` at the end of the input or on a timeout.
     fn read(&mut self, patience: Option<&Timespec>) -> io::Result<bool> {
         let mut fds = [PollFd::new(&self.input, PollFlags::IN)];
         if self.splitter.has_ended() || rustix::event::poll(&mut fds, patience) == Ok(0) {

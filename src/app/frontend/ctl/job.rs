@@ -1,4 +1,4 @@
-//! A command line of `warren ctl`.
+//! A parsed command line of `warren ctl`, which `orders` passes to the implementation of the command.
 
 use super::{CtlError, client::ReceivedLine, fleet::Addressee, is_terminal, print, print_json, print_notes};
 use crate::{
@@ -13,8 +13,9 @@ use crate::{
     engine::api::Refusal,
 };
 
-/// A command line of `warren ctl`.
+/// A command with its arguments, its target node and its output format.
 pub(super) struct Job<'a> {
+    /// The command's entry in the table of `commands`.
     pub(super) row: &'static Row,
     pub(super) values: &'a Values,
     pub(super) node: Addressee,
@@ -22,7 +23,7 @@ pub(super) struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// What was given for an argument.
+    /// Returns the values given for the argument or option `name`.
     pub(super) fn words(&self, name: &str) -> Vec<&str> {
         self.row.words(self.values, name)
     }
@@ -31,15 +32,17 @@ impl Job<'_> {
         !self.words(name).is_empty()
     }
 
-    /// The arguments as the command of this `cmd`: checked, and in JSON.
+    /// Validates the arguments as those of the node's command `name`. Returns the parsed command and its
+    /// JSON.
     pub(super) fn order(&self, name: &str) -> Result<(Order, Object), CtlError> {
         let call = self.row.call(name, self.values).map_err(usage)?;
         let order = commands::named(name).and_then(|row| Asked::new(row, &call).order());
         Ok((order.map_err(usage)?, call))
     }
 
+    /// Prints the node's answer, as JSON or as text.
     pub(super) fn show(&self, asked: &Asked, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
-        // A recovery code is a wrong argument, although only the node can tell.
+        // A misplaced recovery code is a usage error, although only the node can detect it.
         if let Err(CtlError::Refused(refusal)) = &answer
             && refusal.why == Refusal::RecoveryCode.to_string()
         {
@@ -49,7 +52,7 @@ impl Job<'_> {
             return print_json(answer);
         }
         let answer = answer?.value;
-        // With --peer, another machine has written it.
+        // Escape each line, since with --peer the text comes from another machine.
         asked.in_shell(&answer, is_terminal()).split('\n').try_for_each(|line| print(&one_line(line)))?;
         print_notes(&answer);
         Ok(())

@@ -1,4 +1,7 @@
-//! Large values for `warren pub` and `warren sub`, which go through the control socket in parts.
+//! Transfers large payloads over the control socket, in parts, for `warren pub` and `warren sub`.
+//!
+//! A payload that does not fit into one message is sent with `send_large` and `append`. A subscriber gets a
+//! `large` event with a reference, and fetches the bytes with `read`.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -19,7 +22,7 @@ use crate::{
     engine::{api::limits::PART_BYTES, blobs::limits::BODY_PATIENCE_MOST},
 };
 
-/// Returns the node's answer to the last part.
+/// Sends a large payload, and returns the node's answer to the last part.
 pub(super) fn send(
     client: &mut ControlClient,
     room: &Room,
@@ -30,13 +33,13 @@ pub(super) fn send(
     let begin = Object::command("send_large").show("room", room).show("subject", &data.subject);
     let begin = begin.flag_if("queue", is_queued).flag_if("impatient", is_impatient);
     let mut answer = client.ask(&begin.flag("retain", data.is_retained).number("size", data.bytes.len()));
-    // The node is of 0.2, or was built without large values.
+    // The node is version 0.2, or was built without large payloads.
     if matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("bad_command")) {
         let why =
             "this node takes at most 16384 bytes in a message; restart it with a newer or a full warren";
         return Err(CtlError::Failed(why.into()));
     }
-    // The node may wait for room in its budget, and later for a member to take the value.
+    // The node may wait for space in its budget, and later for a member to fetch the payload.
     client.patience = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     for part in data.bytes.chunks(PART_BYTES) {
         answer?;
@@ -45,7 +48,8 @@ pub(super) fn send(
     answer
 }
 
-/// The command for a file, with a path that the node finds from its own directory.
+/// Returns the `attach` or `save` command with an absolute path, since the node has another working
+/// directory. Also extends the client's time limit.
 pub(super) fn for_node(
     chore: &crate::engine::api::Chore,
     client: &mut ControlClient,
@@ -64,23 +68,24 @@ pub(super) fn for_node(
     Ok(call.maybe("room", room.as_ref()).text("path", &os_text::encode(whole)))
 }
 
-/// The events that were in the socket when a value had its turn. The node holds later ones back until that is read.
+/// Events that were already in the socket when the client began to fetch a payload. The node holds back later
+/// events until the payload has been read.
 #[derive(Default)]
 pub(super) struct Backlog {
     lines: VecDeque<String>,
 }
 
-/// How the reading of a value ends.
+/// The result of fetching a large payload.
 pub(super) enum Fetched {
     Whole(Vec<u8>),
-    /// With the reason.
+    /// The node cannot provide the payload, for this reason.
     Lost(String),
-    /// By a signal, the deadline, or the end of the output.
+    /// A signal arrived, the deadline passed, or the output was closed.
     Interrupted,
 }
 
 impl Backlog {
-    /// The next event, from here or else from the node.
+    /// Returns the next event, from the backlog or else from the node.
     pub(super) fn next(
         &mut self,
         client: &mut ControlClient,
@@ -91,7 +96,7 @@ impl Backlog {
         Ok(json::read(&line).filter(|_| !is_due).map(|value| ReceivedLine { line, value }))
     }
 
-    /// Reads the value of an event `large`. While its parts keep coming, the deadline waits.
+    /// Fetches the payload of a `large` event. The deadline is extended as long as parts keep arriving.
     pub(super) fn fetch(
         &mut self,
         client: &mut ControlClient,

@@ -1,4 +1,4 @@
-//! `warren msg`.
+//! Implements `warren msg`, which sends a direct message to one peer or person.
 
 use std::{fs::File, os::fd::AsFd, time::Instant};
 
@@ -16,7 +16,7 @@ use crate::{
     engine::tunnels::limits,
 };
 
-/// Sends a message, and prints its state; with `--wait` also the next one.
+/// Sends a message, and prints its state. With `--wait`, also waits until it is held or delivered.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let json = job.is_json;
     let peer = job.words("peer").concat();
@@ -28,7 +28,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
         print_progress(if json { &received.line } else { received.value.text("state") })
     };
     let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
-    // The node of this process ends with it.
+    // A temporary node stops with this command, so always wait for the delivery in that case.
     let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK));
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
@@ -42,7 +42,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     // A closed output must not end the wait.
     let never_closed = File::open("/dev/null").map_err(CtlError::Stdio)?;
     while let Some(next) = client.next_event(never_closed.as_fd(), deadline)? {
-        // A person has it when one device does.
+        // A message to a person has a copy for each device, and counts as received when one of them is.
         let mut all = sent.value.list("copies").iter().chain([&sent.value]);
         let is_it = all.any(|one| one.text("messageId") == next.value.text("messageId"));
         if is_it && matches!(next.value.text("state"), "held" | "delivered") {

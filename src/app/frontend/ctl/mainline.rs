@@ -1,4 +1,6 @@
-//! Asks the user of a shell whether the node may use the mainline DHT.
+//! Asks the user whether the node may use BitTorrent's mainline DHT to find peers in other networks.
+//!
+//! Commands such as `invite`, `join`, `pair` and `up` ask when they need it. The node stores the answer.
 
 use std::io::{self, IsTerminal};
 
@@ -11,18 +13,18 @@ use crate::{
     base::{features, standard_streams::write},
 };
 
-/// Asks at a terminal, unless the user has answered before, and has the node remember the answer. Returns whether the
-/// DHT is on.
+/// Asks the question at a terminal, unless the user has answered before. Returns whether the DHT is on.
 ///
-/// `why`: a sentence on what it is needed for, which names "BitTorrent's DHT". `is_due`: the field that the node's
-/// answer to `mainline` must have for the question to be asked: `unasked` always, `localOnly` before an invitation.
+/// `why` is a sentence that explains the need, and names "BitTorrent's DHT". `is_due` is a field that the
+/// node's answer to `mainline` must have for the question to be asked: `unasked` for no further condition,
+/// `localOnly` before an invitation, or an empty name to never ask.
 pub(super) fn offer(client: &mut ControlClient, why: &str, is_due: &str) -> Result<bool, CtlError> {
     if !features::MAINLINE.is_built {
         return Ok(false);
     }
     let command = Object::command("mainline");
     let state = match client.ask(&command) {
-        // The node is of 0.2, or of a smaller build.
+        // The node is version 0.2, or a smaller build.
         Err(CtlError::Refused(_)) => return Ok(false),
         state => state?.value,
     };

@@ -1,5 +1,7 @@
-//! `warren ctl`: gives a command of the table to a node, and prints the answer. Here are also the few commands that
-//! are more than one question and its answer.
+//! Runs a command of `warren ctl`.
+//!
+//! Most commands are described by the table in `commands`, and need one request and one answer. This module
+//! handles those, and implements or dispatches the few that need more.
 
 use std::{
     io::{self, IsTerminal},
@@ -39,12 +41,12 @@ use crate::{
     engine::api::Command,
 };
 
-/// Runs the command of this name.
+/// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
 pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers) -> Result<(), CtlError> {
     let row =
         commands::of_shell(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
     let values = match &values[..] {
-        // Its field in JSON is a peer ID.
+        // The JSON command accepts only a peer ID, so resolve a name first.
         [(at, peer)] if name == "disconnect" => {
             &vec![(*at, peer_id(peer, &Addressee::new(options, start)?, options)?)]
         }
@@ -82,7 +84,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
     if let Command::History { .. } = command {
         call = call.flag("exact", true);
     }
-    // To list an inbox marks its messages as read.
+    // `--all` is refused for `inbox`, since listing an inbox marks its messages as read.
     if job.node.is_all() && name != "inbox" {
         return job.node.ask_all(&command, &call, &asked, job.is_json);
     }
@@ -120,7 +122,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
     Ok(())
 }
 
-/// Returns the peer ID that a word means at the node which gets the command.
+/// Resolves a name to a peer ID at the node that gets the command.
 fn peer_id(word: &str, node: &Addressee, options: &Ctl) -> Result<String, CtlError> {
     if !matches!(word.parse(), Ok(PeerName::Word(_))) {
         return Ok(word.into());
@@ -135,15 +137,15 @@ fn peer_id(word: &str, node: &Addressee, options: &Ctl) -> Result<String, CtlErr
     }
 }
 
-/// For `status` and `overview`, puts the verdict before the error that says how to start a node. Standard output stays
-/// empty, as scripts expect.
+/// Prints "not running" for `status` and `overview`, before the error that explains how to start a node.
+/// Standard output stays empty, as scripts expect.
 fn report_not_running(job: &Job<'_>, error: &CtlError) {
     if job.row.name == "status" && error.is_not_running() && job.node.is_local() && !job.is_json {
         write_error("not running\n".into());
     }
 }
 
-/// Does what a command needs of the node beforehand, and returns the call for that node.
+/// Does the preparations that some commands need, and returns the JSON to send.
 fn prepare(
     name: &str,
     command: &Command,
@@ -154,7 +156,8 @@ fn prepare(
         Command::Join(room) => client.warn_of(room),
         Command::Devices(_) => client.line_bytes = client.line_bytes.max(limits::DEVICES_LINE_BYTES),
         Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
-        // A node of 0.2 does not read an invitation that a mail program has wrapped.
+        // Send the invitation in canonical form: a node of 0.2 cannot parse one that a mail program has
+        // wrapped.
         Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
         Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
         Command::Chore(chore) if features::HAS_LARGE => call = super::large::for_node(chore, client)?,
@@ -163,13 +166,14 @@ fn prepare(
     Ok(call)
 }
 
-/// Asks a user at a terminal before messages are deleted of which the node has the only copy.
+/// Asks for confirmation at a terminal if leaving would delete messages of which the node has the only copy.
 fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlError> {
     if !is_terminal() || !io::stdin().is_terminal() {
         return Ok(());
     }
     let mut count = 0;
-    // A node without an outbox refuses the second command. A line with an ID is in the history, too.
+    // A node without an outbox refuses the second command. Skip messages with an ID, since the history counts
+    // them too.
     for (command, list, each) in [("status", "histories", 0), ("outbox", "lines", 1)] {
         let Ok(listed) = client.ask(&Object::command(command)) else { continue };
         let items = listed
@@ -192,7 +196,7 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
     }
 }
 
-/// Offers to turn on the DHT that an invitation needs. A program that wants JSON gets no question.
+/// Offers to turn on the DHT that an invitation needs. With `--json`, no question is asked.
 fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlError> {
     if !mainline::offer(client, TO_JOIN, if is_json { "" } else { "unasked" })? {
         print_error(
@@ -203,8 +207,8 @@ fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlEr
     Ok(())
 }
 
-/// Refuses a join after which the node knows that the room does not admit it. A warning about the room also comes behind the
-/// answer to the join, and before this one.
+/// Turns a successful join into a refusal if the node reports that the room does not admit it. Asking for the
+/// status also prints any warning about the room, which arrives after the answer to the join.
 fn check_open(
     client: &mut ControlClient,
     joined: ReceivedLine,
@@ -228,7 +232,8 @@ fn check_open(
     Err(CtlError::Refused(RefusedCommand { why, line }))
 }
 
-/// One process and one connection for what a page shows every few seconds.
+/// Prints `status`, `rooms`, `peers` and `nat`. A web page that shows them every few seconds then needs only
+/// one process and one connection.
 fn overview(job: &Job<'_>) -> Result<(), CtlError> {
     let mut client = job.node.connect().inspect_err(|e| report_not_running(job, e))?;
     for name in ["status", "rooms", "peers", "nat"] {
@@ -241,7 +246,7 @@ fn overview(job: &Job<'_>) -> Result<(), CtlError> {
     Ok(())
 }
 
-/// Sends the given words, or each non-empty line of standard input, each after the node has accepted the last one.
+/// Sends the given words, or else each non-empty line of standard input, one message at a time.
 fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let room: Option<Room> = job.words("room").pop().map(Room::read).transpose()?;
     let mut client = job.node.connect()?;
@@ -269,7 +274,7 @@ fn send(job: &Job<'_>) -> Result<(), CtlError> {
     Ok(())
 }
 
-/// Prints received messages until the node ends or the output is closed.
+/// Prints received messages until the node stops or the output is closed.
 fn listen(job: &Job<'_>) -> Result<(), CtlError> {
     let mut rooms: Vec<Room> = Vec::new();
     for room in job.words("room") {
@@ -295,7 +300,7 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
         let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
         match value.text("event") {
             "said" if !has_own => {}
-            // `warren history` lists it.
+            // Skip messages recovered from the history, which `warren history` lists.
             "message" if value.has("history") => {}
             "message" | "said" if is_wanted => match (json, has_names || is_terminal) {
                 (true, _) => print(&line)?,

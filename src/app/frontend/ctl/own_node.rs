@@ -1,4 +1,7 @@
-//! The node that a command starts for itself if none runs.
+//! Connects to a running node, or else has a temporary node started for the command.
+//!
+//! The caller supplies the function that starts the node (see `program::clients`), so the clients do not
+//! depend on how a node is run.
 
 use std::os::unix::net::UnixStream;
 
@@ -7,20 +10,21 @@ use libp2p::Multiaddr;
 use super::{CtlError, client::ControlClient, existing_sockets};
 use crate::app::frontend::json::Object;
 
-/// The node that a command needs if none runs.
+/// The settings of the temporary node that a command starts if none is running.
 #[derive(Debug)]
 pub struct OwnNode {
     pub bootstrap: Vec<Multiaddr>,
-    /// Its key file; otherwise it has a temporary key.
+    /// The path of the key file. Without it or `is_user`, the node gets a temporary key.
     pub identity: Option<String>,
-    /// It has the key in the user's state directory instead.
+    /// Whether the node uses the key in the user's state directory.
     pub is_user: bool,
 }
 
-/// Starts a node, and returns the client's end of a control connection with it.
+/// A function that starts a node, and returns a control connection to it.
 pub(super) type Start<'a> = &'a dyn Fn(OwnNode) -> Result<UnixStream, String>;
 
-/// A connection with the node that runs, or else with one of this process, and whether it is that.
+/// Connects to the running node, or else starts a temporary one. With `own.identity` it always starts one.
+/// Also returns whether the node is temporary.
 pub(super) fn open(
     control: Option<String>,
     own: OwnNode,
@@ -37,7 +41,7 @@ pub(super) fn open(
                     return Ok((client, false));
                 }
                 Err(e) if is_named => return Err(e),
-                // A dead node left it.
+                // A dead node left this socket behind.
                 Err(_) => {}
             }
         }

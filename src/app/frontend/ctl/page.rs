@@ -1,4 +1,4 @@
-//! `warren page`.
+//! Implements `warren page`, which prints an HTML file with which a browser joins a room of this node.
 
 use libp2p::Multiaddr;
 
@@ -15,10 +15,11 @@ use crate::{
     net::scope,
 };
 
+/// The warning for a page whose addresses are not reachable from other networks.
 const LOCAL_ONLY: &str = "this file works only in this network: the node knows of no open port and no public relay, and a \
                           browser cannot use the mainline DHT; for a friend elsewhere, give the node --relay, or forward its UDP port";
 
-/// Prints the client for browsers, with the node's addresses and an invitation.
+/// Prints the browser client, configured with the node's addresses and an invitation.
 pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let room = args.room.as_deref().map(crate::base::model::Room::read).transpose()?;
     let page = PeerPage::load().map_err(CtlError::Failed)?;
@@ -46,12 +47,14 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let answer = invitation(&mut client, room, role, None, Default::default())?.value;
     print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())?;
     super::show_code_if_new(&mut client, role, &answer)?;
-    // The output is usually a file, perhaps on a stick that is pulled next.
+    // The output is usually a file, perhaps on a USB stick that is unplugged next.
     durable::sync(std::io::stdout()).map_err(CtlError::Stdio)
 }
 
-/// Whether an address for browsers shows a way to the node `peer` from another network. A UDP port that only STUN has seen
-/// is behind a NAT, and a home router lets nobody in over IPv6, so these count only if AutoNAT has proven them.
+/// Whether a browser in another network can reach the node `peer` through the address `text`.
+///
+/// A UDP port that only STUN has seen is behind a NAT, and home routers block incoming IPv6 connections. Such
+/// addresses count only if AutoNAT has confirmed that the node is reachable (`is_proven`).
 fn leads_in(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool {
     let Ok(addr) = text.parse::<Multiaddr>() else { return false };
     let is_own_or_mapped = text

@@ -1,4 +1,7 @@
-//! `warren pair`: opens a pairing at a node, and waits for its outcome.
+//! The client side of `warren pair`: opens a pairing at a node, and waits for its outcome.
+//!
+//! In a pairing, one machine shows a short code and the user types it on the other. The node is either
+//! running already, or was started by `program::pairing` in this process.
 
 use std::{
     io::{self, IsTerminal},
@@ -28,17 +31,17 @@ use crate::{
     engine::api::directions::bootstrap_option,
 };
 
-/// Pairs the node that runs on this machine. Returns `false` if there is none, and the arguments are valid.
+/// Pairs the running local node. Returns `false` if the arguments are valid but no node is running.
 pub(crate) fn pair_running_node(args: &Pair) -> Result<bool, CtlError> {
     call(args)?;
     limit_first_answer(seconds("wait", args.wait.as_deref())?);
-    // The node of this command makes a new state directory.
+    // No node can be running with a missing state directory. This command's node will create it.
     if args.state_dir.as_ref().is_some_and(|dir| !os_text::decode(dir).exists()) {
         return Ok(false);
     }
     for path in existing_sockets(args.control.clone())? {
         let mut client = match ControlClient::connect(path) {
-            // A dead node left it.
+            // A dead node left this socket behind.
             Err(CtlError::NoNode { .. }) if args.control.is_none() => continue,
             client => client?,
         };
@@ -50,15 +53,17 @@ pub(crate) fn pair_running_node(args: &Pair) -> Result<bool, CtlError> {
     Ok(false)
 }
 
-/// Pairs the node of this process. Returns whether that has to stay on.
+/// Pairs the node in this process. Returns whether the node should keep running afterwards.
 pub(crate) fn pair_own_node(stream: UnixStream, args: &Pair) -> Result<bool, CtlError> {
     pair(ControlClient::new(stream), args, true)
 }
 
+/// Validates the arguments, and returns the `pair` command.
 fn call(args: &Pair) -> Result<Object, CtlError> {
     commands::pairing::call(args).map(|(call, _)| call).map_err(|bad| CtlError::Usage(bad.message))
 }
 
+/// Runs a pairing. Returns whether the node is this process's own (`is_own`) and should keep running.
 fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, CtlError> {
     let has_mainline = choose_mainline(&mut client, args)?;
     super::check_names(&mut client, args.r#as.as_ref())?;
@@ -110,7 +115,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
             None => return Err(CtlError::Failed("the output was closed, so the pairing has ended".into())),
         }
     };
-    // Not earlier, or the user might read it out in place of the pairing code.
+    // Show the recovery code only now, or the user might read it out instead of the pairing code.
     if let Some(room) = founded {
         super::recovery::show_first_code(&mut client, room)?;
     }
@@ -136,7 +141,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     print(&note_of_staying(args)).map(|()| true)
 }
 
-/// Returns the note that this command goes on as the node, and how to start that node next time.
+/// Returns the note that this command keeps running as the node, and how to start that node next time.
 fn note_of_staying(args: &Pair) -> String {
     let mut note = String::from("this command stays on as the node until Ctrl-C; next time: warren run");
     for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
@@ -147,7 +152,8 @@ fn note_of_staying(args: &Pair) -> String {
     note
 }
 
-/// The command goes to standard output, since standard error hides codes. Scripts read the code from the first line.
+/// Prints the code, and the command for the other machine. Both go to standard output, since codes are
+/// redacted on standard error. Scripts read the code from the first line.
 fn show_code(code: &str, options: &[String], seconds: f64) -> Result<(), CtlError> {
     let mut command = commands::pairing::command_line(code, options.iter().map(String::as_str));
     if super::is_terminal() {
@@ -158,8 +164,8 @@ fn show_code(code: &str, options: &[String], seconds: f64) -> Result<(), CtlErro
     ))
 }
 
-/// The options that the other machine needs: this command's `--bootstrap` addresses, which a running node dials without
-/// listing them, and then the options that the node reports.
+/// Returns the options that the other machine needs: this command's `--bootstrap` addresses, which a running
+/// node dials without listing them, and then the options that the node reports.
 fn options(args: &Pair, of_node: Vec<String>) -> Vec<String> {
     let given = args.bootstrap.iter().filter_map(|word| bootstrap_option(&address(word.clone()).ok()?));
     let mut options = Vec::new();
@@ -171,8 +177,8 @@ fn options(args: &Pair, of_node: Vec<String>) -> Vec<String> {
     options
 }
 
-/// A node up to 0.5 does not report the options in its answer to `pair`, so its status has to do.
-/// `on_event` gets the events that arrive meanwhile.
+/// Derives the options from the node's status, since a node up to 0.5 does not report them in its answer to
+/// `pair`. `on_event` gets the events that arrive meanwhile.
 fn options_of_older_node(
     client: &mut ControlClient,
     has_mainline: bool,
@@ -182,14 +188,16 @@ fn options_of_older_node(
     Ok(relay_option(&status).or_else(|| has_mainline.then(|| "--mainline".into())).into_iter().collect())
 }
 
-/// The `--bootstrap` option for a named host at which other homes can meet this node.
+/// Returns the `--bootstrap` option for a configured host through which other networks can reach this node.
 fn relay_option(status: &JsonValue) -> Option<String> {
     let hosts = status.list("named").iter().filter(|host| host.text("state") != "down");
     hosts.rev().find_map(|host| bootstrap_option(&host.text("addr").parse().ok()?))
 }
 
-/// Returns whether the DHT is on. The answer to the question is remembered, and so is `--mainline`, since later commands
-/// have to find the contact again. `--mainline-node` is not: those would use the public hosts instead.
+/// Decides whether to use the mainline DHT, and returns whether it is on.
+///
+/// The node stores the user's answer or `--mainline`, since later commands have to find the contact again.
+/// `--mainline-node` does not turn the DHT on permanently, since later commands would use the public hosts.
 fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlError> {
     let command = Object::command("mainline");
     if !args.mainline_node.is_empty() {

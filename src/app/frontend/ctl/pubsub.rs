@@ -1,4 +1,8 @@
-//! `warren pub`, and what it shares with `warren sub`: both use a running node, or else one in this process.
+//! Implements `warren pub`, and has the argument parsing that it shares with `warren sub` and other commands.
+//!
+//! `pub` uses the running node, or else starts a temporary one. Lines of standard input are sent in batches
+//! with `send_lines`, several at a time while the node keeps up. A line that cannot be batched, or that has
+//! to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed.
 
 use std::{
     collections::VecDeque,
@@ -48,7 +52,8 @@ use crate::{
 /// Sends the given text, or each line of standard input.
 ///
 /// # Errors
-/// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
+/// Fails at the first line that cannot be sent or, with `--keep-going`, at the end if there were any. Also
+/// fails if sent messages did not arrive.
 pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
     let meant = room_guard::Meant::new(args.no_public_rooms, &addrs);
@@ -120,7 +125,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         end(publisher.client);
     }
     match result {
-        // Other commands are done when nobody reads their output.
+        // Other commands ignore a closed output, but here it means that the work is incomplete.
         Err(CtlError::Stdio(e)) if e.kind() == ErrorKind::BrokenPipe => Err(CtlError::Failed(
             "the output was closed before all was sent and confirmed; read all of it, or leave out --json"
                 .into(),
@@ -129,12 +134,12 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     }
 }
 
-/// Ends the node of this process, which says goodbye. It may have ended already.
+/// Stops the temporary node, which says goodbye to its peers. It may have stopped already.
 pub(super) fn end(mut client: ControlClient) {
     let _ = client.ask(&Object::command("quit"));
 }
 
-/// Reads in the answer to `visit` whether the node queues. An older one would ignore the wish.
+/// Checks in the answer to `visit` that the node can queue messages. An older node would ignore `--queue`.
 fn check_queue(visit: &JsonValue) -> Result<(), CtlError> {
     match (visit.text("queue"), visit.text("noQueue")) {
         ("", "") => return Err(not_queued("the node is too old for --queue; restart it with this warren")),
@@ -154,34 +159,36 @@ fn not_queued(why: &str) -> CtlError {
 struct Publisher {
     client: ControlClient,
     room: Room,
-    /// What it sends is data for programs.
+    /// The subject under which data is sent. Without a subject, the messages are chat texts.
     subject: Option<Subject>,
     is_retained: bool,
     /// How long to wait for a first peer.
     wait: Duration,
     is_json: bool,
     sent: usize,
-    /// It has sent a large value, which a neighbour may take minutes to fetch.
+    /// Whether a large payload was sent, which a neighbour may take minutes to fetch.
     has_large: bool,
-    /// The node is of 0.2, and takes one line at a time.
+    /// Whether the node is version 0.2, which accepts only one line per command.
     is_older: bool,
-    /// The room did not open in time for the previous line. With `--keep-going`, the next one does not wait again.
+    /// Whether the room did not open in time for the previous line. With `--keep-going`, the next line then
+    /// does not wait again.
     was_closed: bool,
     is_queued: bool,
-    /// The node keeps the order of several commands in flight, as one of 0.3 does not.
+    /// Whether the node preserves the order of several commands in flight. A node of 0.3 does not.
     can_chain: bool,
-    /// The node is a hub whose leaves do not get the subject, and the user has not been told so yet.
+    /// Whether the node is a hub whose leaves do not receive the subject, and that has not been reported yet.
     should_explain_wait: bool,
     /// The number of lines in each command that has no answer yet.
     flights: VecDeque<usize>,
-    /// How many such commands there may be.
+    /// The current maximum number of unanswered commands.
     window: usize,
 }
 
-/// Lines that are read and not acknowledged yet, with their numbers.
+/// The lines that have been read but not yet acknowledged, with their line numbers.
 type ReadyLines = VecDeque<Result<(usize, Vec<u8>), CtlError>>;
 
 impl Publisher {
+    /// Sends each line of standard input. With `keeps_going`, a refused line is reported and skipped.
     fn send_lines(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
         let mut lines = InputLines::new(self.subject.is_some(), is_escaped)?;
         let mut ready = ReadyLines::new();
@@ -230,13 +237,13 @@ impl Publisher {
         if failed > 0 { Err(CtlError::Unsent { failed, sent: self.sent }) } else { Ok(()) }
     }
 
-    /// Gives the node as many of the lines behind those in flight as fit a command. Returns whether it has.
+    /// Sends one `send_lines` command with as many of the unsent lines as fit. Returns whether it sent one.
     fn launch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
         let subject = self.subject.as_ref().map_or("", Subject::as_str);
         let mut texts = Vec::new();
         let mut filled = 0;
         let mut json_bytes = 0;
-        // The lines of the envelopes that are full.
+        // The number of lines that fill whole envelopes. An envelope is one signed message on the network.
         let mut whole = 0;
         let flying = self.flights.iter().sum();
         for (_, line) in ready.iter().skip(flying).take(BATCH_LINES).map_while(|line| line.as_ref().ok()) {
@@ -259,7 +266,7 @@ impl Publisher {
                 _ => break,
             }
         }
-        // The others may fill an envelope with those that are read next.
+        // Hold back the lines of a partly filled envelope, which the next lines of the input may fill.
         if whole > 0 {
             texts.truncate(whole);
         }
@@ -270,7 +277,7 @@ impl Publisher {
         let command =
             Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
         let command = command.flag_if("queue", self.is_queued).flag_if("chained", flying > 0);
-        // After a refusal, `send` waits for a member.
+        // If the node refuses for lack of a receiver, `send` does the waiting.
         let command = command.flag_if("impatient", self.wait < PUBLISH_PATIENCE);
         let command = command.flag_if("brief", self.can_chain && !self.is_json);
         self.client.tell(command.text("text", &texts.join("\n")).number("id", 0))?;
@@ -278,8 +285,9 @@ impl Publisher {
         Ok(true)
     }
 
-    /// Sends the first lines, and removes those that the node's next answer acknowledges. `false`: the first one has to
-    /// go alone. A refusal is that of the first line that is left.
+    /// Sends batches, waits for one answer, and removes the acknowledged lines from `ready`.
+    ///
+    /// Returns `false` if the first line has to be sent alone. A refusal applies to the first remaining line.
     fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
         while self.flights.len() < self.window && self.launch(ready)? {}
         let Some(count) = self.flights.pop_front() else { return Ok(false) };
@@ -293,7 +301,7 @@ impl Publisher {
             }
             Err(e) => return Err(e),
         };
-        // It prints what the node would have answered to each line.
+        // With --json, print the answer that the node would have given to each single line.
         let mut printed = String::new();
         let mut sent = answer.number("sent").unwrap_or_default() as usize;
         for id in answer.text("messageIds").split_terminator(' ') {
@@ -313,8 +321,8 @@ impl Publisher {
         let is_brisk = self.sent == expected && began.elapsed() < PUBLISH_BRISK;
         self.window = if self.can_chain && is_brisk { PUBLISH_FLIGHTS } else { 1 };
         write(printed).map_err(CtlError::Stdio)?;
-        // The node sends nothing of the commands that are chained to one that fell short. Only a failure of its disk comes
-        // too late for that, and ends this program.
+        // Discard the answers to the commands chained to an incomplete one, since the node sends none of
+        // their lines. Only a disk failure is noticed too late for that, and it ends this program.
         while self.sent < expected && self.flights.pop_front().is_some() {
             match self.client.next_answer() {
                 Ok(_) | Err(CtlError::Refused(_)) => {}
@@ -334,14 +342,15 @@ impl Publisher {
         if self.is_json { print_json(Err(refused)).map(|()| false) } else { Err(refused) }
     }
 
-    /// Waits until the node's neighbours have what was sent, or checks that the node still has what was queued.
+    /// Waits until the node's neighbours have all sent messages, or checks that the node still has the queued
+    /// ones.
     fn confirm(&mut self) -> Result<(), CtlError> {
         // A single message cannot push itself out of the queue.
         if self.sent <= usize::from(self.is_queued) {
             return Ok(());
         }
         let _waiting = (!self.is_queued).then(|| waiting(&"the members to confirm that they have all"));
-        // The node takes the command only when the last line has left its queue.
+        // The node handles the command only after the last line has left its queue.
         self.client.patience += PUBLISH_PATIENCE + CONFIRM_PATIENCE_MOST;
         if self.has_large {
             self.client.patience += BODY_PATIENCE_MOST;
@@ -351,14 +360,14 @@ impl Publisher {
             false => Object::command("confirm").number("lines", self.sent),
         };
         match self.client.ask(&command.show("room", &self.room)) {
-            // An older node cannot tell.
+            // An older node cannot confirm.
             Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
             Err(e) if self.is_json => print_json(Err(e)),
             answer => answer.map(drop),
         }
     }
 
-    /// Sends a text, or data, as soon as there is a receiver.
+    /// Sends one message, and retries for up to `--wait` while there is no receiver.
     fn send(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
         let content = match self.subject.clone() {
             Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
@@ -393,7 +402,8 @@ impl Publisher {
                 alone.get_or_insert_with(|| {
                     waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
                 });
-                // Each try of a large value keeps the node busy.
+                // Pause longer after a slow attempt, since each attempt with a large payload keeps the node
+                // busy.
                 let pause = PUBLISH_RETRY + 2 * began.elapsed();
                 std::thread::sleep(pause.min(give_up.saturating_duration_since(Instant::now())));
                 continue;
@@ -413,20 +423,22 @@ impl Publisher {
     }
 }
 
-/// What the command line names.
+/// The room and the other positional arguments of `pub` or `sub`.
 pub(super) struct Target {
     pub(super) room: Room,
-    /// What follows a slash behind the room: a subject, or a pattern of them.
+    /// The subject, or the pattern of subjects, in `ROOM/SUBJECT`.
     pub(super) path: Option<String>,
-    /// What follows that.
+    /// The remaining arguments.
     pub(super) words: Vec<String>,
-    /// Members that an invitation names.
+    /// The addresses of members, if the room was given as an invitation.
     pub(super) addrs: Vec<Multiaddr>,
 }
 
+/// Parses the target from the room given as an option (`named`), or else from the first of `words`.
 pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
     if let Some(room) = named {
-        // An invitation that a shell has cut at its `&` is short enough for the name of a public room.
+        // An invitation that a shell has cut at its `&` is short enough to pass for the name of a public
+        // room.
         if let Some(private) = Invitation::private_room(&room) {
             return Err(CtlError::Private(private));
         }
@@ -448,12 +460,14 @@ pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target
     Ok(Target { room: Room::read(room)?, path, words: words.collect(), addrs: Vec::new() })
 }
 
-/// The command that enters a room. It takes the mark from the addresses of an invitation.
+/// Returns the command that enters a room. An invitation's addresses may include a mark that names the
+/// inviter, which is moved from `addrs` into the command.
 pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
     Object::command("visit").show("room", room).maybe("inviter", Invitation::take_mark(addrs).as_ref())
 }
 
-/// What is in a file or in standard input, if it fits into a message. `is_data`: it need not be text.
+/// Reads the message of `--file` from a file, or from standard input for `-`. Unless `is_data`, it must be
+/// text. `text` is a message on the command line, which conflicts with the option.
 fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, CtlError> {
     if let Some(text) = text {
         return Err(CtlError::TwoTexts(text.clone()));
@@ -462,10 +476,11 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
     let most = if is_data { LARGE_BYTES } else { limits::TEXT_BYTES };
     let file =
         if path == "-" { input::standard() } else { File::open(crate::base::files::os_text::decode(&path)) };
-    // A text in UTF-16 has up to twice the bytes, and a mark.
+    // A text in UTF-16 has up to twice as many bytes, and a byte order mark.
     let stored = if is_data { most } else { 2 * most + 2 };
     let result = file.and_then(|file| {
-        // To double the space would take 32 MB for a value of 16. What is never written costs no memory.
+        // Reserve the maximum: growing by doubling would take 32 MB for 16 MB, and untouched pages cost no
+        // memory.
         bytes.reserve_exact(stored + 1);
         file.take(stored as u64 + 1).read_to_end(&mut bytes)
     });
@@ -490,18 +505,20 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
     Err(CtlError::File { path, why })
 }
 
-/// The given peers, and those of an invitation.
+/// Returns the addresses from `--bootstrap`, followed by those of an invitation.
 pub(super) fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Multiaddr>, CtlError> {
     words.into_iter().map(address).chain(addrs.into_iter().map(Ok)).collect()
 }
 
+/// Parses an option's value as a duration. A bare number means seconds.
 pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Option<Duration>, CtlError> {
     let Some(value) = value else { return Ok(None) };
-    // More than enough, and no time overflows.
+    // This bound is more than enough, and prevents overflows when the duration is added to a time.
     let time = spelling::time(value, 1000).filter(|time| time.as_secs() <= i32::MAX as u64);
     time.map(Some).ok_or_else(|| CtlError::Number { option, value: value.into() })
 }
 
+/// Parses `--timeout`, which must be positive and at most a day. `default` is in seconds.
 pub(super) fn patience(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
     let Some(value) = value else { return Ok(Duration::from_secs(default as u64)) };
     let time = seconds("timeout", Some(&value))?;

@@ -1,4 +1,7 @@
-//! `warren recover`, and the recovery code of a room that a command has founded.
+//! Implements `warren recover` and `warren recovery-code`, and shows the code of a newly created room.
+//!
+//! A recovery code is a secret that the user writes down, and with which a node can become an owner of a
+//! private room.
 
 use std::{
     io::{self, IsTerminal, Read, Write},
@@ -31,7 +34,8 @@ use crate::{
     },
 };
 
-/// Makes and shows the code of a new room, if a person can write it down. A code that nobody has seen could never be replaced.
+/// Creates and shows the recovery code of a new room, but only at a terminal, where a person can write it
+/// down. A code that nobody has seen could never be replaced.
 pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<(), CtlError> {
     if !(features::PRIVATE.is_built && io::stderr().is_terminal()) {
         return Ok(());
@@ -43,7 +47,7 @@ pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<
     }
 }
 
-/// `warren recovery-code`.
+/// Implements `warren recovery-code`.
 pub(super) fn make_code(job: &Job<'_>) -> Result<(), CtlError> {
     let (order, call) = job.order(job.row.name)?;
     let answer = job.node.connect()?.ask(&call);
@@ -51,6 +55,7 @@ pub(super) fn make_code(job: &Job<'_>) -> Result<(), CtlError> {
     job.show(&order.asked, answer).and(stored)
 }
 
+/// Implements `warren recover`: reads the code, shows a preview, and recovers the room after confirmation.
 pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     if !job.node.is_local() {
         return Err(CtlError::Usage("--peer would send the code to another machine; recover there".into()));
@@ -64,7 +69,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     for option in ["remove", "keep"] {
         let mut names = String::new();
         for word in job.words(option) {
-            // Spaces part the names, and count for nothing within one.
+            // Spaces separate the names, and are insignificant within a name.
             names = names + &word.parse::<PeerName>()?.to_string().replace(' ', "") + " ";
         }
         preview = preview.text(option, &names);
@@ -73,7 +78,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
         Ok(plan) => plan,
         refused => return job.show(&asked, refused),
     };
-    // By now, a name may mean another device than the user has seen.
+    // Use the devices of the preview, since a name may come to mean another device than the user has seen.
     for option in ["remove", "keep"] {
         call = call.text(option, &plan.value.texts(option).join(" "));
     }
@@ -111,7 +116,8 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     check_stored(&done)
 }
 
-/// A new machine has no roster until it reaches a member.
+/// Requests the preview, after waiting for the room to open if necessary. A new machine has no roster until
+/// it reaches a member.
 fn ask_when_open(
     client: &mut ControlClient,
     preview: &Object,
@@ -146,7 +152,7 @@ fn check_stored(answer: &ReceivedLine) -> Result<(), CtlError> {
     }
 }
 
-/// A file may have other words around the code.
+/// Reads the recovery code from standard input. A file may have other words around the code.
 fn read_code() -> Result<RecoveryCode, CtlError> {
     let text = if io::stdin().is_terminal() {
         ask("The recovery code: ")?
@@ -168,7 +174,7 @@ fn ask(prompt: &str) -> Result<String, CtlError> {
     Ok(line)
 }
 
-/// `print_error` would hide a code.
+/// Writes to standard error verbatim. `print_error` would redact a code.
 fn say(text: &str) -> Result<(), CtlError> {
     io::stderr().write_all(text.as_bytes()).map_err(CtlError::Stdio)
 }

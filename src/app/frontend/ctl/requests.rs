@@ -1,7 +1,8 @@
-//! `warren serve` and `warren ask`. A channel carries one request and one response.
+//! Implements `warren serve`, which runs a command for each request of a peer, and its client `warren ask`.
 //!
-//! Each is a line with the length of its body in decimal, then the body. A response can be a line `error TEXT` instead. So a
-//! command never sees half a request, and a caller never half a response.
+//! A channel (a byte stream between two peers) carries one request and one response. Each consists of a line
+//! with the length of the body in decimal, followed by the body. A response can be a line `error TEXT`
+//! instead. So a command never sees half a request, and a caller never sees half a response.
 
 use std::{
     fs::File,
@@ -61,8 +62,10 @@ use crate::{
     },
 };
 
-/// Starts a command in a process group of its own, with one more `NAME=VALUE` in its environment, and with these files as standard
-/// input and output. Only `main` has such a function, and gives it to clients alone: a node cannot start a process.
+/// A function that starts a command in its own process group, with one extra `NAME=VALUE` in its environment,
+/// and with the two files as standard input and output.
+///
+/// The binary supplies it, and only to clients: a node cannot start a process.
 pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
 
 /// Sends one request, and prints the response.
@@ -132,6 +135,7 @@ fn ask_all(
     })
 }
 
+/// Opens a channel to the peer's service, sends the request, and returns the response.
 fn exchange(
     mut client: ControlClient,
     peer: PeerName,
@@ -142,13 +146,13 @@ fn exchange(
     let deadline = Deadline { at: Instant::now() + time, watched: None };
     let place = format!("'{service}' at {peer}");
     client.open(peer, service, time).map_err(|e| match e {
-        // As for a late response, the exit code is 1: the node on this machine works.
+        // Use exit code 1, as for a late response, since the local node works.
         CtlError::Broken(e) if PeerSilent::is(&e) => CtlError::Failed(e.to_string()),
         e => e,
     })?;
     let channel = client.into_stream()?;
     let socket = channel.get_ref().as_fd();
-    // The response says why the request was not taken.
+    // If the write fails, the response explains why the request was not accepted.
     let _ = deadline.write(socket, &message(request));
     deadline
         .read_message(socket, channel.buffer().to_vec())
@@ -158,9 +162,9 @@ fn exchange(
 /// The peers of `--from`. Names are resolved only once, so that a device which takes a name later gets no permission.
 #[derive(Default)]
 struct Callers {
-    /// Each with its name as a leaf, if it is one.
+    /// The permitted callers, each with its name as a leaf if it is one.
     grantees: Vec<(Grantee, Option<String>)>,
-    /// The names in rosters that the permissions depend on, each in JSON.
+    /// The roster names on which the permissions depend, each encoded as JSON.
     namings: Vec<String>,
 }
 
@@ -170,7 +174,7 @@ impl Callers {
         for word in &args.from {
             let holder = match super::contacts::holder(args.control.clone(), word) {
                 Ok(holder) => holder,
-                // A peer ID needs no answer of the node.
+                // A peer ID works without the node's answer.
                 Err(_) if word.parse::<Grantee>().is_ok() => None,
                 Err(CtlError::Refused(refusal)) => {
                     let why = format!("--from '{word}' is neither a contact nor one device: {}", refusal.why);
@@ -191,8 +195,8 @@ impl Callers {
         Ok(callers)
     }
 
-    /// Returns the grantees without the leaves that were renamed, replaced or removed. A node that restarts has forgotten
-    /// that it has revoked their permissions.
+    /// Returns the grantees, except for leaves that were renamed, replaced or removed. A restarted node does
+    /// not remember that it had revoked their permissions.
     fn present(&self, args: &Serve) -> Result<Vec<Grantee>, CtlError> {
         let mut present = Vec::new();
         for (grantee, leaf) in &self.grantees {
@@ -211,7 +215,8 @@ impl Callers {
     }
 }
 
-/// Answers requests until a signal comes. Commands that still run then, or when the node ends, are killed.
+/// Implements `warren serve`: answers requests until a signal arrives. Running commands are killed at that
+/// signal, and when the node stops.
 pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError> {
     let service = Service::named(&args.name).map_err(CtlError::Usage)?;
     if args.from.is_empty() || args.command.is_empty() {
@@ -242,7 +247,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         let is_stopped = smol::future::block_on(smol::future::or(signals.next().map(|()| true), async {
             (&mut workers[0]).await.is_ok_and(|_| false)
         }));
-        // It may be closed already. Each worker notices it, and returns that as its error.
+        // The socket may be closed already. Each worker notices the shutdown, and returns an error.
         let _ = server.node.shutdown(Shutdown::Both);
         workers.into_iter().for_each(|worker| drop(smol::future::block_on(worker)));
         let has_signal = || signals.take();
@@ -251,8 +256,9 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     Ok(())
 }
 
-/// What the workers share.
+/// State shared by the worker threads of `warren serve`.
 struct Server {
+    /// The upgraded control connection, over which the node passes a socket for each request.
     node: UnixStream,
     command: Vec<String>,
     time: Duration,
@@ -260,14 +266,16 @@ struct Server {
 }
 
 impl Server {
-    /// Answers one request after the other until the connection with the node ends.
+    /// Answers requests one at a time, until the connection to the node closes.
     fn work(&self) -> io::Result<()> {
         loop {
+            // One byte asks the node for one request.
             (&self.node).write_all(b"\n")?;
             let mut peer = [0; PEER_ID_CHARS];
             let mut sockets = Vec::new();
             let length = passing::take(self.node.as_fd(), &mut peer, &mut sockets)?;
-            // Without a socket the node has ended, or this process has too many files. The next write tells.
+            // No socket arrives if the node has stopped, in which case the next write fails, or if this
+            // process has too many open files.
             if let Some(socket) = sockets.first() {
                 self.answer(&String::from_utf8_lossy(&peer[..length]), socket.as_fd());
             }
@@ -285,13 +293,13 @@ impl Server {
                 format!("error {e}\n").into_bytes()
             }
         };
-        // The caller may not wait any more.
+        // The caller may have stopped waiting.
         let _ = deadline().write(socket, &response);
     }
 
-    /// Returns what the command prints, if it succeeds.
+    /// Runs the command with the request as its input. Returns its output if it succeeds.
     fn run(&self, peer: &str, request: &[u8], deadline: &Deadline<'_>) -> io::Result<Vec<u8>> {
-        // A file, since a pipe would block if the command prints before it reads.
+        // Use a file, since writing to a pipe could block if the command prints before it reads.
         let mut input = File::from(rustix::fs::memfd_create(c"request", MemfdFlags::CLOEXEC)?);
         input.write_all(request).and_then(|()| input.rewind())?;
         let (reader, writer) = io::pipe()?;
@@ -307,7 +315,7 @@ impl Server {
                 (None, signal) => format!("the command has ended by signal {}", signal.unwrap_or_default()),
             },
             Err(e) => {
-                // It may have ended meanwhile.
+                // The process may have exited meanwhile.
                 let _ = process::kill_process(child, process::Signal::KILL);
                 process::waitpid(Some(child), WaitOptions::empty())?;
                 format!("the command was killed: {e}")
@@ -319,15 +327,16 @@ impl Server {
     }
 }
 
-/// I/O that fails at a time, however slowly the bytes come, and when the other end closes a watched socket.
+/// Blocking I/O with an absolute deadline, however slowly the bytes arrive. An operation also fails if the
+/// other end of a watched socket closes.
 struct Deadline<'a> {
     at: Instant,
-    /// At the server: its connection with the node, and the caller's socket.
+    /// The server's connection to the node, and the caller's socket. `None` in the client.
     watched: Option<[BorrowedFd<'a>; 2]>,
 }
 
 impl Deadline<'_> {
-    /// Reads what a process prints, and waits for its end.
+    /// Reads the output of a process, and waits for it to exit.
     fn finish(
         &self,
         child: Pid,
@@ -337,7 +346,8 @@ impl Deadline<'_> {
         while self.read(pipe, output)? {
             check_length(output.len())?;
         }
-        // Its end follows that of its output within microseconds, unless it has closed that. Kernels of routers have no pidfd.
+        // Poll, since the kernels of routers lack pidfd. A process exits within microseconds of the end of
+        // its output, unless it closed the output itself.
         let began = Instant::now();
         loop {
             if let Some((_, status)) = process::waitpid(Some(child), WaitOptions::NOHANG)? {
@@ -348,7 +358,7 @@ impl Deadline<'_> {
         }
     }
 
-    /// Returns the body. `bytes`: what was read already.
+    /// Reads a request or a response, and returns its body. `bytes` holds what was read already.
     fn read_message(&self, socket: BorrowedFd<'_>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         loop {
             let head = &bytes[..bytes.len().min(COMMAND_WORD_BYTES)];
@@ -369,7 +379,7 @@ impl Deadline<'_> {
         }
     }
 
-    /// Appends some bytes. Returns false at the end.
+    /// Reads some bytes, and appends them. Returns `false` at the end of the file.
     fn read(&self, file: BorrowedFd<'_>, bytes: &mut Vec<u8>) -> io::Result<bool> {
         self.wait(file, PollFlags::IN)?;
         bytes.reserve(4096);
@@ -404,6 +414,7 @@ impl Deadline<'_> {
     }
 }
 
+/// Encodes a request or a response.
 fn message(body: &[u8]) -> Vec<u8> {
     [format!("{}\n", body.len()).as_bytes(), body].concat()
 }
@@ -418,6 +429,7 @@ fn check_length(length: usize) -> io::Result<usize> {
     }
 }
 
+/// Parses an option's value as a number from 1 to `most`.
 fn positive(
     option: &'static str,
     value: Option<String>,

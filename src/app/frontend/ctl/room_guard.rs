@@ -1,7 +1,8 @@
-//! Keeps `pub` and `sub` out of a public room whose name is private at a node of this machine that they do not reach.
+//! Prevents `pub` and `sub` from entering a public room when the user means a private room of the same name.
 //!
-//! Such a node may be stopped, not started yet, or closed to this user. So this reads what it has on the disk: its
-//! [`NameNotes`], its state directory, and the invitations in its configuration.
+//! That could happen if the private room belongs to a local node that the command does not reach, because the
+//! node is stopped, still starting, or inaccessible to this user. So this module reads that node's files: its
+//! [`NameNotes`] (lists of room names), its state directory, and the invitations in its configuration.
 //!
 //! With `--no-public-rooms`, the commands stay out of all public rooms.
 
@@ -45,17 +46,18 @@ use crate::{
 /// The configurations of the services on Debian and OpenWrt.
 const SERVICE_FILES: [&str; 3] = ["/etc/warren/warren.conf", "/etc/warren/warren.env", "/etc/config/warren"];
 
-/// The kind of room that a command line means.
+/// The kind of room that the command line asks for.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Meant {
     Private,
-    /// An invitation with an address, and without a key, says so.
+    /// The room was given as an invitation with an address and without a key.
     Public,
+    /// The room was given only by its name.
     Either,
 }
 
 impl Meant {
-    /// `addrs`: those of the invitation that names the room.
+    /// `addrs` are the addresses of the invitation that names the room, if there is one.
     pub(super) fn new(no_public_rooms: bool, addrs: &[Multiaddr]) -> Self {
         match (no_public_rooms, addrs) {
             (true, _) => Meant::Private,
@@ -65,16 +67,17 @@ impl Meant {
     }
 }
 
-/// What the files of this machine say about the name of a room.
+/// The result of searching this machine's files for the name of a room.
 struct Findings<'a> {
     room: &'a Room,
-    /// A file that calls it private.
+    /// A file that lists the room as private.
     private: Option<PathBuf>,
-    /// Why a file that may call it private cannot be read.
+    /// Why a file that might list the room as private cannot be read.
     doubt: Option<String>,
 }
 
-/// As [`open`](crate::app::frontend::ctl::own_node::open), for a client of this room.
+/// Like [`open`](crate::app::frontend::ctl::own_node::open), but fails if the client would end up in a public
+/// room by mistake, or against the configuration.
 pub(super) fn open(
     room: &Room,
     meant: Meant,
@@ -106,7 +109,7 @@ pub(super) fn open(
     Ok((client, is_own))
 }
 
-/// Has the node enter a room, and fails unless that is private.
+/// Asks the node to enter a room, and fails unless the room is private.
 fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError> {
     let asked = client.asked;
     client
@@ -119,7 +122,8 @@ fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError
     Ok(())
 }
 
-/// Rewrites the options of UCI and of the service's variable as lines of a configuration file. Other lines stay.
+/// Converts the options in OpenWrt's UCI format and in `WARREN_OPTIONS` to lines of a configuration file.
+/// Other lines are unchanged.
 fn in_own_format(text: &str) -> String {
     let rewrite = |(_, line): (usize, &str)| {
         let bare = line.trim().replace(['"', '\''], "");
@@ -132,12 +136,12 @@ fn in_own_format(text: &str) -> String {
     text_input::entries(text).map(rewrite).collect::<Vec<_>>().join("\n")
 }
 
-/// The text of a configuration file; empty if it cannot be read.
+/// Returns the text of a configuration file, or an empty text if it cannot be read.
 fn read(path: &Path) -> String {
     text_input::decode(&store::read(path, limits::CONFIG_FILE_BYTES).unwrap_or_default())
 }
 
-/// Connects with a node, unless that would take a private name for a public room.
+/// Connects to a node, unless that node would treat the name of a private room as a public one.
 fn open_by_name(
     room: &Room,
     control: Option<String>,
@@ -145,7 +149,7 @@ fn open_by_name(
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     let mut findings = Findings { room, private: None, doubt: None };
-    // A socket that the user has named means that node, and no other.
+    // A socket that the user has named selects that node, so other nodes' files do not matter.
     let control = control.or_else(sockets::of_environment);
     match own.identity.as_deref().map(os_text::decode).as_deref() {
         Some(key)
@@ -163,7 +167,7 @@ fn open_by_name(
         opened => opened?.0,
     };
     let asked = client.asked;
-    // The node that answers may be another one than that of the private room.
+    // The answering node may not be the one that has the private room.
     if findings.private.is_some() && is_private_at(&mut client, room)?.is_none() {
         client.warn_of(room);
         client.ask(&Object::command("visit").show("room", room))?;
@@ -171,20 +175,21 @@ fn open_by_name(
             return Err(refusal);
         }
     }
-    // With --json, the IDs of the command's own requests are printed.
+    // Restore the counter, since --json prints the IDs of the command's own requests.
     client.asked = asked;
     Ok((client, false))
 }
 
-/// `None`: the node is not in the room.
+/// Returns whether the room is private at the node, or `None` if the node is not in the room.
 fn is_private_at(client: &mut ControlClient, room: &Room) -> Result<Option<bool>, CtlError> {
     let me = client.ask(&Object::command("whoami"))?.value;
     let is_in = |list| me.texts(list).contains(&room.as_str());
-    // A node of 0.2 does not say which rooms are private.
+    // A node of 0.2 does not report which rooms are private.
     Ok(is_in("rooms").then(|| is_in("privateRooms") || !me.has("privateRooms")))
 }
 
 impl Findings<'_> {
+    /// Searches the files of this user's nodes, of the user who invoked `sudo`, and of the system services.
     fn search(&mut self) -> Result<(), CtlError> {
         for dir in [
             sockets::state_dir().map(os_text::decode),
@@ -196,10 +201,10 @@ impl Findings<'_> {
         {
             self.read_state(&dir.join("private-rooms"));
         }
-        // The node of this command reads the user's keys itself, and judges their damage better.
+        // Ignore errors so far: a temporary node reads the user's keys itself, and can judge damage better.
         self.doubt = None;
         for note in NameNotes::dir().into_iter().flat_map(fs::read_dir).flatten().flatten() {
-            // Another file is a write that has not ended.
+            // A file with an extension is an unfinished write.
             if note.path().extension().is_none() {
                 self.read_names(&note.path());
             }
@@ -215,7 +220,7 @@ impl Findings<'_> {
         let doubt = self.doubt.clone();
         SERVICE_STATE_DIRS.iter().for_each(|dir| self.read_state(&Path::new(dir).join("private-rooms")));
         if let Some(socket) = SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
-            // The note answers for a state that this user cannot read.
+            // The note stands in for a state directory that this user cannot read.
             self.doubt = doubt;
             self.read_names(&NameNotes::beside(socket));
         }
@@ -227,7 +232,7 @@ impl Findings<'_> {
         Ok(())
     }
 
-    /// Returns whether the file has the name.
+    /// Searches a list of room names, and returns whether it has the room.
     fn read_names(&mut self, path: &Path) -> bool {
         let found = noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
         if let Ok(Some(true)) = found {
@@ -236,7 +241,7 @@ impl Findings<'_> {
         matches!(found, Ok(Some(_)))
     }
 
-    /// `keys`: a node's file of private rooms.
+    /// Searches the list of room names beside `keys`, which is a node's file of private rooms.
     fn read_state(&mut self, keys: &Path) {
         let names = NameNotes::beside(keys);
         let is_unlisted =
@@ -246,7 +251,8 @@ impl Findings<'_> {
         }
     }
 
-    /// The file need not be valid, since an error in it may be why its node does not run.
+    /// Searches a configuration file and the files that it names. The file need not be valid, since an error
+    /// in it may be why its node is not running.
     fn read_configuration(&mut self, path: &Path) {
         let text = self.read_invitations(path);
         for line in text_input::entries(&text).map(|(_, line)| Line::new(line)) {
@@ -260,7 +266,8 @@ impl Findings<'_> {
         }
     }
 
-    /// Returns the text of the file. If that is closed to this user, so is the state of its node, which raises the doubt.
+    /// Searches a file for an invitation to the room, and returns its text. Errors are ignored: if this user
+    /// cannot read the file, the state of its node is unreadable too, and that sets `doubt`.
     fn read_invitations(&mut self, path: &Path) -> String {
         let text = read(path);
         if text_input::entries(&text)
@@ -277,6 +284,7 @@ impl Findings<'_> {
         }
     }
 
+    /// Returns the error to report if the room is or may be private.
     fn refusal(&self) -> Option<CtlError> {
         let (verb, source) = match &self.private {
             Some(path) => ("is", format!("see '{}'", path.display())),

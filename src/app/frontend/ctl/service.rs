@@ -1,4 +1,7 @@
-//! The service that keeps a node running, and the commands of its manager.
+//! Detects and controls the service that keeps a node running, for `warren up` and `warren down`.
+//!
+//! The service is managed by OpenWrt's procd, by the system's systemd, or by the user's systemd. This module
+//! runs `systemctl`, `loginctl` and the init script as child processes.
 
 mod user_unit;
 
@@ -33,6 +36,7 @@ use crate::{
     },
 };
 
+/// The init script of OpenWrt's package.
 pub(super) const INIT_SCRIPT: &str = "/etc/init.d/warren";
 
 /// The files in which Debian's package has the options of its service.
@@ -43,15 +47,16 @@ const SYSTEM_VARIABLES: &str = "/etc/warren/warren.env";
 const LOCAL_UNIT: &str = "/usr/local/lib/systemd/system/warren.service";
 const LOCAL_PROGRAM: &str = "/usr/local/bin/warren";
 
+/// The kind of service, by its manager.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// That of OpenWrt's package, whose init script keeps the options in UCI.
+    /// The service of OpenWrt's package, whose init script keeps the options in UCI.
     Procd,
-    /// That of Debian's package.
+    /// The system-wide systemd service of Debian's package or of `install.sh`.
     System,
     /// A unit of the user's own systemd.
     User,
-    /// No manager runs.
+    /// No supported service manager is running.
     None,
 }
 
@@ -61,7 +66,7 @@ pub(super) struct Service {
 }
 
 impl Service {
-    /// The service that this user can have on this machine.
+    /// Detects which kind of service this user can have on this machine.
     pub(super) fn find(spawn: Spawn) -> Self {
         let has = |path| Path::new(path).exists();
         // Up to 0.5, `up` gave root a user's service beside that of `install.sh`.
@@ -81,12 +86,12 @@ impl Service {
         Service { kind, spawn }
     }
 
-    /// What a command for this service begins with.
+    /// Returns how the user invokes warren for this service.
     pub(super) fn command(&self) -> &'static str {
         if self.kind == Kind::System { "sudo warren" } else { "warren" }
     }
 
-    /// Fails if sudo, or the lack of it, would make a second node beside the one that the user has.
+    /// Fails if sudo, or the lack of it, would create a second node beside the one that the user has.
     pub(super) fn check_owner(&self, config: &Config) -> Result<(), CtlError> {
         match self.kind {
             Kind::Procd => Ok(()),
@@ -101,7 +106,8 @@ impl Service {
         .map_err(|other| CtlError::Failed(other.to_string()))
     }
 
-    /// Makes the service's working directory that of this process, so that a relative path in the configuration means one file.
+    /// Changes to the service's working directory, so that relative paths in the configuration mean the same
+    /// files here.
     pub(super) fn enter_directory(&self) {
         let dir = match self.kind {
             Kind::System => Some("/".into()),
@@ -114,12 +120,12 @@ impl Service {
         }
     }
 
-    /// Whether this is a user's service, and the machine's runs too.
+    /// Whether this is a user's service, and the system service is running too.
     pub(super) fn is_beside_system(&self) -> bool {
         self.kind == Kind::User && Path::new(SERVICE_SOCKETS[0]).exists()
     }
 
-    /// The configuration file, except under procd.
+    /// Returns the path of the configuration file. It does not apply under procd.
     pub(super) fn file(&self) -> Result<PathBuf, CtlError> {
         let file = if self.kind == Kind::System { Some(SYSTEM_FILE.into()) } else { user_file_path() };
         file.ok_or_else(|| {
@@ -129,7 +135,7 @@ impl Service {
         })
     }
 
-    /// Where the manager has the node listen.
+    /// Returns the path of the service's control socket.
     pub(super) fn socket(&self) -> Option<PathBuf> {
         match self.kind {
             Kind::System => Some(SERVICE_SOCKETS[0].into()),
@@ -139,9 +145,10 @@ impl Service {
         }
     }
 
-    /// Returns the user's unit, after checking that it can run the node of this shell.
+    /// Prepares the installation of a user's unit, and checks that the unit can run the node of this shell.
+    /// Returns `None` for the other kinds of service.
     pub(super) fn user_unit(&self) -> Result<Option<Installation>, CtlError> {
-        // A build without the history reads no user's configuration, so `up` has failed there already.
+        // A build without the history does not read a user's configuration, so `up` has already failed in it.
         if !features::HISTORY.is_built || self.kind != Kind::User {
             return Ok(None);
         }
@@ -185,7 +192,7 @@ impl Service {
         Ok(running != options_in(&read(SYSTEM_VARIABLES.as_ref())))
     }
 
-    /// Has the user's systemd run from each boot on, and waits until it answers.
+    /// Enables lingering, so that the user's systemd runs from boot, and waits until that systemd is up.
     fn linger(&self) {
         let user = geteuid().as_raw().to_string();
         match self.run(&["loginctl", "--no-ask-password", "enable-linger", &user], io::stderr().as_fd()) {
@@ -220,7 +227,7 @@ impl Service {
         [&["systemctl", scope, "--quiet", "--no-ask-password"], arguments].concat()
     }
 
-    /// Runs a program to its end. It has no input, and prints its own errors.
+    /// Runs a program and waits for it to exit. The program gets no input, and prints its own errors.
     pub(super) fn run(&self, words: &[&str], output: BorrowedFd<'_>) -> Result<(), CtlError> {
         wait(self.start(words, output)?, words)
     }
@@ -235,7 +242,7 @@ impl Service {
     }
 }
 
-/// A user's unit, with the program and the directories that it is to have.
+/// A user's unit to install, with the program and the directories that it should use.
 pub(super) struct Installation {
     unit: UserUnit,
     dirs: UserDirs,
@@ -291,7 +298,7 @@ fn runtime_dir() -> String {
     format!("/run/user/{}", geteuid().as_raw())
 }
 
-/// Waits until a condition holds. Returns whether it did within that time.
+/// Polls until a condition holds. Returns `false` if it still does not after `most`.
 pub(super) fn until(most: Duration, is_so: &mut dyn FnMut() -> bool) -> bool {
     let began = Instant::now();
     while !is_so() {

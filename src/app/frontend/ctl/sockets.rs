@@ -1,4 +1,7 @@
-//! Finds the control socket of the node that a command means.
+//! Finds the control socket of the node that a command addresses.
+//!
+//! In order of precedence, the socket comes from `--control`, `--state-dir`, `$WARREN_CONTROL`, or the
+//! default locations.
 
 pub(crate) mod other_node;
 pub(crate) mod user_dirs;
@@ -17,7 +20,7 @@ use crate::{
     engine::settings::{self, name_notes::SERVICE_SOCKETS},
 };
 
-/// The value of `--state-dir`. A process runs one command, so it holds for the process, as `$WARREN_CONTROL` does.
+/// The value of `--state-dir`. It is global like `$WARREN_CONTROL`, since a process runs only one command.
 static STATE_DIR: OnceLock<String> = OnceLock::new();
 
 pub(crate) fn choose_state_dir(dir: &str) {
@@ -28,14 +31,14 @@ pub(crate) fn state_dir() -> Option<String> {
     STATE_DIR.get().cloned()
 }
 
-/// `$WARREN_CONTROL`, unless the command line names a state directory.
+/// Returns `$WARREN_CONTROL`, unless it is empty or `--state-dir` was given.
 pub(super) fn of_environment() -> Option<String> {
     env::var_os("WARREN_CONTROL")
         .filter(|path| !path.is_empty() && STATE_DIR.get().is_none())
         .map(os_text::encode)
 }
 
-/// Connects with the node at the given path, or else with the first one that runs.
+/// Connects to the socket at the given path, or else to the first default socket at which a node listens.
 pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
     let mut error = None;
     for path in existing_sockets(word)? {
@@ -48,13 +51,14 @@ pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
     Err(error.unwrap_or(CtlError::Nowhere))
 }
 
-/// Whether [`connect`] has failed because no node runs. A socket that the user has named means one node, and no other.
+/// Whether [`connect`] failed because no node is running, so that the command may do without one. This is
+/// never the case if the user named a socket, since that selects one particular node.
 pub(super) fn is_nobody_there(error: &CtlError, word: &Option<String>) -> bool {
     let is_named = word.is_some() || of_environment().is_some();
     features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
 }
 
-/// The given path, or else all default paths that exist.
+/// Returns the sockets to try: the one that the user selected, or else all default sockets that exist.
 pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
     if let Some(path) = word.or_else(of_environment) {
         return Ok(vec![os_text::decode(path)]);
@@ -79,8 +83,8 @@ pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, Ctl
     Ok(found)
 }
 
-/// Returns the socket of this user's node if that is in none of the usual places. The configuration may have moved it, and the
-/// service does not follow a shell's `XDG_RUNTIME_DIR`.
+/// Returns the socket of this user's node if it is in none of the default locations. The configuration may
+/// have moved it, and the service ignores a shell's `XDG_RUNTIME_DIR`.
 fn moved_socket() -> Option<PathBuf> {
     if !features::HISTORY.is_built {
         return None;
@@ -91,7 +95,7 @@ fn moved_socket() -> Option<PathBuf> {
     candidates.filter(|socket| socket.exists()).find(|socket| has_key(socket, &files.key))
 }
 
-/// Returns whether a node with the key in this file listens at a socket.
+/// Returns whether the node that listens at `socket` uses the key in the file `key`.
 fn has_key(socket: &Path, key: &Path) -> bool {
     let Ok(key) = identity::load(key) else { return false };
     let me =
@@ -99,7 +103,8 @@ fn has_key(socket: &Path, key: &Path) -> bool {
     me.is_ok_and(|me| me.value.text("peerId") == key.public().to_peer_id().to_base58())
 }
 
-/// The usual socket whose node has the key of a state directory, or else the socket in that directory.
+/// Returns the socket for a state directory: a default socket whose node uses that directory's key, or else
+/// the socket inside the directory.
 pub(super) fn of_state(dir: PathBuf) -> Result<PathBuf, CtlError> {
     if let Err(why) = fs::read_dir(&dir) {
         return Err(CtlError::Failed(format!(

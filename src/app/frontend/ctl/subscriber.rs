@@ -1,4 +1,8 @@
-//! `warren sub`: follows one room, and prints its messages one per line.
+//! Implements `warren sub`, which prints the messages of one room, one per line.
+//!
+//! The client enters the room with `visit`, and subscribes with `follow`, which can also replay earlier
+//! messages. A node of 0.2 lacks `follow`, so the client then filters the node's general events. The argument
+//! parsing is shared with `pubsub`.
 
 use std::{
     io,
@@ -39,7 +43,7 @@ use crate::{
 /// Prints the messages of a room.
 ///
 /// # Errors
-/// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
+/// Fails if fewer messages than requested arrive in time, the cursor file is unusable, or the node stops.
 pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
     let meant = super::room_guard::Meant::new(args.no_public_rooms, &addrs);
@@ -89,7 +93,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
     };
     let result = subscriber.run(visit, start.with_late_if(args.late), has_last);
     match (is_own, result) {
-        // A signal ended the node, and it said goodbye.
+        // The temporary node was stopped by a signal, and has said goodbye to its peers.
         (true, Err(CtlError::Gone)) => Ok(()),
         (true, result) => {
             pubsub::end(subscriber.client);
@@ -102,39 +106,41 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
 struct Subscriber {
     client: ControlClient,
     backlog: Backlog,
-    /// For the first message.
+    /// The waiting indicator, shown until the first message arrives.
     waiting: Option<Waiting>,
     room: Room,
-    /// Data under these subjects; otherwise texts.
+    /// Selects data by its subject. Without a pattern, chat texts are printed.
     pattern: Option<Pattern>,
     file: Option<CursorFile>,
-    /// It ends after so many messages.
+    /// The number of messages after which to exit.
     count: Option<usize>,
     deadline: Option<Instant>,
+    /// Whether each message is preceded by its sender.
     has_names: bool,
     is_json: bool,
-    /// Messages have their times, and say whether the room is private.
+    /// Whether the output is a terminal. Headings then show the time, and whether the room is private.
     is_terminal: bool,
-    /// Only the bytes are printed, without line ends.
+    /// Whether only the payloads are printed, without newlines.
     is_raw: bool,
-    /// Each message is a line from which `warren pub --escape` gets it back.
+    /// Whether each message is escaped, so that `warren pub --escape` can restore it.
     is_escaped: bool,
     printed: usize,
 }
 
 impl Subscriber {
-    /// `has_last`: it begins with the retained values, however old.
+    /// Subscribes and prints messages. With `has_last`, it begins with the retained messages, however old.
     fn run(&mut self, visit: Object, start: Start, has_last: bool) -> Result<(), CtlError> {
         let is_plain = matches!(start, Start::Now) && self.file.is_none();
         self.client.warn_of(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
-        // A cursor moves on behind each line.
+        // Let the node join a batch into one event, unless the format needs an event per message. A cursor
+        // does, since it advances after each one.
         let is_joined = !self.is_json && !self.is_terminal && self.file.is_none();
         let follow = in_room("follow").flag("last", has_last).flag_if("joined", is_joined);
         let wants_late = matches!(start, Start::WithLate(_));
         commands.push(with_start(follow, &start));
-        // The last one, since a publisher on this node may be waiting for it.
+        // Send `listen` last, since a publisher on this node may be waiting for a listener.
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
         let is_following = match (self.client.answer_before(1), &mut self.file) {
@@ -146,7 +152,7 @@ impl Subscriber {
                 self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
                 true
             }
-            // The node is of 0.2: a package was upgraded, and its service still runs.
+            // The node is version 0.2: the package was upgraded, but the old service is still running.
             (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => match is_plain {
                 true => false,
                 false => {
@@ -157,7 +163,7 @@ impl Subscriber {
             },
             (answer, _) => answer.map(|_| true)?,
         };
-        // A follower gets the retained values as events. A node of 0.2 has few enough for one answer.
+        // With `follow`, retained messages arrive as events. A node of 0.2 has few enough for one answer.
         let mut last = JsonValue::Null;
         if let (true, false, Some(pattern)) = (has_last, is_following, &self.pattern) {
             let history = Object::command("history").show("room", &self.room).show("subject", pattern);
@@ -171,7 +177,7 @@ impl Subscriber {
                 && self.wants_more()
                 && self.print(message, &message.stringify().unwrap_or_default())?;
         }
-        // The deadline cuts none of the retained values off.
+        // The deadline does not apply until all retained messages have arrived.
         let mut is_owed = has_last && is_following;
         while goes_on && self.wants_more() {
             goes_on = match self.backlog.next(&mut self.client, self.deadline.filter(|_| !is_owed))? {
@@ -194,8 +200,8 @@ impl Subscriber {
         self.count.is_none_or(|count| self.printed < count)
     }
 
-    /// Handles an event from the node, and gives a selected message to [`Self::print`].
-    /// Returns whether to go on. `last`: the retained values that were printed at first.
+    /// Handles an event from the node, and passes a selected message to [`Self::print`]. Returns whether to
+    /// continue. `last` holds the retained messages that were printed at the start.
     fn on_event(
         &mut self,
         event: &ReceivedLine,
@@ -223,7 +229,7 @@ impl Subscriber {
                 print_error(&display::gap(value));
                 true
             }
-            // What a follower misses this way are other events than those of its room.
+            // With `follow`, lagging only loses events other than the room's messages.
             "lagged" if !is_following => {
                 return Err(CtlError::Lagged(value.number("missed").unwrap_or_default() as usize));
             }
@@ -236,7 +242,7 @@ impl Subscriber {
         Ok(goes_on)
     }
 
-    /// Returns whether the message was printed, or its loss. `line`: the same in JSON.
+    /// Prints a message, whose JSON text is `line`. Returns whether the message, or its loss, was printed.
     fn print(&mut self, message: &JsonValue, line: &str) -> Result<bool, CtlError> {
         if message.text("event") == "large" {
             return self.print_large(message, line);
@@ -274,7 +280,7 @@ impl Subscriber {
         self.write_messages(&bytes, count)
     }
 
-    /// Prints a large value as the data that it is, or a gap in its place.
+    /// Fetches and prints a large payload like any other data, or reports a gap if it is unavailable.
     fn print_large(&mut self, event: &JsonValue, line: &str) -> Result<bool, CtlError> {
         let renamed = |name| Object::continued(line.replacen(r#""event":"large""#, name, 1));
         let why = match self.backlog.fetch(&mut self.client, event, self.deadline)? {
@@ -297,7 +303,7 @@ impl Subscriber {
         Ok(why.is_some())
     }
 
-    /// Returns whether all was written.
+    /// Writes and counts `count` messages. Returns whether all bytes were written.
     fn write_messages(&mut self, bytes: &[u8], count: usize) -> Result<bool, CtlError> {
         self.waiting = None;
         let is_printed = self.write(bytes)?;
@@ -305,7 +311,10 @@ impl Subscriber {
         Ok(is_printed)
     }
 
-    /// Returns whether all was written. A write that blocks would outlast a signal that is caught, so then it waits by itself.
+    /// Writes to standard output, and returns whether all bytes were written.
+    ///
+    /// With a cursor file, signals are caught and would not interrupt a blocking write. So the bytes are
+    /// written in pieces, each once the output has space for it.
     fn write(&self, bytes: &[u8]) -> Result<bool, CtlError> {
         if self.file.is_none() {
             return write(bytes).map(|()| true).map_err(CtlError::Stdio);
@@ -326,6 +335,7 @@ impl Subscriber {
     }
 }
 
+/// Adds the fields for the starting point to a `follow` command.
 fn with_start(follow: Object, start: &Start) -> Object {
     match start {
         Start::Now => follow,
@@ -335,9 +345,9 @@ fn with_start(follow: Object, start: &Start) -> Object {
     }
 }
 
-/// So that no signal ends the process between a line and its position.
+/// Catches signals, so that the process is not killed between printing a message and recording its position.
 fn catch_signals() -> io::Result<Signals> {
-    // `nohup` has SIGHUP ignored, which is the lowest bit of the mask.
+    // Leave SIGHUP ignored under `nohup`. It is the lowest bit of the mask.
     let status = files::system_text("/proc/self/status");
     let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
     Signals::stop(ignored.unwrap_or(0) & 1 == 0)

@@ -1,4 +1,8 @@
-//! `warren send-file`.
+//! Implements `warren send-file`.
+//!
+//! The node does the transfer. This client gives it either the path of a file or, if the node cannot use the
+//! path, a copy that is uploaded over the control socket. It then polls the node's list of transfers to show
+//! the progress.
 
 use std::{
     fs::{self, File},
@@ -45,7 +49,7 @@ use crate::{
     },
 };
 
-/// Offers files, and waits until the peer has them. One that fails does not hold up the others.
+/// Offers files, and waits until the peer has them. A file that fails does not stop the others.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let peer = job.words("peer").concat();
     let paths = job.words("file");
@@ -110,17 +114,19 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     failure.map_or(Ok(()), Err)
 }
 
+/// The state of one invocation of `warren send-file`.
 struct Sender<'a> {
     job: &'a Job<'a>,
     peer: &'a str,
     client: ControlClient,
-    /// The transfers that have not ended, with the paths that the user gave.
+    /// The numbers of the unfinished transfers, each with the path that the user gave.
     open: Vec<(u64, String)>,
-    /// The latest one. Earlier ones are printed.
+    /// The latest failure. Earlier ones have been printed.
     failure: Option<CtlError>,
     /// When a transfer last began.
     changed: Instant,
-    /// A wait was reported where there is no terminal.
+    /// Whether a long wait has been reported. That happens once, and only if standard error is not a
+    /// terminal.
     has_explained: bool,
 }
 
@@ -147,6 +153,7 @@ impl Sender<'_> {
         Ok(true)
     }
 
+    /// Starts the transfer of one file or folder, by its path if possible, and otherwise by uploading a copy.
     fn offer(&mut self, given: &str) -> Result<(), CtlError> {
         let failed = |e: io::Error| failed(given, &e);
         let (traits, size) = examine(given).map_err(failed)?;
@@ -192,7 +199,7 @@ impl Sender<'_> {
         self.upload(given, &name, traits, size, &mut Input(file.map_err(failed)?))
     }
 
-    /// Gives the node a copy: `left` bytes, or all that there are.
+    /// Uploads a copy to the node: `left` bytes or, if that is `None`, everything up to the end of `source`.
     fn upload(
         &mut self,
         given: &str,
@@ -215,13 +222,13 @@ impl Sender<'_> {
             let count = match source.read(&mut buffer[..most]) {
                 Ok(0) if left.is_none() => Ok(*left.insert(0) as usize),
                 Ok(0) => Err(files::archive::changed()),
-                // No bytes tell the node that the upload goes on.
+                // An empty part shows the node that the upload is still alive.
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
                 result => result,
             };
             let command = |name| Object::command(name).number("transfer", number);
             let count = count.map_err(|e| {
-                // If this fails, the node gives the upload up by itself.
+                // If this fails, the node abandons the upload by itself.
                 let _ = self.client.ask(&command("cancel_file"));
                 failed(given, &e)
             })?;
@@ -232,6 +239,7 @@ impl Sender<'_> {
         self.on_offered(given, &answer)
     }
 
+    /// Records a transfer that the node has accepted. With `--no-wait`, also prints it.
     fn on_offered(&mut self, given: &str, answer: &ReceivedLine) -> Result<(), CtlError> {
         self.open.push((number(answer), given.into()));
         self.changed = Instant::now();
@@ -242,7 +250,7 @@ impl Sender<'_> {
         }
     }
 
-    /// Waits until all transfers have ended, if the user wants that.
+    /// Waits until all transfers have finished, unless `--no-wait` was given.
     fn wait(&mut self) -> Result<(), CtlError> {
         while !self.open.is_empty() && !self.job.has("no_wait") {
             self.poll()?;
@@ -250,9 +258,10 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Reports the transfers that have ended, and the progress of the oldest other one.
+    /// Reports the finished transfers, and shows the progress of the oldest unfinished one.
     fn poll(&mut self) -> Result<(), CtlError> {
-        // Events would be no basis: a client that lags loses them. The pause adds little to the time of a transfer.
+        // Poll instead of following events, which a lagging client loses. The pause grows with the elapsed
+        // time, so it adds little to a transfer.
         std::thread::sleep((self.changed.elapsed() / 32).clamp(TRANSFER_REPORT / 50, TRANSFER_REPORT));
         let answer = self.client.ask(&Object::command("files"))?;
         let mut progress = None;
@@ -305,11 +314,13 @@ impl Sender<'_> {
     }
 }
 
+/// Advice that is appended to an error if the node may lack access to the user's files.
 const USE_COPY: &str = "; if the node cannot read your files, use --copy";
 
 const STDIN: &str = "/dev/stdin";
 
-/// What a path leads to. Only a regular file has a size, and only if that is true: those in `/proc` and `/sys` claim any.
+/// Returns the kind and modification time of the file at `path`, and its size if that is reliable. Files in
+/// `/proc` and `/sys` report arbitrary sizes, so the size is verified by reading at the end.
 fn examine(path: &str) -> io::Result<(Traits, Option<u64>)> {
     let about = match path {
         "-" | STDIN => None,
@@ -323,7 +334,8 @@ fn examine(path: &str) -> io::Result<(Traits, Option<u64>)> {
     Ok((Traits::of(&about), has_size.then_some(size)))
 }
 
-/// A file or a pipe. A read fails with [`io::ErrorKind::WouldBlock`] well before the node would give up the upload.
+/// A file or a pipe to upload. A read fails with [`io::ErrorKind::WouldBlock`] well before the node would
+/// abandon the upload.
 struct Input(File);
 
 impl Read for Input {
@@ -336,7 +348,7 @@ impl Read for Input {
     }
 }
 
-/// That of the transfer in an answer.
+/// Returns the number of the transfer in an answer.
 fn number(answer: &ReceivedLine) -> u64 {
     answer.value.list("files").first().map_or(0, |transfer| count(transfer, "transfer"))
 }
@@ -345,7 +357,8 @@ fn failed(path: &str, why: &dyn ToString) -> CtlError {
     CtlError::File { path: path.into(), why: why.to_string() }
 }
 
-/// Keeps a failure for the exit code, and prints the one before it. An unknown peer is named once, and not for each file.
+/// Stores a failure for the exit code, and prints the previous one unless it has the same text. So an unknown
+/// peer is reported once, and not for each file.
 fn keep(latest: &mut Option<CtlError>, failure: CtlError) {
     let text = failure.to_string();
     if let Some(earlier) = latest.replace(failure).map(|e| e.to_string()).filter(|earlier| *earlier != text) {
@@ -353,7 +366,8 @@ fn keep(latest: &mut Option<CtlError>, failure: CtlError) {
     }
 }
 
-/// This process can read the file, but a service has another user and other directories.
+/// Suggests `--copy` if the node cannot find or read a file that this process can. A service runs as another
+/// user, and sees other directories.
 fn advise(mut error: CtlError) -> CtlError {
     if let CtlError::Refused(refused) = &mut error
         && (refused.why.ends_with("(os error 2)") || refused.why.ends_with("(os error 13)"))
@@ -363,10 +377,11 @@ fn advise(mut error: CtlError) -> CtlError {
     error
 }
 
-/// Replaces the last line of a terminal. A text that is too long is cut off, since a second line would stay.
+/// Replaces the progress line on a terminal. A long text is cut off, since a wrapped line would not be
+/// erased.
 fn show_progress(text: &str) {
     if rustix::termios::isatty(io::stderr().as_fd()) {
-        // The transfer goes on without it.
+        // The transfer does not depend on this output.
         let _ = io::stderr().write_all(format!("\r\x1b[K\x1b[?7l{text}\x1b[?7h").as_bytes());
     }
 }

@@ -1,5 +1,8 @@
-//! `warren up` and `warren down`. The options of a lasting node go into its configuration. Its name, rooms and contacts go to the
-//! running node, which remembers them, so that no secret is in a file that others may read.
+//! Implements `warren up` and `warren down`, which set up and stop the node as a service.
+//!
+//! `up` appends options to the configuration file, starts the service through its manager (see `service`),
+//! and then talks to the running node. The nickname, rooms and contacts are given to that node, which stores
+//! them itself, so that no secret ends up in a file that others may read.
 
 mod changes;
 mod hub;
@@ -51,21 +54,24 @@ use crate::{
     net::scope,
 };
 
-/// How long `up` waits for an owner to list the node, after it has reached a member. An owner that is online takes a moment.
+/// How long `up` waits for an owner to add the node to the room's roster, after it has reached a member. An
+/// owner that is online needs only a moment.
 const LISTING_WAIT: Duration = Duration::from_secs(10);
 
-/// A run of `warren up` or `warren down`.
+/// The state of one invocation of `warren up` or `warren down`.
 struct Setup {
     args: Up,
     service: Service,
 }
 
-/// A node that runs only for this command, where no manager starts one. It also ends if this process does, with its input.
+/// A child node that runs only during this command, on a machine without a service manager. If this process
+/// dies, the node's input closes and it exits too.
 struct BriefNode {
     child: Pid,
     _input: UnixStream,
 }
 
+/// Implements `warren up`.
 pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     let invitation = read_invitation(&args.invitation)?;
     invitation.iter().for_each(|invitation| args.bootstrap.extend(relays(invitation)));
@@ -118,6 +124,7 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     Ok(())
 }
 
+/// Implements `warren down`.
 pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), CtlError> {
     let setup = Setup::new(Up { state_dir, json, ..Up::default() }, spawn)?;
     let service = &setup.service;
@@ -136,7 +143,7 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
             if let Ok(mut client) = ControlClient::connect(setup.socket(&setup.with_file(setup.options())?)?)
             {
                 client.ask(&Object::command("quit"))?;
-                // The connection ends when the node has saved all.
+                // The connection closes once the node has saved its state.
                 while client.next_answer().is_ok() {}
             }
         }
@@ -149,7 +156,7 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
     })
 }
 
-/// `None`: the text is empty, or a valid pairing code.
+/// Parses the argument of `up` as an invitation. Returns `None` if it is empty or a valid pairing code.
 fn read_invitation(words: &[String]) -> Result<Option<Invitation>, CtlError> {
     let text = words.join(" ");
     if !Invitation::is_meant(&text) {
@@ -168,7 +175,8 @@ fn read_invitation(words: &[String]) -> Result<Option<Invitation>, CtlError> {
     }
 }
 
-/// The addresses of an invitation's relays. If one has a name, its IP addresses are left out, since those may change.
+/// Returns the addresses of an invitation's relays. If a relay has a DNS name, its IP addresses are left out,
+/// since they may change.
 fn relays(invitation: &Invitation) -> impl Iterator<Item = String> {
     let circuits = || invitation.addrs.iter().filter(|addr| scope::is_circuit(addr));
     let has_name = |addr: &Multiaddr| scope::next_hop(addr).is_none();
@@ -182,7 +190,7 @@ fn relays(invitation: &Invitation) -> impl Iterator<Item = String> {
         })
 }
 
-/// A node with a temporary identity would use an invitation up, and forget it.
+/// Fails if the node has a temporary identity. Such a node would use up an invitation, and then forget it.
 fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
     let fault = status.list("faults").iter().find(|fault| fault.text("subject") == TEMPORARY_KEY);
     fault.map_or(Ok(()), |fault| Err(CtlError::Failed(fault.text("message").into())))
@@ -203,7 +211,7 @@ impl Setup {
             }
         }
         let setup = Setup { args, service };
-        // An invitation is somebody else's text, and must not add a line.
+        // The values may come from somebody else's invitation, and must not inject a line into the file.
         if let Some((name, value)) =
             setup.given().iter().find(|(_, value)| value.contains(|c: char| c.is_control() || c == '"'))
         {
@@ -217,13 +225,14 @@ impl Setup {
         Ok(setup)
     }
 
-    /// Fails if this command would make a second node by mistake. `given` is the configuration of the command line alone.
+    /// Fails if this command would create a second node by mistake. `given` is the configuration from the
+    /// command line alone.
     fn check_owner(&self, given: Config) -> Result<(), CtlError> {
         let service = &self.service;
         if service.kind != Kind::Procd {
-            // `--state-dir` does not make sudo any more deliberate, unless no service is at stake.
+            // Where there is a service, `--state-dir` is no sign that sudo was deliberate, so ignore it.
             let options = if service.kind == Kind::None { self.options() } else { NodeOptions::default() };
-            // `down` has to work with a wrong file, and `up` reports that later.
+            // Ignore an invalid file: `down` has to work despite it, and `up` reports it later.
             service.check_owner(&self.with_file(options).unwrap_or(given))?;
         }
         if service.is_beside_system() {
@@ -232,7 +241,7 @@ impl Setup {
         Ok(())
     }
 
-    /// The arguments that are options of the node.
+    /// Returns the arguments that are options of the node.
     fn options(&self) -> NodeOptions {
         let Up { nick, bootstrap, mainline_node, state_dir, .. } = &self.args;
         NodeOptions {
@@ -244,7 +253,7 @@ impl Setup {
         }
     }
 
-    /// The same by their names.
+    /// Returns the node options among the arguments, as pairs of name and value.
     fn given(&self) -> Vec<(&str, &str)> {
         let Up { nick, bootstrap, mainline_node, state_dir, .. } = &self.args;
         let lists = [
@@ -259,16 +268,17 @@ impl Setup {
             .collect()
     }
 
-    /// The configuration of the service's file, with these further options.
+    /// Returns the configuration from the service's file, combined with `options`.
     fn with_file(&self, mut options: NodeOptions) -> Result<Config, CtlError> {
         let file = self.service.file()?;
         if self.service.kind == Kind::System {
-            // As in its unit. The contacts that the file names are there.
+            // The unit passes this option. The contacts that the file refers to are in that directory.
             options.state_dir = Some(SERVICE_STATE_DIRS[0].into());
         }
         read(NodeOptions { config: file.exists().then(|| os_text::encode(file)), ..options })
     }
 
+    /// Returns the path at which a node with this configuration listens.
     fn socket(&self, config: &Config) -> Result<PathBuf, CtlError> {
         let options = &ReadOptions::of(&config.source).all;
         let socket = match &config.control {
@@ -291,7 +301,7 @@ impl Setup {
         })
     }
 
-    /// Returns the node's socket.
+    /// Has OpenWrt's init script store the options and start the service. Returns the node's socket.
     fn start_under_procd(&self) -> Result<PathBuf, CtlError> {
         let mut words = vec![INIT_SCRIPT, "up"];
         self.given().into_iter().for_each(|(name, value)| words.extend([name, value]));
@@ -301,13 +311,13 @@ impl Setup {
         Ok(self.service.socket().unwrap_or_default())
     }
 
-    /// Returns the node's socket.
+    /// Writes the configuration and the unit, and starts or updates the service. Returns the node's socket.
     fn configure_and_start(&self, config: &Config) -> Result<PathBuf, CtlError> {
         let service = &self.service;
         let file = service.file()?;
         let socket = self.socket(config)?;
         let installation = service.user_unit()?;
-        // It was read above, unless it is missing.
+        // The file was read successfully above, unless it is missing.
         let before = fs::read(&file).unwrap_or_default();
         let lines = self.missing_lines(&option_names(&before), &self.with_file(NodeOptions::default())?)?;
         if lines.is_empty() {
@@ -328,14 +338,14 @@ impl Setup {
         }
         match ControlClient::connect(socket.clone()) {
             Ok(client) => self.update(client, config, !written.is_empty())?,
-            // The service may run all the same, at a socket that the file no longer names.
+            // The service may still be running, at a socket that the file no longer names.
             Err(_) if service.kind != Kind::None => service.systemctl("restart")?,
             Err(_) => {}
         }
         Ok(socket)
     }
 
-    /// Applies the configuration to the node that runs, with a restart only if a reload is not enough.
+    /// Applies the configuration to the running node. Restarts the node only if a reload is not enough.
     fn update(&self, mut client: ControlClient, config: &Config, has_new_unit: bool) -> Result<(), CtlError> {
         let service = &self.service;
         let has_manager = service.kind != Kind::None;
@@ -348,7 +358,7 @@ impl Setup {
             Reload::Unchanged => {}
             Reload::Applied(options) => {
                 if service.kind == Kind::System {
-                    // Only the unit's own reload can make the directory for received files.
+                    // Only the unit's own reload command can create the directory for received files.
                     service.systemctl("reload")?;
                 }
                 self.say(&format!("the running node has applied: {options}"))?;
@@ -357,7 +367,7 @@ impl Setup {
                 if has_manager {
                     service.systemctl("restart")?;
                 }
-                // A node that was started by hand outlives that, and the service waits for its end.
+                // A node that was started by hand survives the restart, and the service waits for it to exit.
                 if client.ask(&Object::command("whoami")).is_err() {
                     return self.say("the service was restarted, to apply the changes");
                 }
@@ -369,12 +379,12 @@ impl Setup {
                 return Ok(());
             }
         }
-        // The node may be a chat, for whose end the service has to wait.
+        // The running node may be an interactive chat. The service then starts and waits for it to exit.
         if has_manager { service.systemctl("start") } else { Ok(()) }
     }
 
-    /// Fails unless the node that answers is the one that this command has configured. Nobody can move the key of the system
-    /// service by mistake.
+    /// Fails unless the answering node has the key that this command configured. The system service is
+    /// exempt, since its key cannot be moved by mistake.
     fn check_key(&self, status: &JsonValue, config: &Config, socket: &Path) -> Result<(), CtlError> {
         if self.service.kind == Kind::System || !changes::has_other_key(status, config) {
             return Ok(());
@@ -389,7 +399,8 @@ impl Setup {
         )))
     }
 
-    /// `names`: those of the options in the file. What the user has chosen there stays.
+    /// Returns the lines to append to the configuration file. `names` are the options that the file has
+    /// already, and `stored` is its configuration. The user's choices are never overridden.
     fn missing_lines(&self, names: &[String], stored: &Config) -> Result<Vec<String>, CtlError> {
         let options = &ReadOptions::of(&stored.source).all;
         let mut lines = Vec::new();
@@ -403,7 +414,8 @@ impl Setup {
         }
         for (name, value) in self.given() {
             let is_there = match name {
-                // Without a line the node remembers its name, and `warren nick` can change it.
+                // Add no line unless the file has another nickname. Without a line the node remembers its
+                // name, and `warren nick` can change it.
                 "nick" => options.nick.as_ref().is_none_or(|nick| nick == value),
                 "bootstrap" => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
                 "mainline-node" => options.mainline_node.iter().any(|node| node == value),
@@ -428,8 +440,9 @@ impl Setup {
         Ok(lines)
     }
 
+    /// Sets the nickname from `--nick`, or to the host name if the node has none.
     fn name_node(&self, client: &mut ControlClient, me: &JsonValue) -> Result<(), CtlError> {
-        // A node without a name goes by the end of its peer ID.
+        // The default nickname is the end of the peer ID.
         let is_nameless = me.text("peerId").ends_with(me.text("nick"));
         let host = files::host_name().map(|host| host[..host.floor_char_boundary(NICK_BYTES)].to_owned());
         if let Some(nick) = &self.args.nick {
@@ -444,7 +457,9 @@ impl Setup {
         Ok(())
     }
 
-    /// Settles how other homes meet this node. `is_invited`: the invitation says whether it needs the DHT.
+    /// Arranges for nodes in other networks to find this one, through a relay or the mainline DHT. If
+    /// `is_invited`, the user is not asked about the DHT, since the invitation determines whether it is
+    /// needed.
     fn choose_way(
         &self,
         client: &mut ControlClient,
@@ -475,7 +490,7 @@ impl Setup {
         Ok(())
     }
 
-    /// Follows the invitation or the code, if there is one.
+    /// Joins the invitation's room or pairs by the code, if either was given, and waits for the result.
     fn meet(
         &self,
         client: &mut ControlClient,
@@ -528,7 +543,7 @@ impl Setup {
         Ok(())
     }
 
-    /// With `--json`, standard output has only JSON.
+    /// Prints a progress message. With `--json` it goes to standard error, so that the output is only JSON.
     fn say(&self, text: &str) -> Result<(), CtlError> {
         if self.args.json {
             print_error(text);
@@ -561,7 +576,7 @@ impl BriefNode {
 }
 
 impl Drop for BriefNode {
-    /// Waits until the node has saved its state. It reports a failure itself.
+    /// Stops the node, and waits until it has saved its state. The node reports any failure itself.
     fn drop(&mut self) {
         if !self.has_ended() {
             let _ = kill_process(self.child, Signal::TERM)
@@ -570,7 +585,8 @@ impl Drop for BriefNode {
     }
 }
 
-/// Gives an owner time to list this node in a room that it has just joined, since that settles the node's name.
+/// Waits briefly for an owner to add this node to the roster of a room, since that determines the node's
+/// name.
 fn await_listing(client: &mut ControlClient, room: &str) {
     let members = Object::command("members").text("room", room);
     let may_be_listed_soon = |roster: &JsonValue| {
@@ -584,14 +600,14 @@ fn read(options: NodeOptions) -> Result<Config, CtlError> {
     Config::new(options).map_err(|e| CtlError::Usage(e.to_string()))
 }
 
-/// The file keeps its owner, its mode and its links.
+/// Appends to a file, or creates it. An existing file keeps its owner, its mode and its links.
 fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if path.symlink_metadata().is_err() {
         return files::write_atomically(path, bytes);
     }
     let mut file = File::options().append(true).open(path)?;
     let length = file.metadata()?.len();
-    // Half a line would keep the node from starting.
+    // Undo a partial write, since half a line would keep the node from starting.
     file.write_all(bytes).inspect_err(|_| drop(file.set_len(length)))?;
     durable::sync(&file)
 }

@@ -1,4 +1,7 @@
-//! The files that make a user's systemd run this program with this shell's configuration and state.
+//! Generates the systemd unit and drop-in with which `warren up` installs a user's service.
+//!
+//! The unit is that of Debian's package, changed to run this program. The drop-in sets environment variables,
+//! so that the service uses the same configuration and state as this shell. The user's own edits are kept.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +15,8 @@ use crate::base::files::os_text;
 const TEMPLATE: &str = include_str!("../warren.service");
 pub(super) const PACKAGED_PROGRAM: &str = "/usr/bin/warren";
 
-/// The parts of the template's `ExecStart` that all releases have. A line without them is the user's own work.
+/// The parts of the template's `ExecStart` that all releases have. A line without them was written by the
+/// user.
 const START_PREFIX: &str = "ExecStart=/bin/sh -c 'key=";
 const START_OPTIONS: &str = " run --no-stdin --remember'";
 
@@ -20,15 +24,15 @@ const START_OPTIONS: &str = " run --no-stdin --remember'";
 const SHARED_UNIT_DIRS: [&str; 3] =
     ["/etc/systemd/user", "/usr/local/lib/systemd/user", "/usr/lib/systemd/user"];
 
-/// A user's systemd, and the directory from which it reads that user's units.
+/// The environment of a user's systemd, and the directory from which it reads that user's units.
 pub(super) struct UserUnit {
     manager: Variables,
     dir: PathBuf,
 }
 
 impl UserUnit {
-    /// `unit_path` is the manager's property `UnitPath`. The manager's variables do not tell where it looks for units, since
-    /// a session can change them after its start.
+    /// Finds the unit directory from `unit_path`, the manager's property `UnitPath`. The manager's variables
+    /// are not reliable for this, since a session can change them after its start.
     pub(super) fn new(manager: Variables, unit_path: &str) -> Option<Self> {
         let first = unquote(unit_path.trim());
         let config = match first.split_once("/systemd/user.control") {
@@ -38,8 +42,8 @@ impl UserUnit {
         Some(UserUnit { manager, dir: config.join("systemd/user") })
     }
 
-    /// Fails if the service has a key or a configuration that it would lose by a move to other directories. That happens when
-    /// a variable is set in only some of a user's shells.
+    /// Fails if the service would lose its key or its configuration by moving to the directories `wanted`.
+    /// That happens when a variable is set in only some of a user's shells.
     pub(super) fn check_move(&self, wanted: &UserDirs) -> Result<(), CtlError> {
         let traces = ["warren.service", DROP_IN, "default.target.wants/warren.service"];
         let is_set_up = traces.iter().any(|name| self.dir.join(name).exists());
@@ -61,7 +65,8 @@ impl UserUnit {
         Ok(())
     }
 
-    /// Returns the path and the text of the drop-in, unless the service gets these directories as it is.
+    /// Returns the path and the text of the drop-in to write, or `None` if the service already gets these
+    /// directories.
     pub(super) fn drop_in(
         &self,
         wanted: &UserDirs,
@@ -87,14 +92,15 @@ impl UserUnit {
             ("XDG_RUNTIME_DIR", runtime_dir),
             ("WARREN_AWAITED_KEY", &key),
         ] {
-            // Components, so that a slash at the end makes no other text.
+            // Normalise the path, so that a trailing slash does not change the text.
             let value = os_text::encode(PathBuf::from_iter(value.components()));
             text += &format!("Environment=\"{name}={}\"\n", escape(&value)?);
         }
         Ok((text != read(&path)).then_some((path, text)))
     }
 
-    /// Returns the path and the text of a unit for a program, unless the present unit runs that program or is the user's own work.
+    /// Returns the path and the text of the unit to write for `program`. Returns `None` if the existing unit
+    /// already runs that program, or has a command that the user wrote.
     pub(super) fn unit(&self, program: &str) -> Result<Option<(PathBuf, String)>, CtlError> {
         let path = self.dir.join("warren.service");
         let wanted = render(program)?;
@@ -108,7 +114,7 @@ impl UserUnit {
         Ok((!is_installed).then_some((path, wanted)))
     }
 
-    /// Returns the unit if the user has written its command, and that does not name this program.
+    /// Returns the unit's path if the user wrote its command, and that command does not name `program`.
     pub(super) fn foreign_unit(&self, program: &str) -> Option<PathBuf> {
         let path = self.dir.join("warren.service");
         let text = read(&path);
@@ -121,12 +127,12 @@ impl UserUnit {
     }
 }
 
-/// Returns the template with another program.
+/// Returns the template with `program` in place of the packaged program.
 fn render(program: &str) -> Result<String, CtlError> {
     if program.chars().all(|c| c.is_alphanumeric() || "/.-_+@".contains(c)) {
         return Ok(TEMPLATE.replace(PACKAGED_PROGRAM, program));
     }
-    // The shell gets such a path as an argument, and so never parses it.
+    // Pass a path with special characters to the shell as an argument, so that the shell never parses it.
     let word = format!("\"{}\"", escape(program)?.replace('$', "$$"));
     let rewrite = |line: &str| match line.split_once(PACKAGED_PROGRAM) {
         Some(("ExecReload=", _)) => format!("ExecReload=/bin/sh -c 'exec \"$$0\" reload' {word}\n"),
@@ -136,7 +142,7 @@ fn render(program: &str) -> Result<String, CtlError> {
     Ok(TEMPLATE.lines().map(rewrite).collect())
 }
 
-/// Replaces the commands of a unit that came from the template, and keeps all other lines.
+/// Returns the unit `present` with the commands of `wanted`, if it came from the template. Other lines stay.
 fn with_commands_of(present: &str, wanted: &str) -> String {
     if !present.lines().any(is_our_start) {
         return present.into();
@@ -155,6 +161,7 @@ fn with_commands_of(present: &str, wanted: &str) -> String {
     text
 }
 
+/// Whether a line is an `ExecStart` that came from the template.
 fn is_our_start(line: &str) -> bool {
     line.starts_with(START_PREFIX) && line.contains(START_OPTIONS)
 }
@@ -167,7 +174,7 @@ pub(super) fn runs(unit: &str, program: &str) -> bool {
 
 /// Escapes a path for use between double quotes in a unit.
 fn escape(path: &str) -> Result<String, CtlError> {
-    // The mark of a byte that is not UTF-8 begins with a control character, too.
+    // This also rejects a path that is not UTF-8, since `os_text` marks such bytes with a control character.
     if path.contains(char::is_control) {
         return Err(CtlError::Failed(format!(
             "a systemd unit cannot name '{}'; use a path in UTF-8 without control characters",

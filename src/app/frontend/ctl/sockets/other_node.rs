@@ -1,7 +1,8 @@
-//! Keeps a command from making a second identity by mistake.
+//! Prevents a command from creating a second identity by mistake, usually through a missing or extra `sudo`.
 //!
-//! A command that finds no node runs one with the key in the user's state directory, and makes that key if it is missing. If
-//! the machine's node belongs to another user, the command would then pair or grant for a node that never runs again.
+//! A command that finds no node starts one with the key in the user's state directory, and creates that key
+//! if it is missing. If the machine's node belongs to another user, the command would then pair, or grant
+//! permissions, on a node that never runs again.
 
 use std::{
     env, fs, io,
@@ -20,7 +21,7 @@ use crate::{
     },
 };
 
-/// A node of this machine whose key is not the one that a command would use.
+/// A node on this machine that the user probably means, and whose key the command would not use.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OtherNode {
     #[error(
@@ -44,11 +45,12 @@ pub(crate) enum OtherNode {
 }
 
 impl OtherNode {
-    /// Returns the node that a user probably means, if the usual key of that user does not exist yet.
+    /// Like [`Self::beside`], but only if `key` does not exist yet.
     fn beside_new(key: &Path) -> Option<Self> {
         if key.exists() { None } else { Self::beside(key) }
     }
 
+    /// Returns a node on this machine that has another key than `key`, and that the user probably means.
     fn beside(key: &Path) -> Option<Self> {
         if !features::CONTROL.is_built {
             return None;
@@ -61,7 +63,7 @@ impl OtherNode {
             return Some(system);
         }
         if !features::HISTORY.is_built {
-            // Such a build reads no user's configuration, so it has no user's service.
+            // Such a build does not read a user's configuration, so it cannot run as a user's service.
             return None;
         }
         if user.is_some_and(|user| user.has_state(key)) {
@@ -73,7 +75,7 @@ impl OtherNode {
         (is_pinned && used != key && used.exists()).then_some(OtherNode::Moved(used))
     }
 
-    /// Returns the service of a package, if it has ever run.
+    /// Returns the system service of a package, if it has ever run and `key` is not its key.
     fn system(key: &Path) -> Option<Self> {
         let starts = ["sudo systemctl start warren", "service warren start"];
         let is_root = geteuid().is_root();
@@ -94,12 +96,13 @@ impl OtherNode {
     }
 }
 
-/// Fails if a node with this configuration would make a new identity beside the machine's node.
+/// Fails if a node with this configuration would create a new identity beside the machine's node.
 pub(crate) fn check(config: &Config) -> Result<(), OtherNode> {
     usual_key(config).and_then(OtherNode::beside_new).map_or(Ok(()), Err)
 }
 
-/// Fails if the usual key of this user would be a new identity beside the machine's node. It needs no valid configuration.
+/// Fails if this user's default key would be a new identity beside the machine's node. Unlike [`check`], it
+/// does not need a valid configuration.
 pub(crate) fn check_user() -> Result<(), OtherNode> {
     let Some(dirs) = UserDirs::of_process() else { return Ok(()) };
     let key = dirs.usual_key();
@@ -107,15 +110,15 @@ pub(crate) fn check_user() -> Result<(), OtherNode> {
     if is_moved { Ok(()) } else { OtherNode::beside_new(&key).map_or(Ok(()), Err) }
 }
 
-/// Reports a new identity beside the machine's node, for a command that is meant to start a node.
+/// Like [`check`], but only prints a warning. This is for a command whose purpose is to start a node.
 pub(crate) fn warn(config: &Config) {
     if let Err(other) = check(config) {
         print_error(&format!("this node gets a new key; {other}"));
     }
 }
 
-/// Checks the node of `pair` or `up`, whose effects are meant to last. Root may have a key from an earlier mistake, so that key
-/// only counts if its node has contacts or rooms.
+/// Like [`check`], but stricter, for `pair` and `up`, whose effects are permanent. Root may have a key from
+/// an earlier mistake, so root's key only counts if its node has been used.
 pub(crate) fn check_lasting(config: &Config) -> Result<(), OtherNode> {
     let Some(key) = usual_key(config) else { return Ok(()) };
     if !geteuid().is_root() {
@@ -132,7 +135,7 @@ pub(crate) fn check_lasting(config: &Config) -> Result<(), OtherNode> {
     Ok(())
 }
 
-/// Fails if the user who has typed `sudo` has a node.
+/// Fails if the user who invoked `sudo` has a node.
 pub(crate) fn check_sudo() -> Result<(), OtherNode> {
     let no_key = Path::new("");
     match SudoUser::find() {
@@ -141,12 +144,12 @@ pub(crate) fn check_sudo() -> Result<(), OtherNode> {
     }
 }
 
-/// Returns the directories of the user who has typed `sudo`.
+/// Returns the directories of the user who invoked `sudo`.
 pub(crate) fn sudo_users_dirs() -> Option<UserDirs> {
     SudoUser::find()?.dirs()
 }
 
-/// Returns the key of a node, unless an option has chosen it.
+/// Returns the path of the node's default key, or `None` if an option selects the key.
 fn usual_key(config: &Config) -> Option<&Path> {
     match &config.identity {
         IdentitySource::State(key) if ReadOptions::of(&config.source).all.state_dir.is_none() => Some(key),

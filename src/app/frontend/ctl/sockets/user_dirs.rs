@@ -1,7 +1,8 @@
-//! The directories of a user's node, as a shell or the user's systemd sees them.
+//! Locates the configuration and the state of a user's node, as a shell or the user's systemd sees them.
 //!
-//! A user's systemd does not read the shell's profile. If the two differ, `warren up` gives the shell's directories to the
-//! service in a drop-in, which is also how other commands learn where the service's files are.
+//! A user's systemd does not read the shell's profile. If their directories differ, `warren up` passes those
+//! of the shell to the service in a drop-in (a file that extends a unit). Other commands read the drop-in to
+//! find the service's files.
 
 use std::{
     env,
@@ -14,7 +15,8 @@ use crate::{
     engine::settings::{IdentitySource, Kept},
 };
 
-/// The drop-in within a directory of units. Its name sorts before the `override.conf` of `systemctl edit`, which therefore wins.
+/// Path of the drop-in, relative to a unit directory. Its name sorts before the `override.conf` of
+/// `systemctl edit`, which therefore takes precedence.
 pub(crate) const DROP_IN: &str = "warren.service.d/10-warren-up.conf";
 
 /// The base directories of the XDG specification.
@@ -25,9 +27,10 @@ pub(crate) struct UserDirs {
     pub(crate) state: PathBuf,
 }
 
-/// The files of a user's node, after its configuration has moved them.
+/// The paths of a user's node, with the options of its configuration file applied.
 pub(crate) struct NodeFiles {
     pub(crate) key: PathBuf,
+    /// The paths of the state files.
     pub(crate) kept: Kept,
     /// The socket that the configuration names.
     pub(crate) control: Option<PathBuf>,
@@ -62,7 +65,7 @@ impl UserDirs {
         self.state.join("warren/identity.key")
     }
 
-    /// Reads the configuration for the options that move the node's files. Other lines need not be valid.
+    /// Returns the node's paths according to the configuration file. Unrelated lines need not be valid.
     pub(crate) fn node_files(&self) -> NodeFiles {
         let text = read(&self.config_file());
         let option = |name: &str| {
@@ -116,12 +119,14 @@ impl Variables {
         self
     }
 
-    /// Returns the value of a variable. The XDG specification ignores a relative path.
+    /// Returns the value of a variable if it is an absolute path. The XDG specification ignores relative
+    /// paths.
     pub(crate) fn path(&self, name: &str) -> Option<&Path> {
         let (_, value) = self.0.iter().rfind(|(other, _)| other == name)?;
         value.is_absolute().then_some(value)
     }
 
+    /// Returns the directories that these variables select, or `None` without `HOME`.
     pub(crate) fn dirs(&self) -> Option<UserDirs> {
         let usual = UserDirs::in_home(self.path("HOME")?);
         Some(UserDirs {

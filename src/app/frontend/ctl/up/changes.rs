@@ -1,4 +1,4 @@
-//! Brings a running node up to date with its configuration.
+//! Helps `warren up` to apply a changed configuration to a running node, and to decide if it needs a restart.
 
 use tinyjson::JsonValue;
 
@@ -12,18 +12,18 @@ use crate::{
 /// The result of a reload.
 pub(super) enum Reload {
     Unchanged,
-    /// The node has applied the changes of these options.
+    /// The node has applied changes to these options, separated by commas.
     Applied(String),
     NeedsRestart,
 }
 
-/// Has the node read its configuration file again.
+/// Asks the node to reload its configuration file.
 pub(super) fn reload(client: &mut ControlClient) -> Result<Reload, CtlError> {
     let changes = match client.ask(&Object::command("reload")) {
         Ok(answer) => answer.value,
         Err(refusal @ CtlError::Refused(_)) => {
-            // A node that has started without a file has none to read, and reports no fault for that. If it has refused its
-            // file, it might not start with that either.
+            // A node that started without a file refuses without raising a fault, and needs a restart. With a
+            // fault, it has rejected the file, and might fail to restart with it.
             let status = client.ask(&Object::command("status"))?.value;
             return if has_fault(&status, "reload") { Err(refusal) } else { Ok(Reload::NeedsRestart) };
         }

@@ -1,4 +1,6 @@
-//! Waits until the hub of a new leaf has accepted or refused it.
+//! The last step of `warren up` for a leaf: waits until its hub has accepted or refused it.
+//!
+//! A leaf is a device that takes part in a room only through a link to one node, its hub.
 
 use std::time::Duration;
 
@@ -15,11 +17,11 @@ use crate::{
     },
 };
 
-/// How long a refusal has to last. A hub that has just started refuses until its disk is ready, and the leaf calls three
-/// more times meanwhile.
+/// How long a refusal must persist before it is reported. A hub that has just started refuses until its disk
+/// is ready, and the leaf retries three times within this time.
 const REFUSAL_WAIT: Duration = Duration::from_secs(4);
 
-/// Fails with the reason unless this leaf gets a link to its hub.
+/// Waits until this leaf has a link to its hub. Fails if the hub is not reached in time, or refuses.
 pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), CtlError> {
     let devices = Object::command("devices").show("room", room);
     // A running node of version 0.5 does not have the command.

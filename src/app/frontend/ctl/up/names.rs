@@ -1,4 +1,7 @@
-//! Tells the user by which names other machines reach this node.
+//! Describes, for the output of `warren up`, by which names other machines reach this node.
+//!
+//! A node chooses its own nickname. It may have another name in the roster (the member list) of a private
+//! room, or at its hub if it is a leaf.
 
 use tinyjson::JsonValue;
 
@@ -9,7 +12,8 @@ use crate::{
     engine::settings::Kept,
 };
 
-/// Returns a line for the node's nickname, and one for each room in which it goes by another name. `kept` has the node's files.
+/// Returns a line for the node's nickname, and one for each room in which it has another name. `kept` has the
+/// paths of the node's state files.
 pub(super) fn describe(client: &mut ControlClient, kept: Option<&Kept>) -> Result<Vec<String>, CtlError> {
     let me = client.ask(&Object::command("whoami"))?.value;
     let nick = me.text("nick");
@@ -38,7 +42,7 @@ pub(super) fn is_listed(roster: &JsonValue) -> bool {
     roster.list("devices").iter().any(|device| device.has("local"))
 }
 
-/// Describes this node's entry in a roster, unless the nickname says it all.
+/// Describes this node's entry in a roster. Returns `None` if the node is simply known by its nickname.
 fn in_roster(roster: &JsonValue, nick: &str) -> Option<String> {
     let room = roster.text("room");
     let devices = roster.list("devices");
