@@ -12,7 +12,9 @@ pub(crate) const SECRET: &str =
 
 pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
     let minutes = contents.time_ms / 60_000;
-    let ((year, month, day), hour, minute) = (logs::date(minutes / 1440), minutes / 60 % 24, minutes % 60);
+    let (year, month, day) = logs::date(minutes / 1440);
+    let hour = minutes / 60 % 24;
+    let minute = minutes % 60;
     let list = |names: Vec<String>| if names.is_empty() { "none".into() } else { names.join(", ") };
     let rooms = rooms(contents)
         .map(|(room, is_private)| format!("{room}{}", if is_private { " (private)" } else { "" }));

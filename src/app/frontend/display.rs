@@ -156,10 +156,9 @@ pub(super) fn muted(view: &View<'_>) -> Vec<String> {
 pub(super) fn addresses(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for name in ["listening", "external"] {
-        view.answer
-            .texts(name)
-            .iter()
-            .for_each(|addr| lines.push(text::with_peer(addr, &view.answer.text("peerId"))));
+        for addr in view.answer.texts(name) {
+            lines.push(text::with_peer(&addr, &view.answer.text("peerId")));
+        }
     }
     lines
 }
@@ -169,7 +168,10 @@ pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
     let mut text =
         qr_code(view.answer).map(|code| code + "\n").unwrap_or_default() + view.answer.text("invitation");
     if view.is_terminal {
-        terms(view.answer).iter().for_each(|note| text.extend(["\n* ", note]));
+        for note in terms(view.answer) {
+            text += "\n* ";
+            text += &note;
+        }
     }
     if features::MAINLINE.is_built && view.answer.has("localOnly") {
         text = text + "\n! " + mainline::LOCAL_ONLY;
@@ -268,7 +270,10 @@ pub(super) fn current_room(view: &View<'_>) -> Vec<String> {
 pub(super) fn history(view: &View<'_>) -> Vec<String> {
     let mut lines =
         view.each("messages", &|one| date(one) + &message_in(one, view.is_private) + &links(one, view));
-    for one in view.answer.list("large").iter().filter(|_| features::HAS_LARGE) {
+    if !features::HAS_LARGE {
+        return lines;
+    }
+    for one in view.answer.list("large") {
         let handle = one.text("messageId").get(..6).unwrap_or_default();
         let words = text::attachment(one.text("name"), count(one, "size"), handle);
         let room = text::room_name(one.text("room"), view.is_private);

@@ -324,6 +324,7 @@ fn member(name: &str, room: &Room, peer: &PeerId, nick: Option<&Nick>) -> Object
 }
 
 fn who_am_i(object: Object, me: &WhoAmI) -> Object {
+    let no_webtransport = if features::WEBTRANSPORT.is_built { me.no_webtransport.as_ref() } else { None };
     object
         .show("peerId", &me.peer)
         .show("nick", &me.nick)
@@ -331,7 +332,7 @@ fn who_am_i(object: Object, me: &WhoAmI) -> Object {
         .array("listening", addresses(&me.listening))
         .array("external", addresses(&me.external))
         .array("browsers", addresses(&me.browsers))
-        .maybe("noWebTransport", me.no_webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built))
+        .maybe("noWebTransport", no_webtransport)
 }
 
 fn words(object: Object, name: &str, words: &[String]) -> Object {
@@ -377,9 +378,9 @@ fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object
 }
 
 fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
-    match bytes.filter(|_| features::WEB.is_built) {
-        Some([from, to]) => object.number("bytesIn", *from).number("bytesOut", *to),
-        None => object,
+    match bytes {
+        Some([from, to]) if features::WEB.is_built => object.number("bytesIn", *from).number("bytesOut", *to),
+        _ => object,
     }
 }
 
@@ -405,7 +406,8 @@ fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
 
 fn room_info(info: &RoomInfo, role: Option<Role>, links: Option<&RoomLinks>) -> String {
     let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
-    let object = object.maybe("role", role.filter(|_| features::PRIVATE.is_built).map(Role::word).as_ref());
+    let role = if features::PRIVATE.is_built { role } else { None };
+    let object = object.maybe("role", role.map(Role::word).as_ref());
     let mut object = object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh);
     if features::LEAVES.is_built
         && let Some(RoomLinks { hub, leaves }) = links

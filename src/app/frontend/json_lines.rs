@@ -133,11 +133,11 @@ pub async fn run(
     }
     events.want_batches();
     let (answers, queued) = async_channel::bounded(SENDS);
-    let (taken, room) = async_channel::bounded(1);
+    let (taken, space) = async_channel::bounded(1);
     let progress = Progress::default();
     let read = async {
         match input {
-            Some(input) => read(handle, input, (answers, room), &progress, carrier).await,
+            Some(input) => read(handle, input, (answers, space), &progress, carrier).await,
             None => future::pending().await,
         }
     };
@@ -150,7 +150,7 @@ pub async fn run(
 async fn read(
     handle: &Handle,
     mut input: impl LineSource,
-    (answers, room): (Sender<QueuedAnswer>, Receiver<()>),
+    (answers, space): (Sender<QueuedAnswer>, Receiver<()>),
     progress: &Progress,
     carrier: Carrier,
 ) -> io::Result<()> {
@@ -162,7 +162,7 @@ async fn read(
         {
             input.on_message();
         }
-        if !give(handle, line, &mut parts, (&answers, &room), progress, carrier).await {
+        if !submit(handle, line, &mut parts, (&answers, &space), progress, carrier).await {
             break;
         }
     }
@@ -191,16 +191,20 @@ fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
 }
 
 /// Gives a command to the node, and queues its answer. Returns whether answers are still written.
-async fn give<'a>(
+async fn submit<'a>(
     handle: &Handle,
     (parsed, is_small): (Result<Parsed, BadLine>, bool),
     parts: &mut Parts<'a>,
-    (answers, room): (&Sender<QueuedAnswer>, &Receiver<()>),
+    (answers, space): (&Sender<QueuedAnswer>, &Receiver<()>),
     progress: &'a Progress,
     carrier: Carrier,
 ) -> bool {
     // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
-    while !is_small && answers.len() > carrier.answers() && room.recv().await.is_ok() {}
+    while !is_small && answers.len() > carrier.answers() {
+        if space.recv().await.is_err() {
+            break;
+        }
+    }
     if let Ok(Parsed { command: Command::Follow { is_joined, .. }, .. }) = &parsed {
         progress.follows.fetch_add(1, Ordering::Relaxed);
         progress.is_joined.store(*is_joined, Ordering::Relaxed);
@@ -374,7 +378,7 @@ fn push_line(lines: &mut String, line: &str) {
 fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
     let line = match item {
         Item::Event(event) => {
-            let joined = is_joined.then(|| json::joined(event)).flatten();
+            let joined = if is_joined { json::joined(event) } else { None };
             privacy::of_event(joined.unwrap_or_else(|| json::event_line(event)), event, handle)
         }
         Item::Missed(missed) => json::lagged(*missed),

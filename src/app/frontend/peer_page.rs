@@ -42,7 +42,9 @@ impl PeerPage {
     pub(super) fn load() -> Result<Self, String> {
         let named = env::var_os("WARREN_PAGE").filter(|path| !path.is_empty()).map(PathBuf::from);
         // Before the places, where the file of an older version may lie.
-        if let (None, Some(html)) = (&named, BUILT_IN) {
+        if named.is_none()
+            && let Some(html) = BUILT_IN
+        {
             return Self::new(html.into())
                 .map_err(|e| format!("the built-in client for browsers is unusable: {e}"));
         }
@@ -61,9 +63,8 @@ impl PeerPage {
 
     fn read(path: &Path) -> io::Result<Self> {
         let mut html = String::new();
-        if files::open(path)?.take(limits::PAGE_BYTES + 1).read_to_string(&mut html)? as u64
-            > limits::PAGE_BYTES
-        {
+        let length = files::open(path)?.take(limits::PAGE_BYTES + 1).read_to_string(&mut html)?;
+        if length as u64 > limits::PAGE_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         Self::new(html)

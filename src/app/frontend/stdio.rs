@@ -133,15 +133,13 @@ impl Lines {
                 return Ok(None);
             }
             self.file.wait(PollFlags::IN).await?;
-            let is_hurried = self.splitter.is_skipping() && !self.is_throttled;
-            let (most, burst) = match is_hurried {
-                true => (LINES_READ_BYTES, limits::LINE_SKIP_BURST_BYTES),
-                false => (READ_BYTES, READ_BYTES),
-            };
+            let is_fast_skipping = self.splitter.is_skipping() && !self.is_throttled;
+            let most = if is_fast_skipping { LINES_READ_BYTES } else { READ_BYTES };
+            let burst = if is_fast_skipping { limits::LINE_SKIP_BURST_BYTES } else { READ_BYTES };
             let (read, is_blank) = self.splitter.read(self.file.fd(), most)?;
             // No answer slows a client down whose input contains no command. Yielding is not enough: the executor runs a
             // task that is always ready many times before the node runs again.
-            if self.is_throttled || is_hurried || is_blank {
+            if self.is_throttled || is_fast_skipping || is_blank {
                 self.since_pause += read.cast_signed();
             }
             if self.since_pause >= burst.cast_signed() {

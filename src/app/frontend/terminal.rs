@@ -98,7 +98,7 @@ struct Style<'a> {
 impl Style<'_> {
     /// The name of a room. At a terminal it says whether the room is private; a pipe gets what scripts expect.
     fn room(self, room: &Room) -> String {
-        let joined = self.node.room(Some(room)).filter(|_| self.terminal);
+        let joined = if self.terminal { self.node.room(Some(room)) } else { None };
         text::room_name(room.as_str(), joined.map(|(_, is_private)| is_private))
     }
 
@@ -167,14 +167,14 @@ async fn read(
     replies: Sender<Shown>,
     guest: Option<&Guest>,
 ) -> io::Result<()> {
-    let guest = || guest.filter(|_| features::HAS_ATTACHING);
+    let guest = || if features::HAS_ATTACHING { guest } else { None };
     let mut question = Question::new(matches!(source, Source::Editor(_)));
     let handle = style.node;
     let mut input = Input::new(source);
     let mut current = guest().and_then(|guest| guest.room.clone());
     let mut shown = Vec::new();
     let mut sent = Vec::new();
-    // An order that has succeeded. The inner `None` is the start of the node.
+    // Set at the start, and after a successful command that may need the DHT.
     let mut done = Some(Occasion::Join);
     loop {
         if sent.len() >= SENDS || !input.is_ready() {
@@ -189,13 +189,18 @@ async fn read(
         if Question::IS_BUILT && done.is_none() {
             question.news(&mut shown);
         }
-        shown.extend(guest().and(input.finished()).map(Shown::Done));
+        if guest().is_some()
+            && let Some(count) = input.finished()
+        {
+            shown.push(Shown::Done(count));
+        }
         for reply in shown.drain(..) {
             if replies.send(reply).await.is_err() {
                 return future::pending().await;
             }
         }
-        let parsed = match question.repeated.take_if(|_| Question::IS_BUILT) {
+        let repeated = if Question::IS_BUILT { question.repeated.take() } else { None };
+        let parsed = match repeated {
             Some(order) => ParsedLine::Order(order),
             None => {
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
@@ -217,28 +222,50 @@ async fn read(
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
             ParsedLine::Order(Order { command: Command::Quit, .. }) if guest().is_some() => break,
-            ParsedLine::Order(Order { mut command, asked }) => {
-                guest().inspect(|guest| guest.locate(&mut command));
-                style.note_dial(&command);
-                let step = Move::of(&command);
-                let occasion = Occasion::of(&command, &asked);
-                match handle.request(input.in_mode(command)).await {
-                    Ok(answer) => {
-                        input.is_astray &= matches!(step, Move::Stay | Move::Leave(_));
-                        let code = first_code(&step, &answer, style);
-                        let code = features::run_if(|| features::PRIVATE.is_built, code).await;
-                        let mut text = answered(&step, &asked, answer, style, &mut current);
-                        text.extend(code.flatten().as_deref());
-                        done = occasion;
-                        text
-                    }
-                    Err(refusal) => refused(&step, &refusal, &mut current),
+            ParsedLine::Order(mut order) => {
+                if let Some(guest) = guest() {
+                    guest.locate(&mut order.command);
                 }
+                execute(order, style, &mut input, &mut current, &mut done).await
             }
         }));
-        shown.extend((current != before).then(|| Shown::Room(current.clone())));
+        if current != before {
+            shown.push(Shown::Room(current.clone()));
+        }
     }
     end(handle, guest().and(Some(&replies))).await
+}
+
+/// Sends a command to the node, and returns the text to show for its answer or refusal.
+///
+/// Updates `current`, the room that typed lines go to. On success, sets `occasion` to the reason, if any, for
+/// asking the user about the DHT.
+async fn execute(
+    Order { command, asked }: Order,
+    style: Style<'_>,
+    input: &mut Input,
+    current: &mut Option<Room>,
+    occasion: &mut Option<Occasion>,
+) -> String {
+    style.note_dial(&command);
+    let step = Move::of(&command);
+    let on_success = Occasion::of(&command, &asked);
+    match style.node.request(input.in_mode(command)).await {
+        Ok(answer) => {
+            if !matches!(step, Move::Stay | Move::Leave(_)) {
+                input.is_astray = false;
+            }
+            let code = first_code(&step, &answer, style);
+            let code = features::run_if(|| features::PRIVATE.is_built, code).await;
+            let mut text = answered(&step, &asked, answer, style, current);
+            if let Some(code) = code.flatten() {
+                text += &code;
+            }
+            *occasion = on_success;
+            text
+        }
+        Err(refusal) => refused(&step, &refusal, current),
+    }
 }
 
 /// The input has ended. That stops the node, or only closes the `replies` of a guest.
@@ -407,8 +434,8 @@ async fn write(
             if !text.is_empty() {
                 lines += &style.line(&super::qr::fitted(&text));
             }
-            let goes_on = lines.len() < TEXT_BYTES && replies.is_empty();
-            next = goes_on.then(|| events.try_recv()).flatten().map(|item| shown(&item, style));
+            let can_add_more = lines.len() < TEXT_BYTES && replies.is_empty();
+            next = if can_add_more { events.try_recv().map(|item| shown(&item, style)) } else { None };
         }
         output.write_all(lines.as_bytes()).await?;
     }

@@ -20,10 +20,7 @@ pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
 pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text: &str) -> String {
     let author = author.unwrap_or_else(|| "unsigned".into());
     let text = printable(text);
-    match is_action {
-        true => format!("[{room}] * {author} {text}"),
-        false => format!("[{room}] {author}: {text}"),
-    }
+    if is_action { format!("[{room}] * {author} {text}") } else { format!("[{room}] {author}: {text}") }
 }
 
 /// What follows the text of an edited line or a reply. `quote`: the [`label`] of the answered line's author, and an excerpt.

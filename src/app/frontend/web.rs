@@ -114,6 +114,13 @@ struct Site {
     peers: Handshakes,
 }
 
+/// The reply to a request.
+enum Reply {
+    Ready(Outcome),
+    /// The member page, which needs the node's current addresses.
+    PeerPage(Handle, Arc<Site>),
+}
+
 /// Each WebSocket holds a copy, and the server one, so their number is that of the clients. Nothing is sent over it.
 type Slots = Sender<Infallible>;
 
@@ -177,14 +184,16 @@ impl WebServer {
         let spawner = executor.clone();
         let node = handle.clone();
         let handler = move |request: Request| {
-            let answer = match site.wants_peer_page(&request) {
-                true => Err((handle.clone(), site.clone())),
-                false => Ok(site.answer(&request, &slots, &handle, &spawner)),
+            // The member page has to ask the node, so its response is built in the future. All others are ready.
+            let answer = if site.wants_peer_page(&request) {
+                Reply::PeerPage(handle.clone(), site.clone())
+            } else {
+                Reply::Ready(site.answer(&request, &slots, &handle, &spawner))
             };
             async move {
                 match answer {
-                    Ok(outcome) => outcome,
-                    Err((node, site)) => peer_page(node.who_am_i().await.ok(), &site.sites),
+                    Reply::Ready(outcome) => outcome,
+                    Reply::PeerPage(node, site) => peer_page(node.who_am_i().await.ok(), &site.sites),
                 }
             }
         };
@@ -269,11 +278,15 @@ impl Site {
         let response = match path {
             // For the links that the page gives to phones, also when it was opened as localhost.
             "/hosts" if is_program => {
-                external_addrs(self.addr).iter().for_each(|addr| list += &format!("{addr} "));
+                for addr in external_addrs(self.addr) {
+                    list += &format!("{addr} ");
+                }
                 Response::text(200, &list)
             }
             "/sites" if is_program => {
-                self.sites.origins().for_each(|origin| list += &format!("{origin} "));
+                for origin in self.sites.origins() {
+                    list += &format!("{origin} ");
+                }
                 Response::text(200, &list)
             }
             _ => match FILES.iter().find(|(known, ..)| *known == path) {
@@ -332,7 +345,9 @@ impl Site {
 fn peer_page(me: Option<WhoAmI>, sites: &Sites) -> Outcome {
     let Some(me) = me else { return refuse(503, "the node has ended\n") };
     let mut addrs: Vec<String> = me.browsers.iter().map(ToString::to_string).collect();
-    sites.addrs(me.peer).for_each(|addr| addrs.push(addr));
+    for addr in sites.addrs(me.peer) {
+        addrs.push(addr);
+    }
     let addrs: Vec<&str> = addrs.iter().map(String::as_str).collect();
     match PeerPage::load() {
         Ok(page) => {
@@ -364,10 +379,11 @@ fn accept(request: &Request) -> Result<Response, (u16, &'static str)> {
         .with("upgrade", "websocket")
         .with("connection", "Upgrade")
         .with("sec-websocket-accept", accept_key(&key));
-    Ok(match has_word("sec-websocket-protocol", PROTOCOL) {
-        true => response.with("sec-websocket-protocol", PROTOCOL),
-        false => response,
-    })
+    if has_word("sec-websocket-protocol", PROTOCOL) {
+        Ok(response.with("sec-websocket-protocol", PROTOCOL))
+    } else {
+        Ok(response)
+    }
 }
 
 /// The elements of a header field that is a list.

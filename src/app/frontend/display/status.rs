@@ -15,7 +15,10 @@ use crate::{
 };
 
 /// The columns and the lines that a terminal has for the rows. Two more lines are for the last hint and the next prompt.
-const SCREEN: [usize; 2] = [80, 22];
+const SCREEN_COLUMNS: usize = 80;
+
+/// Number of lines available for rows. The screen has two more, for the final hint and the next prompt.
+const SCREEN_LINES: usize = 22;
 
 /// Rows of one name at a terminal. So many faults leave room for the advice.
 const ROWS_OF_KIND: usize = 3;
@@ -45,8 +48,8 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
     for wanted in BRIEF.split(',') {
         for (name, value) in rows.iter().filter(|(name, _)| *name == wanted).take(ROWS_OF_KIND) {
             let text = line((name, value.clone()));
-            height += text.len().div_ceil(SCREEN[0]);
-            if height <= SCREEN[1] {
+            height += text.len().div_ceil(SCREEN_COLUMNS);
+            if height <= SCREEN_LINES {
                 lines.push(text);
             }
         }
@@ -85,7 +88,9 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
         row("uplink", format!("{} {} {}", uplink.text("name"), uplink.text("addr"), uplink.text("state")));
     }
     row("dialled", verdict(status).sentence().into());
-    status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
+    for host in status.list("named") {
+        row(host.text("kind"), named_host(host));
+    }
     if features::MAINLINE.is_built && status.has("mainline") {
         row("mainline", dht(status));
     }
@@ -135,7 +140,9 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
             row(name, label::list(&leaves.texts("names"), super::count(leaves, "count") as usize));
         }
     }
-    status.list("faults").iter().for_each(|fault| row("fault", text::one_line(fault.text("message"))));
+    for fault in status.list("faults") {
+        row("fault", text::one_line(fault.text("message")));
+    }
     row("advice", status.text("advice").into());
     rows
 }
@@ -187,7 +194,8 @@ fn reach(room: &JsonValue) -> String {
         }
     }
     if may_show(features::HISTORY)
-        && let Some(bytes) = room.number("bytes").filter(|_| room.has("onDisk"))
+        && room.has("onDisk")
+        && let Some(bytes) = room.number("bytes")
     {
         text += &format!("; {bytes} bytes on disk (--keep-disk)");
     }

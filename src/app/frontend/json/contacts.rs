@@ -18,5 +18,5 @@ pub(super) fn holder(holder: &Holder) -> String {
     if !holder.namings.is_empty() {
         object = object.array("namings", holder.namings.iter().map(|naming| string(&naming.to_string())));
     }
-    if holder.is_connected { object.flag("connected", true) } else { object }.line()
+    object.flag_if("connected", holder.is_connected).line()
 }

@@ -305,9 +305,12 @@ impl FromWord for Multiaddr {
 
 impl FromWord for PeerId {
     fn parse(word: &str, is_typed: bool) -> Result<Self, String> {
-        spelling::peer(word).ok_or_else(|| match is_typed {
-            true => format!("'{word}' is not a peer ID; 'warren peers' lists those connected"),
-            false => "it is not a peer ID, as 'warren id' prints it".into(),
+        spelling::peer(word).ok_or_else(|| {
+            if is_typed {
+                format!("'{word}' is not a peer ID; 'warren peers' lists those connected")
+            } else {
+                "it is not a peer ID, as 'warren id' prints it".into()
+            }
         })
     }
 }
@@ -319,10 +322,8 @@ pub(in crate::app::frontend) fn value<T: FromWord>(name: &str, word: &str) -> Re
 
 fn read<T: FromWord>(name: &str, word: &str, is_typed: bool) -> Result<T, BadLine> {
     check_length(name, word)?;
-    T::parse(word, is_typed).map_err(|why| match is_typed {
-        true => BadLine::new("bad_value", why),
-        false => bad_value(name, word, &why),
-    })
+    T::parse(word, is_typed)
+        .map_err(|why| if is_typed { BadLine::new("bad_value", why) } else { bad_value(name, word, &why) })
 }
 
 /// The time to decode base58 grows with the square of the length.

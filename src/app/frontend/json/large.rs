@@ -28,9 +28,10 @@ pub(super) fn history(ok: Object, messages: &[Message]) -> Object {
     let mut small = Vec::new();
     let mut large = Vec::new();
     for (index, one) in messages.iter().enumerate() {
-        match one.content.data().is_some_and(Data::is_large) {
-            true => large.push(message(Object::event("large"), one).number("index", index).line()),
-            false => small.push(message(Object::new(), one).line()),
+        if one.content.data().is_some_and(Data::is_large) {
+            large.push(message(Object::event("large"), one).number("index", index).line());
+        } else {
+            small.push(message(Object::new(), one).line());
         }
     }
     let ok = ok.array("messages", small.into_iter());

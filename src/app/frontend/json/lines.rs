@@ -143,8 +143,9 @@ fn join(content: &Content) -> Option<Content> {
     }
     bytes.pop()?;
     let text = String::from_utf8(bytes).ok()?;
-    Some(match content.is_chat() {
-        true => Content::Text(text),
-        false => Content::Data(Data::new(subject?.parse().ok()?, text.into(), false)),
-    })
+    if content.is_chat() {
+        Some(Content::Text(text))
+    } else {
+        Some(Content::Data(Data::new(subject?.parse().ok()?, text.into(), false)))
+    }
 }

@@ -138,7 +138,10 @@ fn leaf(leaf: &LeafDevice) -> String {
         .text("version", &leaf.version)
         .maybe_number("backlog", (leaf.state == LeafState::Enrolled).then_some(leaf.backlog as f64))
         .flag_if("awaitsCommands", leaf.awaits_commands);
-    leaf.has_value.into_iter().fold(object, |object, has_it| object.flag("hasValue", has_it)).line()
+    match leaf.has_value {
+        Some(has_value) => object.flag("hasValue", has_value).line(),
+        None => object.line(),
+    }
 }
 
 fn invitation(invitation: &OpenInvitation) -> String {

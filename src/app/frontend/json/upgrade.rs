@@ -33,8 +33,10 @@ impl Upgrade {
     /// `None`: the line is something else.
     pub fn parse(line: &str) -> Option<Result<Self, BadLine>> {
         // Most commands begin with their name, which spares a search of their long text.
-        let may_be = !line.starts_with("{\"cmd\":") && line.contains("\"upgrade\"");
-        let object = may_be.then(|| parse_command(line).ok())??;
+        if line.starts_with("{\"cmd\":") || !line.contains("\"upgrade\"") {
+            return None;
+        }
+        let object = parse_command(line).ok()?;
         // In a command it is a field of the program's own.
         if !object.has("upgrade") || object.has("cmd") {
             return None;

@@ -97,7 +97,7 @@ impl<'a> Parts<'a> {
             if features::HAS_LARGE {
                 self.reads.retain_mut(|read| read.as_mut().poll(cx).is_pending());
             }
-            if Some(self.reads.len()) <= most { Poll::Ready(()) } else { Poll::Pending }
+            if most.is_some_and(|most| self.reads.len() <= most) { Poll::Ready(()) } else { Poll::Pending }
         })
     }
 
@@ -112,7 +112,9 @@ impl<'a> Parts<'a> {
     }
 
     fn append(&mut self, bytes: &[u8]) -> Result<Answer, Refusal> {
-        self.upload.take_if(|upload| upload.data.bytes.len() + bytes.len() > upload.size);
+        if self.upload.as_ref().is_some_and(|upload| upload.data.bytes.len() + bytes.len() > upload.size) {
+            self.upload = None;
+        }
         let why = "no value lacks so many bytes; begin with 'send_large' and its whole 'size'";
         self.upload.as_mut().ok_or_else(|| Refusal::Publish(why.into()))?.data.bytes.extend_from_slice(bytes);
         Ok(Answer::Done)

@@ -94,8 +94,9 @@ impl Input {
                     let parsed = invitation(&text, current, self.is_typed, &mut self.invitations);
                     let is_join =
                         matches!(text.split(char::is_whitespace).next(), Some("/join" | "/private"));
-                    self.is_astray |=
-                        !self.is_typed && (is_join || parsed.is_some() && Invitation::begins(&text));
+                    if !self.is_typed && (is_join || parsed.is_some() && Invitation::begins(&text)) {
+                        self.is_astray = true;
+                    }
                     parsed
                 }
                 Some(Line::TooLong) => Some(ParsedLine::Bad(format!(
@@ -142,7 +143,11 @@ impl Input {
 
     async fn line(&mut self) -> io::Result<Option<Line>> {
         match &mut self.source {
-            Source::Editor(lines) => Ok(lines.recv().await.ok().inspect(|_| self.taken += 1).map(Line::Text)),
+            Source::Editor(lines) => {
+                let Ok(line) = lines.recv().await else { return Ok(None) };
+                self.taken += 1;
+                Ok(Some(Line::Text(line)))
+            }
             Source::Stdin(lines) => lines.next().await,
         }
     }

@@ -79,8 +79,8 @@ impl<'a> Interactive<'a> {
         events: EventReader,
         replies: Receiver<Shown>,
     ) -> io::Result<()> {
-        // As another client, a typing mark does not wait behind a message.
         let mut typed = Some(typed);
+        // A clone counts as another client, so a typing notification does not wait behind a message.
         let handle = self.view.style.node.clone();
         // A complete line that the node has not taken yet: until then the keys after it wait, however much was pasted.
         let mut line = None;
@@ -123,7 +123,9 @@ impl<'a> Interactive<'a> {
                     self.draw(&text).await?;
                 }
                 Input::Event(item) => {
-                    withdrawn(&item).inspect(|text| self.screen.forget(text));
+                    if let Some(text) = withdrawn(&item) {
+                        self.screen.forget(text);
+                    }
                     if let Some(text) = self.view.on_item(&item) {
                         self.draw(&text).await?;
                     }

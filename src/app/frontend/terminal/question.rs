@@ -66,9 +66,10 @@ impl Question {
         }
         let MainlineChoice { choice, is_wanted, is_local } = node.mainline_choice().await.ok()?;
         let (why, invite) = match occasion {
-            Occasion::Invite(order) => (is_local.then_some(TO_INVITE)?, order.map(|order| *order)),
+            Occasion::Invite(order) if is_local => (TO_INVITE, order.map(|order| *order)),
             Occasion::Pair => (TO_PAIR, None),
-            Occasion::Join => (is_wanted.then_some(TO_JOIN)?, None),
+            Occasion::Join if is_wanted => (TO_JOIN, None),
+            Occasion::Invite(_) | Occasion::Join => return None,
         };
         if choice.is_some() {
             // The node itself warns those that join.
@@ -86,7 +87,8 @@ impl Question {
                 "* the question about the DHT is dropped; /mainline on turns it on".into(),
             ));
         }
-        if std::mem::replace(&mut self.is_shown, self.is_open) != self.is_open {
+        if self.is_shown != self.is_open {
+            self.is_shown = self.is_open;
             shown.push(Shown::Asking(self.is_open));
         }
     }
@@ -99,7 +101,8 @@ impl Question {
         self.is_open = false;
         self.is_withdrawn = answer(line).is_none() && !line.starts_with("/mainline");
         let Some(is_on) = answer(line) else { return parsed };
-        self.repeated = self.invite.take().filter(|_| is_on);
+        let invite = self.invite.take();
+        self.repeated = if is_on { invite } else { None };
         parse(if is_on { "/mainline on" } else { "/mainline off" }, None, true)
     }
 }

@@ -108,7 +108,10 @@ fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
     let mut lines = String::new();
     message.unpack(&mut |line| lines.extend([&heading, &printable(line.content.text().0), "\n"]));
     lines.pop();
-    if let Some(links) = message.links.as_ref().filter(|_| features::HAS_EDITING && style.terminal) {
+    if features::HAS_EDITING
+        && style.terminal
+        && let Some(links) = &message.links
+    {
         let quote = links.quote.as_ref().and_then(|quote| {
             Some((label(&quote.author?, quote.nick.as_ref(), style), quote.content.text().0))
         });

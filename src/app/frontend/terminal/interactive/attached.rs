@@ -160,8 +160,8 @@ impl Attached {
         if let Some(done) = line.number("done") {
             let count = (done as usize).saturating_sub(link.done).min(link.sent);
             self.lines.drain(..count);
-            link.sent = link.sent - count;
-            link.done = link.done + count;
+            link.sent -= count;
+            link.done += count;
         } else if line.has("forget") {
             screen.forget(line.text("forget"));
         } else if line.has("prompt") {

@@ -154,7 +154,9 @@ impl Host<'_> {
         self.view.room =
             self.view.room.take().or(best.map(|(_, room)| room).filter(|room| !is_left_to_node(room, node)));
         if let Ok(lines) = node.outbox().await {
-            lines.into_iter().for_each(|line| events.push(Event::Line(Box::new(line))));
+            for line in lines {
+                events.push(Event::Line(Box::new(line)));
+            }
         }
         if let Ok(all) = node.transfers().await {
             for transfer in all.into_iter().filter(|transfer| transfer.state == TransferState::Offered) {

@@ -75,7 +75,10 @@ impl Screen {
 
     /// The peer to which a direct message is being typed.
     pub(super) fn addressee(&self) -> Option<&str> {
-        let rest = self.editor.text().strip_prefix("/msg ").filter(|_| features::MAIL.is_built)?;
+        if !features::MAIL.is_built {
+            return None;
+        }
+        let rest = self.editor.text().strip_prefix("/msg ")?;
         Some(rest.split_once(' ')?.0)
     }
 

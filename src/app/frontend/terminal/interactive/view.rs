@@ -75,11 +75,11 @@ impl<'a> View<'a> {
             Event::Line(line) => Some(self.on_line(line, event)),
             Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
                 self.on_transfer(transfer);
-                Some(
-                    render(event, self.style)
-                        .filter(|_| transfer.state != TransferState::Running)
-                        .unwrap_or_default(),
-                )
+                if transfer.state == TransferState::Running {
+                    Some(String::new())
+                } else {
+                    Some(render(event, self.style).unwrap_or_default())
+                }
             }
             Event::Message(_) | Event::Said(_) | Event::Mail(_) => {
                 render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
@@ -126,7 +126,7 @@ impl<'a> View<'a> {
             LineState::Delivered => was_shown,
             LineState::Dropped => true,
         };
-        let fields = is_shown.then(|| json::read(&json::event_line(event))).flatten();
+        let fields = if is_shown { json::read(&json::event_line(event)) } else { None };
         fields.map(|fields| format!("* {}", outbox::line(&fields))).unwrap_or_default()
     }
 
@@ -146,7 +146,8 @@ impl<'a> View<'a> {
     fn repeats_mark(&mut self, event: &Event) -> bool {
         let Event::Mail(event) = event else { return false };
         let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
-        std::mem::replace(&mut self.typist, typist) == typist && typist.is_some()
+        let previous = std::mem::replace(&mut self.typist, typist);
+        typist.is_some() && previous == typist
     }
 
     pub(super) fn prompt(&self) -> String {
@@ -167,7 +168,11 @@ impl<'a> View<'a> {
     /// Remembers what words can be completed to.
     fn learn(&mut self, event: &Event) {
         match event {
-            Event::Started(me) => me.rooms.iter().for_each(|room| self.words.learn_room(room)),
+            Event::Started(me) => {
+                for room in &me.rooms {
+                    self.words.learn_room(room);
+                }
+            }
             Event::RoomFounded(room) => self.words.learn_room(room),
             Event::MemberJoined { room, peer, nick } => {
                 self.words.learn_room(room);
