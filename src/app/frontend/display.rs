@@ -46,9 +46,9 @@ impl View<'_> {
         let mut text = String::new();
         let answer = self.answer;
         while let Some((before, rest)) = form.split_once('{') {
-            let gap;
-            (gap, form) = rest.split_once('}')?;
-            let value = match gap {
+            let placeholder;
+            (placeholder, form) = rest.split_once('}')?;
+            let value = match placeholder {
                 "@lines" => lines.join(if before.ends_with("\n  ") { "\n  " } else { "\n" }),
                 "@count" => lines.len().to_string(),
                 "@peer" => peer(answer),

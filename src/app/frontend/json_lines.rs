@@ -41,7 +41,7 @@ enum QueuedAnswer {
 
 /// What the writer of a connection has to know of its commands.
 #[derive(Default)]
-struct Progress {
+struct ClientState {
     /// How many `follow` commands were read.
     follows: AtomicUsize,
     /// The client reads a large value, and wants no events meanwhile. An answer ends that, and so wakes the writer.
@@ -50,7 +50,7 @@ struct Progress {
     is_joined: AtomicBool,
 }
 
-impl Progress {
+impl ClientState {
     fn is_paused(&self) -> bool {
         features::HAS_LARGE && self.is_paused.load(Ordering::Relaxed)
     }
@@ -60,7 +60,7 @@ impl Progress {
 #[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
 enum Step {
     /// The node gets its command.
-    Give(Parsed),
+    Submit(Parsed),
     /// It is answered with this line.
     Answer(String),
     /// It is answered out of turn.
@@ -134,14 +134,14 @@ pub async fn run(
     events.want_batches();
     let (answers, queued) = async_channel::bounded(SENDS);
     let (taken, space) = async_channel::bounded(1);
-    let progress = Progress::default();
+    let state = ClientState::default();
     let read = async {
         match input {
-            Some(input) => read(handle, input, (answers, space), &progress, carrier).await,
+            Some(input) => read(handle, input, (answers, space), &state, carrier).await,
             None => future::pending().await,
         }
     };
-    let write = write(handle, events, (queued, taken), &progress, output, carrier);
+    let write = write(handle, events, (queued, taken), &state, output, carrier);
     // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
     // ends `write`.
     future::or(write, read).await
@@ -151,7 +151,7 @@ async fn read(
     handle: &Handle,
     mut input: impl LineSource,
     (answers, space): (Sender<QueuedAnswer>, Receiver<()>),
-    progress: &Progress,
+    state: &ClientState,
     carrier: Carrier,
 ) -> io::Result<()> {
     let mut parts = Parts::default();
@@ -162,7 +162,7 @@ async fn read(
         {
             input.on_message();
         }
-        if !submit(handle, line, &mut parts, (&answers, &space), progress, carrier).await {
+        if !submit(handle, line, &mut parts, (&answers, &space), state, carrier).await {
             break;
         }
     }
@@ -196,7 +196,7 @@ async fn submit<'a>(
     (parsed, is_small): (Result<Parsed, BadLine>, bool),
     parts: &mut Parts<'a>,
     (answers, space): (&Sender<QueuedAnswer>, &Receiver<()>),
-    progress: &'a Progress,
+    state: &'a ClientState,
     carrier: Carrier,
 ) -> bool {
     // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
@@ -206,15 +206,15 @@ async fn submit<'a>(
         }
     }
     if let Ok(Parsed { command: Command::Follow { is_joined, .. }, .. }) = &parsed {
-        progress.follows.fetch_add(1, Ordering::Relaxed);
-        progress.is_joined.store(*is_joined, Ordering::Relaxed);
+        state.follows.fetch_add(1, Ordering::Relaxed);
+        state.is_joined.store(*is_joined, Ordering::Relaxed);
     }
     let step = match parsed {
-        Ok(parsed) => parts.take(parsed, handle, answers, &progress.is_paused),
+        Ok(parsed) => parts.take(parsed, handle, answers, &state.is_paused),
         Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
     };
     let answer = match step {
-        Step::Give(Parsed { command, name, id, typed, warning }) => {
+        Step::Submit(Parsed { command, name, id, typed, warning }) => {
             let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
             // Only a node that ends takes no commands, and a closed channel stands for that.
             QueuedAnswer::Awaited {
@@ -238,7 +238,7 @@ async fn write(
     handle: &Handle,
     events: EventReader,
     (incoming, taken): (Receiver<QueuedAnswer>, Sender<()>),
-    progress: &Progress,
+    state: &ClientState,
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
@@ -249,7 +249,7 @@ async fn write(
     let mut held: Option<(Item, usize)> = None;
     loop {
         let event = async {
-            if features::HAS_LARGE && progress.is_paused() {
+            if features::HAS_LARGE && state.is_paused() {
                 handle.ended().await;
             }
             if held.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
@@ -268,22 +268,18 @@ async fn write(
             match next {
                 Next::Event(item) => {
                     let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
-                    held =
-                        Some((item, if is_followed { progress.follows.load(Ordering::Relaxed) } else { 0 }));
+                    held = Some((item, if is_followed { state.follows.load(Ordering::Relaxed) } else { 0 }));
                 }
                 Next::Answer(line) => push_line(&mut lines, &line),
             }
             if let Some((item, _)) = held.take_if(|(_, follows)| *follows <= answers.follows) {
-                push(&mut lines, &item, handle, progress.is_joined.load(Ordering::Relaxed));
+                push(&mut lines, &item, handle, state.is_joined.load(Ordering::Relaxed));
             }
             if lines.len() >= WRITE_TOGETHER {
                 break;
             }
-            let event = if held.is_some() || progress.is_paused() {
-                None
-            } else {
-                events.try_recv().map(Next::Event)
-            };
+            let event =
+                if held.is_some() || state.is_paused() { None } else { events.try_recv().map(Next::Event) };
             let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
             next = ready;
         }

@@ -22,7 +22,7 @@ use crate::{
 const MARK: &str = "<!--config-->";
 
 /// Where the file is, from the directory of the program: in its prefix, in a package, in a checkout.
-const PLACES: [&str; 3] =
+const SEARCH_PATHS: [&str; 3] =
     ["../share/warren/peer.html", "/usr/share/warren/peer.html", "../../browser/peer.html"];
 
 /// The file as `build.rs` has made it.
@@ -38,7 +38,7 @@ pub(super) struct PeerPage {
 }
 
 impl PeerPage {
-    /// Reads the file at `$WARREN_PAGE`, or else takes [`BUILT_IN`], or else reads the first one of [`PLACES`].
+    /// Reads the file at `$WARREN_PAGE`, or else takes [`BUILT_IN`], or else reads the first one of [`SEARCH_PATHS`].
     pub(super) fn load() -> Result<Self, String> {
         let named = env::var_os("WARREN_PAGE").filter(|path| !path.is_empty()).map(PathBuf::from);
         // Before the places, where the file of an older version may lie.
@@ -50,8 +50,9 @@ impl PeerPage {
         }
         // Without /proc, only the absolute place is left.
         let program = env::current_exe().unwrap_or_else(|_| "/usr/bin/warren".into());
-        let mut places = PLACES.iter().map(|place| program.with_file_name(place));
-        let path = named.or_else(|| places.find(|path| path.exists())).unwrap_or_else(|| PLACES[1].into());
+        let mut places = SEARCH_PATHS.iter().map(|place| program.with_file_name(place));
+        let path =
+            named.or_else(|| places.find(|path| path.exists())).unwrap_or_else(|| SEARCH_PATHS[1].into());
         Self::read(&path).map_err(|e| {
             format!(
                 "cannot read the client for browsers at '{}': {e}; install peer.html there, name it by $WARREN_PAGE, \
@@ -102,9 +103,9 @@ pub(super) fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
     if !addr.ip().is_unspecified() {
         return vec![addr];
     }
-    let is_fit = |ip: &IpAddr| !ip.is_loopback() && (ip.is_ipv4() || addr.is_ipv6());
+    let is_usable = |ip: &IpAddr| !ip.is_loopback() && (ip.is_ipv4() || addr.is_ipv6());
     // If the kernel does not list them, the operator knows the address.
-    let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_fit);
+    let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_usable);
     let own: Vec<_> = own.take(limits::WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
     let loopback = if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
     if own.is_empty() { vec![SocketAddr::new(loopback, addr.port())] } else { own }

@@ -46,7 +46,7 @@ use crate::{
 };
 
 /// What a command changes on the screen.
-enum Shown {
+enum ScreenUpdate {
     Text(String),
     /// Typed lines go to this room from now on.
     Room(Option<Room>),
@@ -59,16 +59,16 @@ enum Shown {
 }
 
 /// What differs in the chat of a terminal that has attached to a running node.
-struct Guest {
+struct AttachedTerminal {
     /// The room that typed lines go to at first.
     room: Option<Room>,
     /// The working directory of the terminal.
     dir: String,
 }
 
-impl Guest {
+impl AttachedTerminal {
     /// Makes a relative path mean what it means at the terminal.
-    fn locate(&self, command: &mut Command) {
+    fn resolve_path(&self, command: &mut Command) {
         if let Command::Chore(Chore::Attach { path, .. } | Chore::Save { dir: path, .. })
         | Command::File(FileCommand::Send { path, .. }, _) = command
             && !path.starts_with('/')
@@ -90,7 +90,7 @@ struct Style<'a> {
     /// The output is probably a log that others read, so it has no texts of direct messages.
     is_log: bool,
     /// Addresses and connections are not shown.
-    is_calm: bool,
+    is_quiet: bool,
     /// The user has dialled an address, so the next connection is shown even then.
     is_dialling: &'a AtomicBool,
 }
@@ -109,13 +109,13 @@ impl Style<'_> {
     }
 
     fn note_dial(self, command: &Command) {
-        if self.is_calm() && matches!(command, Command::Connect(_)) {
+        if self.is_quiet() && matches!(command, Command::Connect(_)) {
             self.is_dialling.store(true, Ordering::Relaxed);
         }
     }
 
-    fn is_calm(self) -> bool {
-        features::EDITOR.is_built && self.is_calm
+    fn is_quiet(self) -> bool {
+        features::EDITOR.is_built && self.is_quiet
     }
 
     fn line(self, text: &str) -> String {
@@ -124,29 +124,29 @@ impl Style<'_> {
     }
 }
 
-/// The same. `is_calm`: a terminal shows no addresses and connections.
+/// The same. `is_quiet`: a terminal shows no addresses and connections.
 pub(crate) async fn serve(
     handle: Handle,
     events: EventReader,
     input: Option<Lines>,
     output: Output,
     history: Option<PathBuf>,
-    is_calm: bool,
+    is_quiet: bool,
 ) -> io::Result<()> {
     events.want_chat();
     let terminal = output.is_terminal();
     let colour = terminal && wants_colour();
     let is_log = input.is_none() && !terminal;
-    let is_calm = is_calm && terminal;
+    let is_quiet = is_quiet && terminal;
     let style =
-        Style { node: &handle, terminal, colour, is_log, is_calm, is_dialling: &AtomicBool::new(false) };
+        Style { node: &handle, terminal, colour, is_log, is_quiet, is_dialling: &AtomicBool::new(false) };
     let (replies, shown) = async_channel::bounded(limits::COMMANDS);
     let Some(input) = input else { return write(style, events, shown, output).await };
     match Interactive::open(&input, output, style, history) {
         Ok(interactive) => {
             let (typed, lines) = async_channel::bounded(limits::COMMANDS);
             let edit = interactive.run(input, typed, events, shown);
-            let notice = notice_solitude(style, replies.clone());
+            let notice = report_no_members(style, replies.clone());
             future::or(edit, future::or(read(style, Source::Editor(lines), replies, None), notice)).await
         }
         Err(output) => {
@@ -164,8 +164,8 @@ fn wants_colour() -> bool {
 async fn read(
     style: Style<'_>,
     source: Source,
-    replies: Sender<Shown>,
-    guest: Option<&Guest>,
+    replies: Sender<ScreenUpdate>,
+    guest: Option<&AttachedTerminal>,
 ) -> io::Result<()> {
     let guest = || if features::HAS_ATTACHING { guest } else { None };
     let mut question = Question::new(matches!(source, Source::Editor(_)));
@@ -187,12 +187,12 @@ async fn read(
             shown.extend(raised.await.flatten());
         }
         if Question::IS_BUILT && done.is_none() {
-            question.news(&mut shown);
+            question.push_updates(&mut shown);
         }
         if guest().is_some()
             && let Some(count) = input.finished()
         {
-            shown.push(Shown::Done(count));
+            shown.push(ScreenUpdate::Done(count));
         }
         for reply in shown.drain(..) {
             if replies.send(reply).await.is_err() {
@@ -204,33 +204,34 @@ async fn read(
             Some(order) => ParsedLine::Order(order),
             None => {
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
-                let parsed = unless_astray(question.close(parsed, &line), &input, handle, current.as_ref());
-                if is_kept(&parsed, handle.room(current.as_ref())) && style.terminal {
+                let parsed =
+                    refuse_if_misdirected(question.close(parsed, &line), &input, handle, current.as_ref());
+                if may_save_line(&parsed, handle.room(current.as_ref())) && style.terminal {
                     // The terminal may have ended.
-                    let _ = replies.send(Shown::Keep(line)).await;
+                    let _ = replies.send(ScreenUpdate::Keep(line)).await;
                 }
                 parsed
             }
         };
         if let ParsedLine::Order(Order { command: command @ Command::Send { .. }, .. }) = parsed {
-            sent.extend(handle.enqueue(input.in_mode(command)).await);
+            sent.extend(handle.enqueue(input.with_send_mode(command)).await);
             continue;
         }
         await_sent(&mut sent, handle, &mut shown).await;
         let before = current.clone();
-        shown.push(Shown::Text(match parsed {
+        shown.push(ScreenUpdate::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
             ParsedLine::Order(Order { command: Command::Quit, .. }) if guest().is_some() => break,
             ParsedLine::Order(mut order) => {
                 if let Some(guest) = guest() {
-                    guest.locate(&mut order.command);
+                    guest.resolve_path(&mut order.command);
                 }
                 execute(order, style, &mut input, &mut current, &mut done).await
             }
         }));
         if current != before {
-            shown.push(Shown::Room(current.clone()));
+            shown.push(ScreenUpdate::Room(current.clone()));
         }
     }
     end(handle, guest().and(Some(&replies))).await
@@ -248,14 +249,14 @@ async fn execute(
     occasion: &mut Option<Occasion>,
 ) -> String {
     style.note_dial(&command);
-    let step = Move::of(&command);
+    let step = RoomChange::of(&command);
     let on_success = Occasion::of(&command, &asked);
-    match style.node.request(input.in_mode(command)).await {
+    match style.node.request(input.with_send_mode(command)).await {
         Ok(answer) => {
-            if !matches!(step, Move::Stay | Move::Leave(_)) {
-                input.is_astray = false;
+            if !matches!(step, RoomChange::Stay | RoomChange::Leave(_)) {
+                input.is_join_pending = false;
             }
-            let code = first_code(&step, &answer, style);
+            let code = first_recovery_code(&step, &answer, style);
             let code = features::run_if(|| features::PRIVATE.is_built, code).await;
             let mut text = answered(&step, &asked, answer, style, current);
             if let Some(code) = code.flatten() {
@@ -269,7 +270,7 @@ async fn execute(
 }
 
 /// The input has ended. That stops the node, or only closes the `replies` of a guest.
-async fn end(handle: &Handle, replies: Option<&Sender<Shown>>) -> io::Result<()> {
+async fn end(handle: &Handle, replies: Option<&Sender<ScreenUpdate>>) -> io::Result<()> {
     match replies {
         Some(replies) => _ = replies.close(),
         // Nothing waits for the answer.
@@ -279,7 +280,7 @@ async fn end(handle: &Handle, replies: Option<&Sender<Shown>>) -> io::Result<()>
 }
 
 /// What a command means for the room that typed lines go to.
-enum Move {
+enum RoomChange {
     Stay,
     Join(Room),
     Accept(Room),
@@ -288,23 +289,23 @@ enum Move {
     Leave(Room),
 }
 
-impl Move {
+impl RoomChange {
     fn of(command: &Command) -> Self {
         match command {
-            Command::Join(room) => Move::Join(room.clone()),
-            Command::Accept(invitation) => Move::Accept(invitation.room.clone()),
-            Command::Invite { room, role: Some(_), .. } => Move::Found(room.clone()),
-            Command::Leave(room) => Move::Leave(room.clone()),
-            _ => Move::Stay,
+            Command::Join(room) => RoomChange::Join(room.clone()),
+            Command::Accept(invitation) => RoomChange::Accept(invitation.room.clone()),
+            Command::Invite { room, role: Some(_), .. } => RoomChange::Found(room.clone()),
+            Command::Leave(room) => RoomChange::Leave(room.clone()),
+            _ => RoomChange::Stay,
         }
     }
 }
 
 /// Makes the recovery code of a room that a command has founded, if a person reads it. Returns the lines to add to the answer.
-async fn first_code(step: &Move, answer: &Answer, style: Style<'_>) -> Option<String> {
+async fn first_recovery_code(step: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
     let room = match (step, answer) {
         _ if !style.terminal => return None,
-        (Move::Found(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
+        (RoomChange::Found(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
         // The user might read it out in place of the pairing code.
         (_, Answer::Pairing { founded: Some(room), .. }) => {
             return Some(format!("\n* the room is new; after the pairing, type /recovery-code {room}"));
@@ -316,10 +317,15 @@ async fn first_code(step: &Move, answer: &Answer, style: Style<'_>) -> Option<St
 }
 
 /// Refuses a line that would go to a public room because the room that it is meant for could not be joined.
-fn unless_astray(parsed: ParsedLine, input: &Input, handle: &Handle, current: Option<&Room>) -> ParsedLine {
+fn refuse_if_misdirected(
+    parsed: ParsedLine,
+    input: &Input,
+    handle: &Handle,
+    current: Option<&Room>,
+) -> ParsedLine {
     match parsed {
         ParsedLine::Order(Order { command: Command::Send { .. } | Command::Revise(_), .. })
-            if input.is_astray && matches!(handle.room(current), Some((_, false))) =>
+            if input.is_join_pending && matches!(handle.room(current), Some((_, false))) =>
         {
             ParsedLine::Bad("not sent: the room for this line was not joined; /join ROOM chooses one".into())
         }
@@ -331,19 +337,19 @@ fn unless_astray(parsed: ParsedLine, input: &Input, handle: &Handle, current: Op
 async fn await_sent(
     sent: &mut Vec<Receiver<Result<Answer, Refusal>>>,
     handle: &Handle,
-    shown: &mut Vec<Shown>,
+    shown: &mut Vec<ScreenUpdate>,
 ) {
     for answer in sent.drain(..) {
         let Ok(Err(refusal)) = answer.recv().await else { continue };
         let advice = if matches!(refusal, Refusal::NoPeers(_)) { advice(handle).await } else { None };
         let advice = advice.map(|advice| format!("\n* {advice}"));
-        shown.push(Shown::Text(format!("! {refusal}{}", advice.unwrap_or_default())));
+        shown.push(ScreenUpdate::Text(format!("! {refusal}{}", advice.unwrap_or_default())));
     }
 }
 
 /// Whether a line may be written to a file: nothing that is typed in a private room, and no direct message. An invalid line
 /// may be a direct message with a slip in its command.
-fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
+fn may_save_line(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
     if let ParsedLine::Order(Order { command: Command::Pair(_), .. }) = parsed {
         return false;
     }
@@ -356,18 +362,20 @@ fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
 }
 
 /// Says that the node waits for members, and why none is there, if that is so after a while.
-async fn notice_solitude(style: Style<'_>, replies: Sender<Shown>) -> io::Result<()> {
+async fn report_no_members(style: Style<'_>, replies: Sender<ScreenUpdate>) -> io::Result<()> {
     let late = Delay::new(limits::SOLITUDE);
     Delay::new(SILENT_WAIT).await;
-    if style.is_calm() && advice(style.node).await.is_some() {
+    if style.is_quiet() && advice(style.node).await.is_some() {
         // The terminal may have ended, here and below.
         let _ = replies
-            .send(Shown::Text("* waiting for others; /invite lets them in, /status says what works".into()))
+            .send(ScreenUpdate::Text(
+                "* waiting for others; /invite lets them in, /status says what works".into(),
+            ))
             .await;
     }
     late.await;
     if let Some(advice) = advice(style.node).await {
-        let _ = replies.send(Shown::Text(format!("* {advice}"))).await;
+        let _ = replies.send(ScreenUpdate::Text(format!("* {advice}"))).await;
     }
     future::pending().await
 }
@@ -380,20 +388,20 @@ async fn advice(handle: &Handle) -> Option<String> {
 
 /// Shows an answer. After a command that enters or leaves a room, typed lines go to another one.
 fn answered(
-    step: &Move,
+    step: &RoomChange,
     asked: &Asked,
     answer: Answer,
     style: Style<'_>,
     current: &mut Option<Room>,
 ) -> String {
-    if let (_, Answer::Joined { room, .. }) | (Move::Found(Some(room)), _) = (step, &answer) {
+    if let (_, Answer::Joined { room, .. }) | (RoomChange::Found(Some(room)), _) = (step, &answer) {
         *current = Some(room.clone());
     }
     let text = style.answer(asked, answer);
-    if style.is_calm() && matches!(step, Move::Accept(_)) {
+    if style.is_quiet() && matches!(step, RoomChange::Accept(_)) {
         return text + "\n* waiting for a member; /status says what works";
     }
-    let Move::Leave(room) = step else { return text };
+    let RoomChange::Leave(room) = step else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
         if let Err(refusal) = style.node.check_default() {
             *current = None;
@@ -409,9 +417,9 @@ fn answered(
 
 /// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
 /// and must not go to the room before.
-fn refused(step: &Move, refusal: &Refusal, current: &mut Option<Room>) -> String {
+fn refused(step: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) -> String {
     if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
-        && let Move::Join(room) | Move::Accept(room) | Move::Found(Some(room)) = step
+        && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::Found(Some(room)) = step
     {
         *current = Some(room.clone());
     }
@@ -421,12 +429,12 @@ fn refused(step: &Move, refusal: &Refusal, current: &mut Option<Room>) -> String
 async fn write(
     style: Style<'_>,
     events: EventReader,
-    replies: Receiver<Shown>,
+    replies: Receiver<ScreenUpdate>,
     output: Output,
 ) -> io::Result<()> {
     events.want_batches();
     while let Some(next) = next(&events, &replies, style).await {
-        let Shown::Text(first) = next else { continue };
+        let ScreenUpdate::Text(first) = next else { continue };
         // Events that are ready are written together.
         let mut lines = String::new();
         let mut next = Some(first);
@@ -443,14 +451,18 @@ async fn write(
 }
 
 /// The next reply, or the next event as text. `None` when the node has ended.
-async fn next(events: &EventReader, replies: &Receiver<Shown>, style: Style<'_>) -> Option<Shown> {
+async fn next(
+    events: &EventReader,
+    replies: &Receiver<ScreenUpdate>,
+    style: Style<'_>,
+) -> Option<ScreenUpdate> {
     let reply = async {
         match replies.recv().await {
             Ok(reply) => Some(reply),
             Err(_) => future::pending().await,
         }
     };
-    let event = async { Some(Shown::Text(shown(&events.recv().await?, style))) };
+    let event = async { Some(ScreenUpdate::Text(shown(&events.recv().await?, style))) };
     future::or(reply, event).await
 }
 

@@ -93,7 +93,7 @@ const FILES: &[(&str, &str, &[u8])] = with_scripts!(
 const PROTOCOL: &str = "warren";
 
 /// The content security policy of a refusal.
-const NOTHING: &str = "default-src 'none'; frame-ancestors 'none'";
+const DENY_ALL_POLICY: &str = "default-src 'none'; frame-ancestors 'none'";
 
 /// The listening server.
 pub struct WebServer {
@@ -230,7 +230,10 @@ impl Site {
         }
         if !matches!(request.method(), "GET" | "HEAD") {
             let response = Response::text(405, "only GET and HEAD are supported\n");
-            return Outcome::Response(with_policy(response.with("allow", "GET, HEAD"), NOTHING.into()));
+            return Outcome::Response(with_policy(
+                response.with("allow", "GET, HEAD"),
+                DENY_ALL_POLICY.into(),
+            ));
         }
         match request.path() {
             "/ws" => {}
@@ -407,7 +410,7 @@ fn authority(request: &Request, port: u16) -> Option<&str> {
 }
 
 fn refuse(status: u16, why: &str) -> Outcome {
-    Outcome::Response(with_policy(Response::text(status, why), NOTHING.into()))
+    Outcome::Response(with_policy(Response::text(status, why), DENY_ALL_POLICY.into()))
 }
 
 /// Adds a content security policy and the other security headers.

@@ -24,7 +24,7 @@ const SCREEN_LINES: usize = 22;
 const ROWS_OF_KIND: usize = 3;
 
 /// The rows of a terminal, the most important first.
-const BRIEF: &str = "verdict,fault,advice,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
+const TERMINAL_ROWS: &str = "verdict,fault,advice,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
 mainline,relay,bootstrap,up,messages,external,listening";
 
 pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
@@ -45,7 +45,7 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
     rows.extend([("verdict", summary(status)), ("node", node)]);
     let mut lines = Vec::new();
     let mut height = 0;
-    for wanted in BRIEF.split(',') {
+    for wanted in TERMINAL_ROWS.split(',') {
         for (name, value) in rows.iter().filter(|(name, _)| *name == wanted).take(ROWS_OF_KIND) {
             let text = line((name, value.clone()));
             height += text.len().div_ceil(SCREEN_COLUMNS);

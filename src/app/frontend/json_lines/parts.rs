@@ -44,13 +44,15 @@ impl<'a> Parts<'a> {
         is_paused: &'a AtomicBool,
     ) -> Step {
         if !features::HAS_LARGE {
-            return Step::Give(parsed);
+            return Step::Submit(parsed);
         }
         if let Command::Chore(Chore::Search(_)) = parsed.command {
             self.reads.push(Box::pin(search(parsed, handle.clone(), answers.clone())));
             return Step::Later;
         }
-        let Parsed { command: Command::Part(part), name, id, .. } = parsed else { return Step::Give(parsed) };
+        let Parsed { command: Command::Part(part), name, id, .. } = parsed else {
+            return Step::Submit(parsed);
+        };
         let result = match part {
             Part::Begin(upload) => self.begin(upload, handle.largest_value()),
             Part::Append(bytes) => self.append(&bytes),
@@ -75,7 +77,7 @@ impl<'a> Parts<'a> {
             Some(Upload { room, data, media_type, name: file, is_queued, is_impatient, .. }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file };
                 let command = SendMode { is_queued, is_impatient, ..SendMode::default() }.apply(command);
-                Step::Give(Parsed { command, name, id, typed: None, warning: None })
+                Step::Submit(Parsed { command, name, id, typed: None, warning: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),
         }

@@ -5,7 +5,7 @@ use std::{io, os::unix::net::UnixStream, path::PathBuf};
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 
-use super::{Shown, Style};
+use super::{ScreenUpdate, Style};
 use crate::{
     app::frontend::stdio::{Lines, Output},
     engine::api::{EventReader, Handle},
@@ -29,7 +29,7 @@ impl Interactive {
         _: Lines,
         _: Sender<String>,
         _: EventReader,
-        _: Receiver<Shown>,
+        _: Receiver<ScreenUpdate>,
     ) -> io::Result<()> {
         match self {}
     }

@@ -30,7 +30,7 @@ pub(super) struct Input {
     /// The input is a terminal. Otherwise it is the data of a program.
     is_typed: bool,
     /// A program has asked for another room, and has not got there. Its next lines are not meant for the present one.
-    pub(super) is_astray: bool,
+    pub(super) is_join_pending: bool,
     invitations: Collector,
     /// Lines that arrived together and have no invitation, the next one last.
     waiting: Vec<String>,
@@ -49,7 +49,7 @@ impl Input {
         Input {
             source,
             is_typed,
-            is_astray: false,
+            is_join_pending: false,
             invitations: Collector::default(),
             waiting: Vec::new(),
             ahead: None,
@@ -63,7 +63,7 @@ impl Input {
     }
 
     /// What a person types waits in the outbox. A program is told at once that nobody is there.
-    pub(super) fn in_mode(&self, command: Command) -> Command {
+    pub(super) fn with_send_mode(&self, command: Command) -> Command {
         if features::OUTBOX.is_built && matches!(self.source, Source::Editor(_)) {
             command.kept()
         } else {
@@ -95,7 +95,7 @@ impl Input {
                     let is_join =
                         matches!(text.split(char::is_whitespace).next(), Some("/join" | "/private"));
                     if !self.is_typed && (is_join || parsed.is_some() && Invitation::begins(&text)) {
-                        self.is_astray = true;
+                        self.is_join_pending = true;
                     }
                     parsed
                 }

@@ -29,7 +29,7 @@ use self::{
     terminal::Terminal,
     view::View,
 };
-use super::{Shown, Style};
+use super::{ScreenUpdate, Style};
 use crate::{
     app::frontend::{
         limits,
@@ -49,7 +49,7 @@ enum Input {
     Keys(Vec<u8>),
     /// The node has taken a typed line.
     Taken,
-    Shown(Shown),
+    ScreenUpdate(ScreenUpdate),
     Event(Item),
     Log(String),
     /// The node has ended.
@@ -77,7 +77,7 @@ impl<'a> Interactive<'a> {
         mut input: Lines,
         typed: Sender<String>,
         events: EventReader,
-        replies: Receiver<Shown>,
+        replies: Receiver<ScreenUpdate>,
     ) -> io::Result<()> {
         let mut typed = Some(typed);
         // A clone counts as another client, so a typing notification does not wait behind a message.
@@ -99,7 +99,7 @@ impl<'a> Interactive<'a> {
                     (None, _) => future::pending().await,
                 }
             };
-            let reply = async { Ok(replies.recv().await.map_or(Input::End, Input::Shown)) };
+            let reply = async { Ok(replies.recv().await.map_or(Input::End, Input::ScreenUpdate)) };
             let log = async {
                 match logged.recv().await {
                     Ok(line) => Ok(Input::Log(line)),
@@ -117,8 +117,8 @@ impl<'a> Interactive<'a> {
                 }
                 Input::Taken => line = self.press(&mut typed).await?,
                 Input::Log(text) => self.draw(&text).await?,
-                Input::Shown(Shown::Keep(line)) => self.screen.history.append(&line),
-                Input::Shown(reply) => {
+                Input::ScreenUpdate(ScreenUpdate::Keep(line)) => self.screen.history.append(&line),
+                Input::ScreenUpdate(reply) => {
                     let text = self.view.on_reply(reply);
                     self.draw(&text).await?;
                 }

@@ -2,7 +2,7 @@
 //! answer has its usual effect, and withdraws it.
 
 use super::{
-    Shown,
+    ScreenUpdate,
     parse::{ParsedLine, parse},
 };
 use crate::{
@@ -60,7 +60,7 @@ impl Question {
     }
 
     /// What to say at the start, or after an order that has succeeded.
-    pub(super) async fn raise(&mut self, occasion: Occasion, node: &Handle) -> Option<Shown> {
+    pub(super) async fn raise(&mut self, occasion: Occasion, node: &Handle) -> Option<ScreenUpdate> {
         if !(Self::IS_BUILT && self.has_user) {
             return None;
         }
@@ -73,23 +73,24 @@ impl Question {
         };
         if choice.is_some() {
             // The node itself warns those that join.
-            return invite.map(|_| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
+            return invite
+                .map(|_| ScreenUpdate::Text("* /mainline on, or --relay, lets other homes in".into()));
         }
         self.is_open = true;
         self.invite = invite;
-        Some(Shown::Text(format!("* {why}\n  {QUESTION}")))
+        Some(ScreenUpdate::Text(format!("* {why}\n  {QUESTION}")))
     }
 
     /// Adds what the terminal does not show yet.
-    pub(super) fn news(&mut self, shown: &mut Vec<Shown>) {
+    pub(super) fn push_updates(&mut self, shown: &mut Vec<ScreenUpdate>) {
         if std::mem::take(&mut self.is_withdrawn) && !self.is_open {
-            shown.push(Shown::Text(
+            shown.push(ScreenUpdate::Text(
                 "* the question about the DHT is dropped; /mainline on turns it on".into(),
             ));
         }
         if self.is_shown != self.is_open {
             self.is_shown = self.is_open;
-            shown.push(Shown::Asking(self.is_open));
+            shown.push(ScreenUpdate::Asking(self.is_open));
         }
     }
 

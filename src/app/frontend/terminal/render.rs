@@ -21,7 +21,7 @@ use crate::{
 /// Formats an event; `None` if it is not shown.
 pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     Some(match event {
-        _ if style.is_calm() && is_detail(event, style) => return None,
+        _ if style.is_quiet() && is_detail(event, style) => return None,
         Event::Started(me) => {
             let rooms: Vec<_> = me.rooms.iter().map(|room| style.room(room)).collect();
             let rooms = if rooms.is_empty() { "no room".into() } else { rooms.join(", ") };
@@ -171,7 +171,7 @@ fn transfer(transfer: &Transfer, line: &str, style: Style<'_>) -> String {
             // Nobody can type there.
             if style.is_log { format!("{line}\n* in a shell: warren files --accept {number}") } else { line }
         }
-        TransferState::Waiting if style.is_calm() && transfer.cause.is_empty() => {
+        TransferState::Waiting if style.is_quiet() && transfer.cause.is_empty() => {
             format!("* {line} for the peer")
         }
         TransferState::Failed => format!("! {line}"),
@@ -243,7 +243,7 @@ mod tests {
             Some(Box::new(Links { reply: None, quote: None, corrects, revision: 0, original: None }));
         let ((node, _inbox), is_dialling) = (Handle::new(EventBus::default()), &false.into());
         let style =
-            Style { node: &node, terminal: true, colour: false, is_log: false, is_calm: true, is_dialling };
+            Style { node: &node, terminal: true, colour: false, is_log: false, is_quiet: true, is_dialling };
         let shown = earlier(&missed, style).expect("shown");
         assert_eq!(["<1>", "<10>", "<11>"].map(|text| shown.contains(text)), [true, false, true]);
         let (_, hint) = shown.split_once("* 9 or more earlier lines are not shown: /").expect("a hint");
@@ -272,7 +272,7 @@ mod tests {
             bus.set_rooms(vec![(message.room.clone(), is_private)], None);
             let is_dialling = &false.into();
             let style =
-                Style { node: &node, terminal, colour: false, is_log: false, is_calm: false, is_dialling };
+                Style { node: &node, terminal, colour: false, is_log: false, is_quiet: false, is_dialling };
             let shown = render(&Event::Message(message.clone()), style).expect("shown");
             assert_eq!(shown, format!("[{room}] ada ({}): hi", short(&peer)));
         }

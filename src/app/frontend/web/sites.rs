@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use crate::{app::frontend::http::Request, engine::settings::sites::WebHost};
 
 /// Header fields that only proxies add.
-const OF_PROXIES: [&str; 6] =
+const PROXY_HEADERS: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// The values of `--web-host`.
@@ -77,7 +77,7 @@ impl Sites {
     /// one from this machine, so a node with a proxy trusts none. Without `--web-host`, a tunnel or proxy counts as loopback.
     pub(super) fn may_be_proxied(&self, request: &Request) -> bool {
         self.has_proxy
-            || !self.named.is_empty() && OF_PROXIES.iter().any(|name| request.header(name).is_some())
+            || !self.named.is_empty() && PROXY_HEADERS.iter().any(|name| request.header(name).is_some())
     }
 
     /// Whether a request has the rights of the node's own machine if it comes from loopback.

@@ -29,7 +29,7 @@ pub(crate) struct Attached {
     /// Where the node may listen, and its peer ID.
     sockets: Vec<PathBuf>,
     peer: PeerId,
-    node: Contact,
+    node: Connection,
     /// Typed lines that the node has not dealt with, the oldest first.
     lines: VecDeque<String>,
     /// The node's latest line about the prompt.
@@ -38,7 +38,7 @@ pub(crate) struct Attached {
     is_ending: bool,
 }
 
-enum Contact {
+enum Connection {
     Linked(Box<Link>),
     /// Completes when the node is back.
     Lost(future::BoxedLocal<io::Result<Link>>),
@@ -73,7 +73,7 @@ impl Attached {
     ) -> io::Result<Option<Self>> {
         let hello = hello().array("join", rooms.iter().map(|room| string(room)));
         Ok(Link::open(&sockets, peer, &hello).await?.map(|link| {
-            let node = Contact::Linked(Box::new(link));
+            let node = Connection::Linked(Box::new(link));
             Attached { sockets, peer, node, lines: VecDeque::new(), state: JsonValue::Null, is_ending: false }
         }))
     }
@@ -88,7 +88,8 @@ impl Attached {
             Ok(())
         };
         let result = future::or(stop, self.chat(&mut screen)).await;
-        let unsent = self.lines.range(if let Contact::Linked(link) = &self.node { link.sent } else { 0 }..);
+        let unsent =
+            self.lines.range(if let Connection::Linked(link) = &self.node { link.sent } else { 0 }..);
         let is_complete = unsent.len() == 0;
         for line in unsent {
             screen.draw(&format!("! not sent: {}", printable(line))).await?;
@@ -103,7 +104,7 @@ impl Attached {
 
     async fn chat(&mut self, screen: &mut Screen) -> io::Result<()> {
         let mut keyboard = Lines::stdin()?;
-        while !self.is_ending || matches!(self.node, Contact::Linked(_)) {
+        while !self.is_ending || matches!(self.node, Connection::Linked(_)) {
             // No line is taken before the prompt shows its room.
             let takes_keys = !self.is_ending && self.state.has("prompt");
             let keys = async {
@@ -111,8 +112,8 @@ impl Attached {
             };
             let node = async {
                 match &mut self.node {
-                    Contact::Linked(link) => Ok(Input::Node(link.receive().await)),
-                    Contact::Lost(back) => back.await.map(|link| Input::Back(Box::new(link))),
+                    Connection::Linked(link) => Ok(Input::Node(link.receive().await)),
+                    Connection::Lost(back) => back.await.map(|link| Input::Back(Box::new(link))),
                 }
             };
             match future::race(node, keys).await? {
@@ -121,7 +122,7 @@ impl Attached {
                 Input::Node(Some(line)) => self.on_line(line, screen).await?,
                 Input::Node(None) => self.on_lost(screen).await?,
                 Input::Back(link) => {
-                    self.node = Contact::Linked(link);
+                    self.node = Connection::Linked(link);
                     screen.draw("* the node is back").await?;
                 }
             }
@@ -147,14 +148,14 @@ impl Attached {
                 _ => self.is_ending = true,
             }
         }
-        if let (Contact::Linked(link), Some(name)) = (&self.node, screen.addressee()) {
+        if let (Connection::Linked(link), Some(name)) = (&self.node, screen.addressee()) {
             link.send(Object::new().text("typing", name)).await;
         }
         Ok(())
     }
 
     async fn on_line(&mut self, line: JsonValue, screen: &mut Screen) -> io::Result<()> {
-        let Contact::Linked(link) = &mut self.node else { return Ok(()) };
+        let Connection::Linked(link) = &mut self.node else { return Ok(()) };
         link.text += line.text("text");
         screen.history.append(line.text("keep"));
         if let Some(done) = line.number("done") {
@@ -194,7 +195,7 @@ impl Attached {
         });
         screen.status = "[node stopped] ".into();
         // The lines behind a `/join` that is in doubt must not go to the room before it.
-        if matches!(std::mem::replace(&mut self.node, Contact::Lost(back)), Contact::Linked(link) if link.sent > 0)
+        if matches!(std::mem::replace(&mut self.node, Connection::Lost(back)), Connection::Linked(link) if link.sent > 0)
         {
             for line in self.lines.drain(..) {
                 screen
@@ -207,7 +208,7 @@ impl Attached {
 
     /// Sends no more than the socket holds: the node may be waiting for this terminal to read.
     async fn send_lines(&mut self) {
-        let Contact::Linked(link) = &mut self.node else { return };
+        let Connection::Linked(link) = &mut self.node else { return };
         while let Some(line) = self.lines.get(link.sent) {
             let bytes: usize = self.lines.range(..link.sent).map(String::len).sum();
             if link.sent >= limits::ATTACH_LINES

@@ -69,7 +69,7 @@ pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Fut
 }
 
 /// Whether a typed line has sent a text, or may name it by one of its words.
-pub(super) fn betrays(line: &str, text: &str) -> bool {
+pub(super) fn reveals(line: &str, text: &str) -> bool {
     let line = line.trim();
     let text = text.trim();
     let is_command = ["/me ", "/reply ", "/edit ", "//"].iter().any(|command| line.starts_with(command));
@@ -87,7 +87,7 @@ fn forget(path: &Path, text: &str) -> io::Result<()> {
     }
     let bytes = fs::read(path)?;
     let before = String::from_utf8_lossy(&bytes);
-    let after: String = before.split_inclusive('\n').filter(|line| !betrays(line, text)).collect();
+    let after: String = before.split_inclusive('\n').filter(|line| !reveals(line, text)).collect();
     if after == before { Ok(()) } else { files::write_atomically(&path.canonicalize()?, after.as_bytes()) }
 }
 

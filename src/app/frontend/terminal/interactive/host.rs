@@ -23,7 +23,7 @@ use crate::{
         json::{self, Object, Reading, value::string},
         limits,
         stdio::{Line, Lines, Output},
-        terminal::{Guest, Shown, Style, input::Source, notice_solitude, read},
+        terminal::{AttachedTerminal, ScreenUpdate, Style, input::Source, read, report_no_members},
     },
     base::{
         logs,
@@ -58,7 +58,7 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
     let output = Output::non_blocking(stream.into());
     let colour = hello.has("colour");
     let is_dialling = &AtomicBool::new(false);
-    let style = Style { node, terminal: true, colour, is_log: false, is_calm: true, is_dialling };
+    let style = Style { node, terminal: true, colour, is_log: false, is_quiet: true, is_dialling };
     let mut host = Host { view: View::new(style), output, state: String::new() };
     let events = node.subscribe_limited(CONTROL_EVENT_BYTES);
     events.want_chat();
@@ -70,10 +70,10 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
     };
     host.send(json::answer_line("upgrade", Some("0"), &Ok(Answer::Done))).await?;
     host.greet().await?;
-    let guest = Guest { room: host.view.room.clone(), dir: hello.text("dir").into() };
+    let guest = AttachedTerminal { room: host.view.room.clone(), dir: hello.text("dir").into() };
     let (replies, shown) = async_channel::bounded(limits::COMMANDS);
     let (typed, lines) = async_channel::bounded(limits::COMMANDS);
-    let notice = notice_solitude(style, replies.clone());
+    let notice = report_no_members(style, replies.clone());
     let obey =
         future::or(receive(input, typed, node), read(style, Source::Editor(lines), replies, Some(&guest)));
     future::or(host.run(events, shown), future::or(obey, notice)).await
@@ -175,16 +175,16 @@ impl Host<'_> {
         Ok(())
     }
 
-    async fn run(&mut self, events: EventReader, replies: Receiver<Shown>) -> io::Result<()> {
+    async fn run(&mut self, events: EventReader, replies: Receiver<ScreenUpdate>) -> io::Result<()> {
         loop {
             let reply = async { Next::Reply(replies.recv().await.ok()) };
             let written = match future::or(reply, async { Next::Event(events.recv().await) }).await {
                 Next::Event(None) => return Ok(()),
                 Next::Reply(None) => return self.send(Object::new().flag("end", true).line()).await,
-                Next::Reply(Some(Shown::Keep(line))) => {
+                Next::Reply(Some(ScreenUpdate::Keep(line))) => {
                     self.send(Object::new().text("keep", &line).line()).await
                 }
-                Next::Reply(Some(Shown::Done(count))) => {
+                Next::Reply(Some(ScreenUpdate::Done(count))) => {
                     self.send(Object::new().number("done", count).line()).await
                 }
                 Next::Reply(Some(reply)) => {
@@ -254,6 +254,6 @@ impl Host<'_> {
 
 /// `None`: there are no more.
 enum Next {
-    Reply(Option<Shown>),
+    Reply(Option<ScreenUpdate>),
     Event(Option<Item>),
 }

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use super::{
     editor::{Edit, Editor},
-    history::{LineHistory, betrays},
+    history::{LineHistory, reveals},
     keys::{KeyDecoder, Keystroke},
     terminal::Terminal,
     words::Completions,
@@ -70,7 +70,7 @@ impl Screen {
 
     /// The lines that have sent a text cannot be recalled any more.
     pub(super) fn forget(&mut self, text: &str) {
-        self.editor.forget(&|line| betrays(line, text));
+        self.editor.forget(&|line| reveals(line, text));
     }
 
     /// The peer to which a direct message is being typed.

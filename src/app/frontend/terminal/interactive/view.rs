@@ -9,7 +9,7 @@ use crate::{
     app::frontend::{
         commands::outbox,
         json, local_time,
-        terminal::{Shown, Style, render, shown},
+        terminal::{ScreenUpdate, Style, render, shown},
         text,
     },
     base::{features, model::Room},
@@ -47,12 +47,12 @@ impl<'a> View<'a> {
     }
 
     /// What to show of a reply. With an empty text only the prompt may have changed.
-    pub(super) fn on_reply(&mut self, reply: Shown) -> String {
+    pub(super) fn on_reply(&mut self, reply: ScreenUpdate) -> String {
         match reply {
-            Shown::Text(text) => return text,
-            Shown::Room(room) => self.room = room,
-            Shown::Asking(is_asking) => self.is_asking = is_asking,
-            Shown::Keep(_) | Shown::Done(_) => {}
+            ScreenUpdate::Text(text) => return text,
+            ScreenUpdate::Room(room) => self.room = room,
+            ScreenUpdate::Asking(is_asking) => self.is_asking = is_asking,
+            ScreenUpdate::Keep(_) | ScreenUpdate::Done(_) => {}
         }
         String::new()
     }
@@ -71,7 +71,7 @@ impl<'a> View<'a> {
     /// What to show of an event. An empty text: only the prompt has changed.
     pub(super) fn on_event(&mut self, event: &Event) -> Option<String> {
         let text = match event {
-            _ if self.repeats_mark(event) => None,
+            _ if self.is_repeated_typing(event) => None,
             Event::Line(line) => Some(self.on_line(line, event)),
             Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
                 self.on_transfer(transfer);
@@ -85,9 +85,9 @@ impl<'a> View<'a> {
                 render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
             }
             // A member says its name a moment after it has come. One line for both is enough.
-            Event::MemberJoined { nick: None, .. } if self.style.is_calm => None,
+            Event::MemberJoined { nick: None, .. } if self.style.is_quiet => None,
             Event::MemberRenamed { room, peer, nick }
-                if self.style.is_calm && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
+                if self.style.is_quiet && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
             {
                 render(
                     &Event::MemberJoined { room: room.clone(), peer: *peer, nick: Some(nick.clone()) },
@@ -95,14 +95,14 @@ impl<'a> View<'a> {
                 )
             }
             Event::MemberLeft { peer, nick: None, .. }
-                if self.style.is_calm && self.words.nick_of(peer).is_none() =>
+                if self.style.is_quiet && self.words.nick_of(peer).is_none() =>
             {
                 None
             }
             _ => render(event, self.style),
         };
         self.learn(event);
-        text.map(|text| if self.rings(event) { text + BELL } else { text })
+        text.map(|text| if self.should_ring(event) { text + BELL } else { text })
     }
 
     /// The prompt has the bar of one running transfer, until that runs no more.
@@ -131,7 +131,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether an event is meant for the user in person. Messages from before are another kind of event.
-    fn rings(&self, event: &Event) -> bool {
+    fn should_ring(&self, event: &Event) -> bool {
         match event {
             Event::Mail(event) => matches!(&**event, MailEvent::Direct(direct) if direct.state.is_received()),
             Event::Message(message) => {
@@ -143,7 +143,7 @@ impl<'a> View<'a> {
     }
 
     /// A line stays on a terminal, so one typing mark for each message is enough.
-    fn repeats_mark(&mut self, event: &Event) -> bool {
+    fn is_repeated_typing(&mut self, event: &Event) -> bool {
         let Event::Mail(event) = event else { return false };
         let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
         let previous = std::mem::replace(&mut self.typist, typist);
