@@ -48,9 +48,10 @@ impl Process {
     /// Drops `ssh` and `spawn` in a build without tunnels, since only the commands for tunnels and for the
     /// service start other programs.
     fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> Self {
-        match features::HAS_TUNNELS {
-            true => Process { trim, ssh, spawn },
-            false => Process { trim, ssh: |_| Unsupported.into(), spawn: |_, _, _| Err(Unsupported.into()) },
+        if features::HAS_TUNNELS {
+            Process { trim, ssh, spawn }
+        } else {
+            Process { trim, ssh: |_| Unsupported.into(), spawn: |_, _, _| Err(Unsupported.into()) }
         }
     }
 
@@ -99,10 +100,13 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Subscribe::GRAMMAR, |given, _| clients::subscribe(Subscribe::new(&given.own))),
     (Invite::GRAMMAR, |given, _| clients::invite(Invite::new(&given.own))),
     (Page::GRAMMAR, |given, _| clients::page(Page::new(&given.own))),
-    (cli::Pair::GRAMMAR, |given, process| match features::PAIRING.is_built {
-        true => program::pairing::pair(cli::Pair::new(&given.own), process.trim),
-        // The grammar has refused it.
-        false => Ok(()),
+    (cli::Pair::GRAMMAR, |given, process| {
+        // In a build without the feature, the parser has rejected the command already.
+        if features::PAIRING.is_built {
+            program::pairing::pair(cli::Pair::new(&given.own), process.trim)
+        } else {
+            Ok(())
+        }
     }),
     (Ssh::GRAMMAR, |given, process| clients::ssh(Ssh::new(&given.own), process.ssh)),
     (Forward::GRAMMAR, |given, process| clients::forward(Forward::new(&process.sharing(given).own))),
@@ -110,13 +114,11 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.sharing(given).own))),
     (CTL, |given, process| clients::ctl(process.sharing(given))),
     (Id::GRAMMAR, |given, _| clients::id(Id::new(&given.own))),
-    (cli::Backup::GRAMMAR, |given, _| match features::HAS_BACKUPS {
-        true => program::backup::take(cli::Backup::new(&given.own)),
-        false => Ok(()),
+    (cli::Backup::GRAMMAR, |given, _| {
+        if features::HAS_BACKUPS { program::backup::take(cli::Backup::new(&given.own)) } else { Ok(()) }
     }),
-    (cli::Restore::GRAMMAR, |given, _| match features::HAS_BACKUPS {
-        true => program::backup::restore(cli::Restore::new(&given.own)),
-        false => Ok(()),
+    (cli::Restore::GRAMMAR, |given, _| {
+        if features::HAS_BACKUPS { program::backup::restore(cli::Restore::new(&given.own)) } else { Ok(()) }
     }),
     (Nat::GRAMMAR, |given, _| program::show_nat(Nat::new(&given.own))),
     (Completions::GRAMMAR, |given, _| program::show_completions(Completions::new(&given.own))),
@@ -175,7 +177,9 @@ fn subcommands() -> Vec<Grammar> {
     let mut all = commands::grammars();
     // `warren nat` examines the machine, and `warren ctl nat` asks the node.
     all.retain(|grammar| grammar.name != Nat::GRAMMAR.name);
-    SUBCOMMANDS.iter().for_each(|(grammar, _)| all.push(*grammar));
+    for (grammar, _) in SUBCOMMANDS {
+        all.push(*grammar);
+    }
     for name in EVERYDAY.iter().rev() {
         if let Some(at) = all.iter().position(|grammar| grammar.name == *name) {
             let grammar = all.remove(at);
@@ -204,10 +208,13 @@ fn node(mode: Mode, given: &Given, process: &Process) -> Result<(), Fault> {
 
 /// Prints the error, if any, and returns the exit code.
 fn end(result: Result<(), Fault>) -> ExitCode {
-    let code = result
-        .inspect_err(|failure| print_error(&failure.to_string()))
-        .err()
-        .map_or(0, |failure| failure.code());
+    let code = match result {
+        Ok(()) => 0,
+        Err(failure) => {
+            print_error(&failure.to_string());
+            failure.code()
+        }
+    };
     flush_errors();
     ExitCode::from(code)
 }

@@ -140,11 +140,17 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     let is_check = args.check;
     let config = configure(args)?;
     // Warn about names that look mistyped. A node does that itself for each room that it joins.
-    for room in config.rooms.iter().filter(|_| is_check).chain(&config.batch_texts) {
-        spelling::doubt("room", room.as_str()).inspect(|doubt| print_error(doubt));
+    let unjoined_rooms = if is_check { &config.rooms[..] } else { &[] };
+    for room in unjoined_rooms.iter().chain(&config.batch_texts) {
+        if let Some(doubt) = spelling::doubt("room", room.as_str()) {
+            print_error(&doubt);
+        }
     }
-    if let Some(nick) = config.nick.as_ref().filter(|nick| nick.as_str().starts_with(spelling::is_quote)) {
-        spelling::doubt("nickname", nick.as_str()).inspect(|doubt| print_error(doubt));
+    if let Some(nick) = &config.nick
+        && nick.as_str().starts_with(spelling::is_quote)
+        && let Some(doubt) = spelling::doubt("nickname", nick.as_str())
+    {
+        print_error(&doubt);
     }
     if is_check {
         // The smallest build leaves the path checks out, to save space.
@@ -153,7 +159,8 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     // An empty room file is only an error if there is something to send. Otherwise the node still starts,
     // since it may be the only way into its machine.
     let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());
-    if let Some(file) = config.source.empty_file.as_ref().filter(|_| has_input || !config.publish.is_empty())
+    if let Some(file) = &config.source.empty_file
+        && (has_input || !config.publish.is_empty())
     {
         let why = "it names no room; put a room or an invitation into it, or give --room".into();
         return Err(ConfigError::RoomFile { file: file.into(), why }.into());
@@ -169,7 +176,8 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
 fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let file = args.config.as_ref().map(os_text::decode).or_else(settings::user_file_path);
     let _watch = file.map(|file| Watch::printing(&file, print_error));
-    let found = (args.config.is_none() && args.mode == cli::Mode::Run).then(settings::user_file).flatten();
+    let found =
+        if args.config.is_none() && args.mode == cli::Mode::Run { settings::user_file() } else { None };
     if found.is_some() {
         args.config.clone_from(&found);
     }
@@ -192,7 +200,8 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
 pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
     // Follow the user's configuration file, to show the identity that `warren run` would use.
-    if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
+    let config = settings::user_file();
+    if is_usual && config.is_some() {
         let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
         let options = &ReadOptions::of(&of_file.source).all;
         args.identity = options.identity.clone();
@@ -224,10 +233,12 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
         ));
     }
     let kind = identity::kind(&key);
-    let text = match config.json {
-        true => json::identity(&peer, kind, &encoded) + "\n",
-        false if config.is_short => format!("{peer}\n"),
-        false => format!("peer ID     {peer}\npublic key  {kind} {}\n", json::hex(&encoded)),
+    let text = if config.json {
+        json::identity(&peer, kind, &encoded) + "\n"
+    } else if config.is_short {
+        format!("{peer}\n")
+    } else {
+        format!("peer ID     {peer}\npublic key  {kind} {}\n", json::hex(&encoded))
     };
     print(&text).map_err(Fault::Stdio)
 }
@@ -242,7 +253,7 @@ pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let _waiting = waiting(&"answers of the router and of STUN servers");
     let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
-    let running = features::CONTROL.is_built.then(ctl::advice).flatten();
+    let running = if features::CONTROL.is_built { ctl::advice() } else { None };
     found.advice = found.advice.take().or(running).or_else(|| found.relay_advice());
     let text = if config.json { json::nat_report(&found) + "\n" } else { found.to_string() };
     print(&text).map_err(Fault::Stdio)
@@ -277,7 +288,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if features::HISTORY.is_built {
         config.settle_memory();
     }
-    let kept = config.kept.as_ref().filter(|_| features::HAS_BACKUPS);
+    let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
     let _places =
         kept.and_then(|kept| places::note(kept, &config.identity, config.history.as_deref(), &config.faults));
     if let Some(path) = &config.identity_out {
@@ -309,7 +320,9 @@ fn run_node(
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
     open_mqtt(&mut config, host, &node, &handle)?;
-    if let Some(metrics) = metrics.filter(|_| features::METRICS.is_built) {
+    if features::METRICS.is_built
+        && let Some(metrics) = metrics
+    {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
     spawn_chores(executor, &handle, trim);
@@ -321,15 +334,16 @@ fn run_node(
     if input.is_some() {
         events.listen();
     }
-    let control = control
-        .filter(|_| features::CONTROL.is_built)
-        .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
-    let web = web.filter(|_| features::WEB.is_built).map(|web| {
-        let hosts = config.web_hosts.clone();
-        let peers = node.handshakes();
-        let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
-        when_open(executor, &page_handle(&config, &handle), web, run)
-    });
+    let control = match control {
+        Some(control) if features::CONTROL.is_built => {
+            Some(when_open(executor, &handle, control, |control, _, handle| control.serve(handle)))
+        }
+        _ => None,
+    };
+    let web = match web {
+        Some(web) if features::WEB.is_built => Some(spawn_web(web, &config, executor, &node, &handle)),
+        _ => None,
+    };
     if let Some(hangups) = hangups {
         task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
     }
@@ -345,9 +359,10 @@ fn run_node(
         {
             return Ok(());
         }
-        match config.json {
-            true => json_lines::run(&handle, events, input, output, Carrier::Stdio).await,
-            false => terminal::serve(handle, events, input, output, history, is_calm).await,
+        if config.json {
+            json_lines::run(&handle, events, input, output, Carrier::Stdio).await
+        } else {
+            terminal::serve(handle, events, input, output, history, is_calm).await
         }
     };
     let mut result = Ok(false);
@@ -388,11 +403,25 @@ fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
     })
 }
 
+/// Spawns the task that runs the server of `--web`.
+fn spawn_web(
+    web: Named<WebServer>,
+    config: &Config,
+    executor: &Arc<Executor<'static>>,
+    node: &Node,
+    handle: &Handle,
+) -> Task<()> {
+    let hosts = config.web_hosts.clone();
+    let peers = node.handshakes();
+    let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
+    when_open(executor, &page_handle(config, handle), web, run)
+}
+
 /// Returns the handle for the node's web page, restricted to the permissions of the page's token.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().granting(has_grants);
-    let Some(kept) = config.kept.as_ref().filter(|_| features::WEB.is_built) else { return handle };
+    let Some(kept) = &config.kept else { return handle };
     let rights = token_rights::of(kept);
     let is_limited = rights == TokenRights::Limited && !has_grants;
     if is_limited {
@@ -461,7 +490,10 @@ fn bind<T: Send + 'static>(
     faults: &FaultList,
     listen: impl Fn(SocketAddr) -> io::Result<T> + Send + 'static,
 ) -> Result<Option<Named<T>>, Fault> {
-    let Some(addr) = addr.filter(|_| is_built) else { return Ok(None) };
+    if !is_built {
+        return Ok(None);
+    }
+    let Some(addr) = addr else { return Ok(None) };
     let is_permanent = |e: &io::Error| e.kind() == io::ErrorKind::PermissionDenied;
     Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent, faults)
         .map(Some)

@@ -264,7 +264,11 @@ struct Clients {
 }
 
 /// A client that has asked for an upgrade.
-struct Upgraded(Wish, UnixStream, Handle);
+struct Upgraded {
+    request: Wish,
+    stream: UnixStream,
+    handle: Handle,
+}
 
 /// The kind of upgrade that a client has asked for.
 enum Wish {
@@ -294,11 +298,14 @@ struct Commands<'a> {
 impl LineSource for Commands<'_> {
     async fn next(&mut self) -> io::Result<Option<Line>> {
         let line = self.lines.next().await?;
-        if let (true, Some(upgrade), Some(Line::Text(text))) =
-            (features::HAS_TUNNELS, &mut self.upgrade, &line)
+        if features::HAS_TUNNELS
+            && let Some(upgrade) = &mut self.upgrade
+            && let Some(Line::Text(text)) = &line
         {
             **upgrade = Wish::parse(text);
-            return Ok(line.filter(|_| upgrade.is_none()));
+            if upgrade.is_some() {
+                return Ok(None);
+            }
         }
         Ok(line)
     }
@@ -310,12 +317,12 @@ impl LineSource for Commands<'_> {
 
 impl Upgraded {
     fn serve(self) -> future::Boxed<()> {
-        match self.0 {
+        match self.request {
             Wish::Tunnel(upgrade, line) if features::HAS_TUNNELS => {
-                Box::pin(upgraded::serve((upgrade, line), self.1.into(), self.2))
+                Box::pin(upgraded::serve((upgrade, line), self.stream.into(), self.handle))
             }
             Wish::Chat(hello) if features::HAS_ATTACHING => {
-                Box::pin(terminal::serve_attached(hello, self.1, self.2))
+                Box::pin(terminal::serve_attached(hello, self.stream, self.handle))
             }
             _ => Box::pin(async {}),
         }
@@ -330,7 +337,7 @@ fn serve_clients<T>(clients: &mut Clients) -> impl Future<Output = T> {
                 Some(client) if clients.upgraded.len() < limits::CONTROL_UPGRADES => {
                     clients.upgraded.push(client.serve())
                 }
-                Some(client) => refuse(&client.1),
+                Some(client) => refuse(&client.stream),
                 None => {}
             }
         }
@@ -386,7 +393,7 @@ async fn serve_lines(
         Some(Ok(())) => {}
     }
     handle.disconnected().await;
-    Some(Upgraded(upgrade?, stream, handle))
+    Some(Upgraded { request: upgrade?, stream, handle })
 }
 
 /// Sends the error `too_many_clients`, if that is possible without blocking.

@@ -366,7 +366,9 @@ fn check_terms(client: &mut ControlClient, what: &str) -> Result<(), CtlError> {
 
 /// Prints the notes of an answer to standard error, since scripts read standard output.
 fn print_notes(answer: &JsonValue) {
-    answer.texts("notes").iter().for_each(|note| print_error(&one_line(note)));
+    for note in answer.texts("notes") {
+        print_error(&one_line(note));
+    }
 }
 
 /// Asks the node for an invitation. A `role` makes it an invitation to a private room.

@@ -50,7 +50,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     }
     logs::set(LogConfig::default());
     let key = path("identity", args.identity)?;
-    let beside_key = key.clone().filter(|_| args.state_dir.is_none());
+    let beside_key = if args.state_dir.is_none() { key.clone() } else { None };
     let source = Source {
         kept: match beside_key.and_then(|key| Kept::new(&IdentitySource::File(key), None)) {
             Some(kept) => kept,
@@ -78,7 +78,9 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
         }
         Some(path) => to_file(&source, path, args.replace).map_err(failure)?,
     };
-    damage(&contents).inspect(|damage| print_error(&format!("{damage}; keep your earlier backups")));
+    if let Some(damage) = damage(&contents) {
+        print_error(&format!("{damage}; keep your earlier backups"));
+    }
     if is_usual
         && let Some(running) = ctl::of_running_node("peerId")
         && running.parse().ok() != contents.peer
@@ -174,14 +176,16 @@ fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, Str
     let mut write = |file: &mut File, temporary: &Path| {
         taken = backup::take(source, file).and_then(|contents| {
             verify(file, temporary).map_err(|e| cannot("write", path, e))?;
-            match earlier.as_ref().filter(|_| !may_lose).and_then(|earlier| loss(earlier, &contents, source))
+            if !may_lose
+                && let Some(earlier) = &earlier
+                && let Some(why) = loss(earlier, &contents, source)
             {
-                Some(why) => Err(format!(
+                return Err(format!(
                     "{why}, so '{}' stays as it is; choose another name, or give --replace",
                     path.display()
-                )),
-                None => Ok(contents),
+                ));
             }
+            Ok(contents)
         });
         if taken.is_ok() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
     };

@@ -61,7 +61,9 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
         findings.on_optional_disk(INBOX, &dir, Findings::inbox);
     }
     let Some(why) = findings.0.pop() else { return Ok(()) };
-    findings.0.iter().for_each(|why| print_error(why));
+    for earlier in &findings.0 {
+        print_error(earlier);
+    }
     // Not exit code 2, which means invalid options: scripts drop those, but a disk may still be mounted
     // later.
     Err(Fault::Ctl { code: 1, why })
@@ -99,14 +101,16 @@ impl Findings {
         for path in kept.all().into_iter().chain(&later).filter(|path| **path != kept.history) {
             self.note("the state file", path, file(path, Access::READ_OK), is_needed);
         }
-        for dir in [&kept.transfers, &kept.files].into_iter().filter(|_| features::TRANSFERS.is_built) {
-            self.note("the directory", dir, directory(dir), is_needed);
+        if features::TRANSFERS.is_built {
+            for dir in [&kept.transfers, &kept.files] {
+                self.note("the directory", dir, directory(dir), is_needed);
+            }
         }
     }
 
     fn history(&mut self, config: &Config) {
         let kept = config.kept.as_ref();
-        let conversation = kept.filter(|_| config.remembers).map(|kept| kept.named("conversation"));
+        let conversation = if config.remembers { kept.map(|kept| kept.named("conversation")) } else { None };
         let Some(dir) = config.history.as_ref().or(conversation.as_ref()) else { return };
         let may_be_typed = kept.is_some_and(|kept| kept.history == *dir);
         let has_journal = config.mqtt.is_some();
@@ -181,16 +185,18 @@ impl Findings {
     /// usable.
     fn note(&mut self, what: &str, path: &Path, usable: io::Result<()>, is_needed: bool) -> bool {
         let Err(e) = usable else { return true };
-        let remedy = match is_denied(&e) {
-            true => Mount::of(path).and_then(Mount::advice).unwrap_or_else(|| {
+        let remedy = if is_denied(&e) {
+            Mount::of(path).and_then(Mount::advice).unwrap_or_else(|| {
                 format!("give user {} access, or name another path", rustix::process::getuid().as_raw())
-            }),
-            false => "correct that, or name another path".into(),
+            })
+        } else {
+            "correct that, or name another path".into()
         };
         let finding = format!("{what} '{}' cannot be used: {e}; {remedy}", path.display());
-        match is_needed {
-            true => self.0.push(finding),
-            false => print_error(&format!("{finding}. The node starts without it")),
+        if is_needed {
+            self.0.push(finding);
+        } else {
+            print_error(&format!("{finding}. The node starts without it"));
         }
         false
     }

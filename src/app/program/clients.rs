@@ -137,9 +137,10 @@ pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
 /// Runs a client, or fails if its feature is not built. Inlined so that such a build does not link `run`.
 #[inline(always)]
 pub(crate) fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Fault> {
-    match feature.is_built {
-        true => finish(run()),
-        false => Err(Fault::Ctl { code: 1, why: format!("this warren was built without {}", feature.noun) }),
+    if feature.is_built {
+        finish(run())
+    } else {
+        Err(Fault::Ctl { code: 1, why: format!("this warren was built without {}", feature.noun) })
     }
 }
 
@@ -185,7 +186,9 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     let args = cli::NodeOptions { bootstrap, identity, ..options.clone() };
     let mut words = if args.mainline { vec!["--mainline".to_owned()] } else { Vec::new() };
     for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
-        values.iter().for_each(|value| words.push(format!("--{option}={value}")));
+        for value in values {
+            words.push(format!("--{option}={value}"));
+        }
     }
     words.extend(ctl::sockets::state_dir().map(|dir| format!("--state-dir={dir}")));
     let mut config = configure(args, is_user)?;
@@ -195,13 +198,18 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     {
         return node;
     }
-    let host = match has_identity {
-        true => Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT).map_err(|why| no_key(why, is_user))?,
-        false => Host::with_key(&mut config, identity::generate()),
+    let host = if has_identity {
+        Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT).map_err(|why| no_key(why, is_user))?
+    } else {
+        Host::with_key(&mut config, identity::generate())
     };
     if is_offline {
-        (config.listen, config.bootstrap, config.relays, config.stun_servers) = Default::default();
-        (config.mainline, config.remembers) = Default::default();
+        config.listen = Default::default();
+        config.bootstrap = Default::default();
+        config.relays = Default::default();
+        config.stun_servers = Default::default();
+        config.mainline = Default::default();
+        config.remembers = false;
         config.mdns = false;
         config.portmap = false;
         config.dht = None;
@@ -232,8 +240,9 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
 /// Builds the configuration of a temporary node. `is_user` is whether it has the user's identity.
 fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     // The user's identity comes with the user's options, except for the rooms and the messages to publish.
+    let file = user_file();
     let args = cli::NodeOptions {
-        config: user_file().filter(|_| is_user),
+        config: if is_user { file } else { None },
         state_dir: ctl::sockets::state_dir(),
         ..args
     };
@@ -241,7 +250,9 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     if is_user {
         other_node::check(&config).map_err(|other| other.to_string())?;
     }
-    (config.rooms, config.publish, config.inviters) = Default::default();
+    config.rooms = Default::default();
+    config.publish = Default::default();
+    config.inviters = Default::default();
     config.drop_forwards();
     // The node remembers state, so it has the user's nickname, and a room that it joins through a pairing is
     // available to a later `warren run`.
@@ -268,7 +279,8 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     detach_errors();
     let mut config = configure(options, true)?;
     // If the lock file or the socket cannot be created, the command runs a node itself.
-    let (Some(place), began) = (Place::of(&config), Instant::now()) else { return Ok(()) };
+    let Some(place) = Place::of(&config) else { return Ok(()) };
+    let began = Instant::now();
     let host = loop {
         match Host::open(&mut config, CONTROL_LOCK) {
             Ok(host) => break host,

@@ -44,7 +44,9 @@ pub(in crate::app::frontend) fn take(
     let received =
         rustix::net::recvmsg(from, &mut [IoSliceMut::new(bytes)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
     if let Some(RecvAncillaryMessage::ScmRights(files)) = control.drain().next() {
-        files.for_each(|file| sockets.push(file.into()));
+        for file in files {
+            sockets.push(file.into());
+        }
     }
     Ok(received.bytes)
 }

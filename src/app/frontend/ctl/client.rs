@@ -155,7 +155,9 @@ impl ControlClient {
     pub(super) fn warn_of(&mut self, room: &Room) {
         self.room = Some(format!("'{room}'"));
         // A node in this process logs this warning itself.
-        if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| self.path.is_some()) {
+        if self.path.is_some()
+            && let Some(doubt) = spelling::doubt("room", room.as_str())
+        {
             print_error(&doubt);
         }
     }
@@ -240,7 +242,11 @@ impl ControlClient {
             {
                 Err(PeerSilent { peer: name, time }.into_error())
             }
-            opened => opened.map(|_| self.remote = Some(name)),
+            Err(e) => Err(e),
+            Ok(_) => {
+                self.remote = Some(name);
+                Ok(())
+            }
         }
     }
 

@@ -81,11 +81,12 @@ impl CursorFile {
         let end = self.words.len();
         self.words += position;
         self.words.push('\n');
-        match self.words.len() < limits::CURSOR_FILE_BYTES {
-            true => self.file.write_all(&self.words.as_bytes()[end..]),
-            false => self.rewrite(),
-        }
-        .map_err(|e| failure(&self.path, &e))
+        let written = if self.words.len() < limits::CURSOR_FILE_BYTES {
+            self.file.write_all(&self.words.as_bytes()[end..])
+        } else {
+            self.rewrite()
+        };
+        written.map_err(|e| failure(&self.path, &e))
     }
 
     fn read(&mut self) -> io::Result<Option<Cursor>> {

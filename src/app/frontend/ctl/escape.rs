@@ -37,9 +37,10 @@ pub(in crate::app::frontend) fn write(bytes: &[u8], line: &mut Vec<u8>) {
         for c in chunk.valid().chars() {
             let mut space = [0; 4];
             let bytes = c.encode_utf8(&mut space).as_bytes();
-            match c == '\\' || c == '\u{61c}' || unprintable(c) {
-                true => escape(bytes, line),
-                false => line.extend_from_slice(bytes),
+            if c == '\\' || c == '\u{61c}' || unprintable(c) {
+                escape(bytes, line);
+            } else {
+                line.extend_from_slice(bytes);
             }
         }
         escape(chunk.invalid(), line);

@@ -83,16 +83,18 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
     let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0 };
     export.write(first)?;
     let Export { messages, saved, missing, .. } = export;
-    print(&match job.is_json {
-        true => Object::new()
+    let summary = if job.is_json {
+        Object::new()
             .number("messages", messages)
             .number("attachments", saved)
             .number("missing", missing)
-            .line(),
-        false => one_line(&format!(
+            .line()
+    } else {
+        one_line(&format!(
             "exported to '{given}': messages {messages}, attachments {saved}, missing {missing}"
-        )),
-    })
+        ))
+    };
+    print(&summary)
 }
 
 impl Export {

@@ -117,7 +117,9 @@ impl Addressee {
             }
             client => (client?, false),
         };
-        if let Some(peer) = self.peer.as_ref().filter(|_| features::FLEET.is_built) {
+        if features::FLEET.is_built
+            && let Some(peer) = &self.peer
+        {
             client.open(peer.parse()?, Service::Control, self.time.unwrap_or(limits::TUNNEL_ANSWER))?;
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
@@ -205,7 +207,9 @@ pub(super) fn ask_each<T: Send + 'static>(
             .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
         let name = display::peer(node).trim_end().to_owned();
         print_progress(&show(node, &name, &answer))?;
-        failed.extend(answer.is_err().then_some(name));
+        if answer.is_err() {
+            failed.push(name);
+        }
     }
     match failed.len() {
         0 => Ok(()),

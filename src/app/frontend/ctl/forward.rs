@@ -136,14 +136,15 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
         at += count;
     }
     let Some(destination) = words.get_mut(at) else {
-        return match words.first().is_some_and(|word| word == "-V" || word == "-Q") {
-            true => Ok([vec!["ssh".into()], words].concat()),
-            false => Err(CtlError::Usage("a peer is missing: warren ssh USER@PEER".into())),
-        };
+        if words.first().is_some_and(|word| word == "-V" || word == "-Q") {
+            return Ok([vec!["ssh".into()], words].concat());
+        }
+        return Err(CtlError::Usage("a peer is missing: warren ssh USER@PEER".into()));
     };
     let scheme = if destination.starts_with("ssh://") { "ssh://".len() } else { 0 };
     let (user, rest) = destination.split_at(destination.rfind('@').map_or(scheme, |at| at + 1));
-    let (name, port) = rest.split_at(rest.find(':').filter(|_| scheme > 0).unwrap_or(rest.len()));
+    let port_start = if scheme > 0 { rest.find(':') } else { None };
+    let (name, port) = rest.split_at(port_start.unwrap_or(rest.len()));
     let (peer, is_contact) = match name.parse()? {
         PeerName::Id(peer) => (peer.to_base58(), false),
         word => match connect(args.control.clone()) {
@@ -178,7 +179,9 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
         ("bootstrap", &args.bootstrap),
         ("mainline-node", &args.mainline_node),
     ] {
-        values.iter().for_each(|value| proxy += &format!(" --{option} {}", quote(value)));
+        for value in values {
+            proxy += &format!(" --{option} {}", quote(value));
+        }
     }
     *destination = [user, host, port].concat();
     Ok([vec!["ssh".into(), proxy, format!("-oHostKeyAlias={peer}")], words].concat())
@@ -197,9 +200,11 @@ pub(super) fn node(
     }
     let (mut client, is_own) = open(control, own, start)?;
     // Another command may have started the shared node, with other addresses.
-    for word in words.iter().filter(|_| is_own) {
-        // It may be dialling that one already.
-        let _ = client.ask(&Object::command("connect").text("addr", word));
+    if is_own {
+        for word in words {
+            // The node may be dialling this address already.
+            let _ = client.ask(&Object::command("connect").text("addr", word));
+        }
     }
     Ok((client, is_own))
 }
@@ -210,9 +215,10 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     client.patience = limits::TUNNEL_ANSWER;
     let is_taken = client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
     // A node of 0.2 uses the control connection as the channel, and cannot report how the channel ended.
-    let (mut channel, client) = match is_taken {
-        true => (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client)),
-        false => (client.into_stream()?, None),
+    let (mut channel, client) = if is_taken {
+        (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client))
+    } else {
+        (client.into_stream()?, None)
     };
     let mut socket = channel.get_ref().try_clone().map_err(CtlError::Broken)?;
     let upload = move || {

@@ -55,7 +55,9 @@ impl InputLines {
         };
         let bad = |why| Some(Err(CtlError::Line { line: self.number, why }));
         let mut line = place.map(|place| self.splitter.line(place));
-        if let Some(escaped) = line.filter(|_| self.splitter.is_escaped) {
+        if self.splitter.is_escaped
+            && let Some(escaped) = line
+        {
             if escape::read(escaped, &mut self.unescaped).is_none() {
                 return bad(r"it has a backslash that is none of \\, \n, \r, \t, \xHH and \c".into());
             }

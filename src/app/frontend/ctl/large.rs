@@ -92,8 +92,10 @@ impl Backlog {
         deadline: Option<Instant>,
     ) -> Result<Option<ReceivedLine>, CtlError> {
         let Some(line) = self.lines.pop_front() else { return client.next_event(stdout(), deadline) };
-        let is_due = deadline.is_some_and(|deadline| deadline <= Instant::now());
-        Ok(json::read(&line).filter(|_| !is_due).map(|value| ReceivedLine { line, value }))
+        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            return Ok(None);
+        }
+        Ok(json::read(&line).map(|value| ReceivedLine { line, value }))
     }
 
     /// Fetches the payload of a `large` event. The deadline is extended as long as parts keep arriving.

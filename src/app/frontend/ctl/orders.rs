@@ -109,8 +109,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         Command::Accept(_) => answer.and_then(|joined| check_open(&mut client, joined, true)),
         _ => answer,
     };
-    if let (Command::Join(_) | Command::Accept(_), Ok(joined), true) =
-        (&command, &answer, job.node.is_local())
+    if matches!(command, Command::Join(_) | Command::Accept(_))
+        && job.node.is_local()
+        && let Ok(joined) = &answer
         && !joined.value.has("private")
     {
         client.warn_of_restart(joined.value.text("room"));

@@ -73,7 +73,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
     let ReceivedLine { line, value: opened } = client.ask(&call(args)?)?;
-    let founded = args.room.as_ref().filter(|_| opened.has("founded") && io::stderr().is_terminal());
+    let founded = if opened.has("founded") && io::stderr().is_terminal() { args.room.as_ref() } else { None };
     if let Some(room) = founded {
         print_error(&format!(
             "the room is new, and its recovery code follows after the pairing; if you interrupt that, run \

@@ -253,8 +253,8 @@ impl Publisher {
                 whole = texts.len();
                 filled = 0;
             }
-            filled = filled + size;
-            json_bytes = json_bytes + if is_plain { size } else { 6 * size };
+            filled += size;
+            json_bytes += if is_plain { size } else { 6 * size };
             match str::from_utf8(line) {
                 Ok(text)
                     if filled <= limits::TEXT_BYTES
@@ -329,7 +329,8 @@ impl Publisher {
                 Err(e) => return Err(e),
             }
         }
-        let (Some(mut refusal), code) = (refusal, answer.text("error")) else {
+        let code = answer.text("error");
+        let Some(mut refusal) = refusal else {
             return Ok(answer.has("messageIds") || answer.has("sent"));
         };
         self.is_older = code == "bad_command";
@@ -355,9 +356,10 @@ impl Publisher {
         if self.has_large {
             self.client.patience += BODY_PATIENCE_MOST;
         }
-        let command = match self.is_queued {
-            true => Object::command("confirm_queued"),
-            false => Object::command("confirm").number("lines", self.sent),
+        let command = if self.is_queued {
+            Object::command("confirm_queued")
+        } else {
+            Object::command("confirm").number("lines", self.sent)
         };
         match self.client.ask(&command.show("room", &self.room)) {
             // An older node cannot confirm.
@@ -391,7 +393,8 @@ impl Publisher {
             };
             let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
             let is_opening = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is_opening());
-            if is_alone && std::mem::take(&mut self.should_explain_wait) {
+            if is_alone && self.should_explain_wait {
+                self.should_explain_wait = false;
                 print_error(
                     "leaves get only subjects under all/ and to/NAME/, so this message needs another member or a 'warren sub'",
                 );

@@ -249,7 +249,9 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         }));
         // The socket may be closed already. Each worker notices the shutdown, and returns an error.
         let _ = server.node.shutdown(Shutdown::Both);
-        workers.into_iter().for_each(|worker| drop(smol::future::block_on(worker)));
+        for worker in workers {
+            drop(smol::future::block_on(worker));
+        }
         let has_signal = || signals.take();
         next = if is_stopped { None } else { find_again(&mut offer, &has_signal) };
     }
@@ -420,13 +422,13 @@ fn message(body: &[u8]) -> Vec<u8> {
 }
 
 fn check_length(length: usize) -> io::Result<usize> {
-    match length <= limits::REQUEST_BYTES {
-        true => Ok(length),
-        false => Err(io::Error::other(format!(
+    if length > limits::REQUEST_BYTES {
+        return Err(io::Error::other(format!(
             "a request or response has at most {} bytes",
             limits::REQUEST_BYTES
-        ))),
+        )));
     }
+    Ok(length)
 }
 
 /// Parses an option's value as a number from 1 to `most`.

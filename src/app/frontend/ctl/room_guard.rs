@@ -218,7 +218,9 @@ impl Findings<'_> {
         }
         let has_note = |socket: &Path| store::exists(&NameNotes::beside(socket));
         let doubt = self.doubt.clone();
-        SERVICE_STATE_DIRS.iter().for_each(|dir| self.read_state(&Path::new(dir).join("private-rooms")));
+        for dir in SERVICE_STATE_DIRS {
+            self.read_state(&Path::new(dir).join("private-rooms"));
+        }
         if let Some(socket) = SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
             // The note stands in for a state directory that this user cannot read.
             self.doubt = doubt;

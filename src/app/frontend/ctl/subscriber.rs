@@ -153,19 +153,22 @@ impl Subscriber {
                 true
             }
             // The node is version 0.2: the package was upgraded, but the old service is still running.
-            (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => match is_plain {
-                true => false,
-                false => {
+            (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => {
+                if !is_plain {
                     return Err(CtlError::Failed(
                         "the node is too old for --since and --cursor; restart it".into(),
                     ));
                 }
-            },
+                false
+            }
             (answer, _) => answer.map(|_| true)?,
         };
         // With `follow`, retained messages arrive as events. A node of 0.2 has few enough for one answer.
         let mut last = JsonValue::Null;
-        if let (true, false, Some(pattern)) = (has_last, is_following, &self.pattern) {
+        if has_last
+            && !is_following
+            && let Some(pattern) = &self.pattern
+        {
             let history = Object::command("history").show("room", &self.room).show("subject", pattern);
             let history = history.number("limit", HISTORY_SHOWN_MOST).flag("retained", true);
             last = self.client.ask(&history)?.value;
@@ -180,9 +183,12 @@ impl Subscriber {
         // The deadline does not apply until all retained messages have arrived.
         let mut is_owed = has_last && is_following;
         while goes_on && self.wants_more() {
-            goes_on = match self.backlog.next(&mut self.client, self.deadline.filter(|_| !is_owed))? {
+            let deadline = if is_owed { None } else { self.deadline };
+            goes_on = match self.backlog.next(&mut self.client, deadline)? {
                 Some(event) => {
-                    is_owed &= !matches!(event.value.text("event"), "retained_end" | "lagged");
+                    if matches!(event.value.text("event"), "retained_end" | "lagged") {
+                        is_owed = false;
+                    }
                     self.on_event(&event, is_following, last)?
                 }
                 None => false,
@@ -210,9 +216,10 @@ impl Subscriber {
     ) -> Result<bool, CtlError> {
         let ReceivedLine { line, value } = event;
         let position = value.text("position");
-        let is_ours = match is_following {
-            true => !position.is_empty() || value.has("unordered"),
-            false => value.text("room") == self.room.as_str() && !value.has("history"),
+        let is_ours = if is_following {
+            !position.is_empty() || value.has("unordered")
+        } else {
+            value.text("room") == self.room.as_str() && !value.has("history")
         };
         let is_selected = match &self.pattern {
             None => !value.has("subject"),
@@ -236,7 +243,10 @@ impl Subscriber {
             "stopped" => return Err(CtlError::Gone),
             _ => true,
         };
-        if let Some(file) = self.file.as_mut().filter(|_| goes_on && !position.is_empty()) {
+        if goes_on
+            && !position.is_empty()
+            && let Some(file) = &mut self.file
+        {
             file.advance(position)?;
         }
         Ok(goes_on)
@@ -270,7 +280,9 @@ impl Subscriber {
             } else {
                 escape::flatten(words, &mut bytes);
             }
-            bytes.extend((!self.is_raw).then_some(b'\n'));
+            if !self.is_raw {
+                bytes.push(b'\n');
+            }
             count += 1;
         }
         if self.is_terminal && !(self.is_raw || self.is_json || self.is_escaped) {
@@ -322,7 +334,8 @@ impl Subscriber {
         let mut is_begun = false;
         let mut give_up = None;
         for piece in bytes.chunks(limits::OUTPUT_PIECE_BYTES) {
-            if !self.client.wait(Awaited::Output, stdout(), self.deadline.filter(|_| !is_begun))? {
+            let deadline = if is_begun { None } else { self.deadline };
+            if !self.client.wait(Awaited::Output, stdout(), deadline)? {
                 let give_up = *give_up.get_or_insert(Instant::now() + limits::OUTPUT_GRACE);
                 if !is_begun || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
                     return Ok(false);

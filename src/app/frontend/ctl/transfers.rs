@@ -184,7 +184,10 @@ impl Sender<'_> {
         if is_folder {
             let mut packer = Packer::folder(os_text::decode(given)).map_err(failed)?;
             self.upload(given, &name, traits, None, &mut packer)?;
-            Some(packer.skipped()).filter(|text| !text.is_empty()).inspect(|text| print_error(text));
+            let skipped = packer.skipped();
+            if !skipped.is_empty() {
+                print_error(&skipped);
+            }
             if !packer.exceptions.is_empty() {
                 // A receiver of 0.3 refuses such a folder without naming them.
                 let why = format!("'{given}' is {}{}", obstacle::OFFERED_PARTLY, packer.exceptions);
@@ -220,7 +223,10 @@ impl Sender<'_> {
         while left != Some(0) {
             let most = left.unwrap_or(u64::MAX).min(buffer.len() as u64) as usize;
             let count = match source.read(&mut buffer[..most]) {
-                Ok(0) if left.is_none() => Ok(*left.insert(0) as usize),
+                Ok(0) if left.is_none() => {
+                    left = Some(0);
+                    Ok(0)
+                }
                 Ok(0) => Err(files::archive::changed()),
                 // An empty part shows the node that the upload is still alive.
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
@@ -243,7 +249,10 @@ impl Sender<'_> {
     fn on_offered(&mut self, given: &str, answer: &ReceivedLine) -> Result<(), CtlError> {
         self.open.push((number(answer), given.into()));
         self.changed = Instant::now();
-        match answer.value.list("files").first().filter(|_| self.job.has("no_wait")) {
+        if !self.job.has("no_wait") {
+            return Ok(());
+        }
+        match answer.value.list("files").first() {
             Some(_) if self.job.is_json => print_progress(&answer.line),
             Some(transfer) => print_progress(&display::transfer(transfer)),
             None => Ok(()),
@@ -305,8 +314,9 @@ impl Sender<'_> {
         if let Some(text) = &progress
             && is_stuck
             && !rustix::termios::isatty(io::stderr().as_fd())
-            && !std::mem::replace(&mut self.has_explained, true)
+            && !self.has_explained
         {
+            self.has_explained = true;
             print_error(text);
         }
         show_progress(&progress.unwrap_or_default());

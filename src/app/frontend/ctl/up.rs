@@ -74,7 +74,9 @@ struct BriefNode {
 /// Implements `warren up`.
 pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     let invitation = read_invitation(&args.invitation)?;
-    invitation.iter().for_each(|invitation| args.bootstrap.extend(relays(invitation)));
+    if let Some(invitation) = &invitation {
+        args.bootstrap.extend(relays(invitation));
+    }
     let setup = Setup::new(args, spawn)?;
     let config =
         if setup.service.kind == Kind::Procd { None } else { Some(setup.with_file(setup.options())?) };
@@ -83,9 +85,11 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         None => setup.start_under_procd()?,
     };
     let is_listening = &mut || UnixStream::connect(&socket).is_ok();
-    let brief = (setup.service.kind == Kind::None && !is_listening())
-        .then(|| BriefNode::start(spawn, &socket))
-        .transpose()?;
+    let brief = if setup.service.kind == Kind::None && !is_listening() {
+        Some(BriefNode::start(spawn, &socket)?)
+    } else {
+        None
+    };
     let wait = waiting(&"the node to start");
     until(limits::UP_START, &mut || is_listening() || brief.as_ref().is_some_and(BriefNode::has_ended));
     drop(wait);
@@ -304,7 +308,9 @@ impl Setup {
     /// Has OpenWrt's init script store the options and start the service. Returns the node's socket.
     fn start_under_procd(&self) -> Result<PathBuf, CtlError> {
         let mut words = vec![INIT_SCRIPT, "up"];
-        self.given().into_iter().for_each(|(name, value)| words.extend([name, value]));
+        for (name, value) in self.given() {
+            words.extend([name, value]);
+        }
         let output = io::stdout();
         let errors = io::stderr();
         self.service.run(&words, if self.args.json { errors.as_fd() } else { output.as_fd() })?;
