@@ -21,7 +21,7 @@ use std::{
 
 use smol::{Executor, Task, future};
 
-use self::{named::Named, supervisor::Deadline};
+use self::{named::PendingServer, supervisor::Deadline};
 use crate::{
     app::{
         cli::{self, NodeOptions},
@@ -325,7 +325,7 @@ fn run_node(
     {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
-    spawn_chores(executor, &handle, trim);
+    spawn_background_tasks(executor, &handle, trim);
     if features::HAS_EDITING {
         task::spawn(executor, terminal::forget_withdrawn(history.clone(), &handle)).detach();
     }
@@ -349,10 +349,10 @@ fn run_node(
     }
     let stop = handle_signals(signals, handle.clone(), deadline);
     let ending = handle.clone();
-    // A calm terminal shows fewer details. That does not suit a relay, whose operator wants to see its
+    // A calm terminal hides addresses and connections. That does not suit a relay, whose operator wants its
     // addresses, or plain rooms, whose members have no names.
     let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
-    let face = async {
+    let frontend = async {
         if features::PAIRING.is_built
             && let Some(prelude) = prelude
             && !prelude(handle.clone()).await
@@ -367,7 +367,7 @@ fn run_node(
     };
     let mut result = Ok(false);
     host.run(Box::pin(async {
-        result = run_to_end(node, &ending, face, stop).await;
+        result = run_to_end(node, &ending, frontend, stop).await;
         if matches!(result, Ok(true) | Err(Fault::Unsaved(_))) {
             // Give the servers a short time to deliver the last events to their clients.
             let finished = async {
@@ -382,7 +382,7 @@ fn run_node(
 }
 
 /// Spawns the background tasks that run regardless of the options.
-fn spawn_chores(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
+fn spawn_background_tasks(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
     if features::FLEET.is_built {
         task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
     }
@@ -395,7 +395,7 @@ fn spawn_chores(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option
 }
 
 /// Opens the server of `--web`.
-fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
+fn open_web(config: &Config) -> Result<Option<PendingServer<WebServer>>, Fault> {
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
     let faults = config.faults.clone();
     bind(features::WEB, config.web, &config.faults, move |addr| {
@@ -405,7 +405,7 @@ fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
 
 /// Spawns the task that runs the server of `--web`.
 fn spawn_web(
-    web: Named<WebServer>,
+    web: PendingServer<WebServer>,
     config: &Config,
     executor: &Arc<Executor<'static>>,
     node: &Node,
@@ -468,7 +468,7 @@ async fn keep_trimming(trim: fn()) {
 fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     executor: &Arc<Executor<'static>>,
     handle: &Handle,
-    server: Named<T>,
+    server: PendingServer<T>,
     serve: impl FnOnce(T, Arc<Executor<'static>>, Handle) -> F + Send + 'static,
 ) -> Task<()> {
     let spawner = executor.clone();
@@ -489,13 +489,13 @@ fn bind<T: Send + 'static>(
     addr: Option<SocketAddr>,
     faults: &FaultList,
     listen: impl Fn(SocketAddr) -> io::Result<T> + Send + 'static,
-) -> Result<Option<Named<T>>, Fault> {
+) -> Result<Option<PendingServer<T>>, Fault> {
     if !is_built {
         return Ok(None);
     }
     let Some(addr) = addr else { return Ok(None) };
     let is_permanent = |e: &io::Error| e.kind() == io::ErrorKind::PermissionDenied;
-    Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent, faults)
+    PendingServer::open(format!("--{option} {addr}"), move || listen(addr), is_permanent, faults)
         .map(Some)
         .map_err(|why| Fault::Bind { option, addr, why })
 }
@@ -504,13 +504,13 @@ fn bind<T: Send + 'static>(
 fn open_control(
     wanted: &settings::ControlSocket,
     faults: &FaultList,
-) -> Result<Option<Named<Control>>, Fault> {
+) -> Result<Option<PendingServer<Control>>, Fault> {
     match wanted {
         _ if !features::CONTROL.is_built => Ok(None),
         settings::ControlSocket::At(path) => {
             let option = format!("--control {}", path.display());
             let path = path.clone();
-            Named::open(option, move || Control::new(&path), ControlError::is_permanent, faults)
+            PendingServer::open(option, move || Control::new(&path), ControlError::is_permanent, faults)
                 .map(Some)
                 .map_err(|e| Fault::Control(e.to_string()))
         }
@@ -519,13 +519,13 @@ fn open_control(
             let faults = faults.clone();
             let open = move || {
                 let opened = Control::new(&path);
-                control::report_lack(&path, opened.as_ref().err(), &faults);
+                control::report_missing_socket(&path, opened.as_ref().err(), &faults);
                 opened
             };
             Ok(match open() {
                 // A second node must not take the socket while the first one restarts.
                 Err(e) if e.is_permanent() || matches!(e, ControlError::InUse(_)) => None,
-                opened => Some(Named::new(opened.ok(), move || open().ok())),
+                opened => Some(PendingServer::new(opened.ok(), move || open().ok())),
             })
         }
         settings::ControlSocket::Off => Ok(None),
@@ -534,7 +534,7 @@ fn open_control(
 
 /// Opens a control socket in the directory given with `--state-dir`, for a node that has no other socket. A
 /// node that a program controls through standard input does not need one.
-fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
+fn open_in_state_dir(config: &Config) -> Option<PendingServer<Control>> {
     let options = &ReadOptions::of(&config.source).all;
     if !features::CONTROL.is_built
         || options.state_dir.is_none()
@@ -546,9 +546,9 @@ fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
     // Some file systems do not support sockets. Commands then report that they need --control.
     let control = Control::new(&config.kept.as_ref()?.named("control")).ok()?;
     if let settings::ControlSocket::Usual(taken) = &config.control {
-        control::report_lack(taken, None, &config.faults);
+        control::report_missing_socket(taken, None, &config.faults);
     }
-    Some(Named::new(Some(control.without_renewal()), || None))
+    Some(PendingServer::new(Some(control.without_renewal()), || None))
 }
 
 /// Runs the node and its frontend, and returns whether the node has finished stopping.
@@ -558,13 +558,13 @@ fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
 async fn run_to_end(
     node: Node,
     handle: &Handle,
-    face: impl Future<Output = io::Result<()>>,
+    frontend: impl Future<Output = io::Result<()>>,
     stop: impl Future<Output = ()>,
 ) -> Result<bool, Fault> {
-    let face = std::pin::pin!(face);
+    let frontend = std::pin::pin!(frontend);
     // The frontend and the node share a task. Without `WhenWoken`, each would be polled whenever the other is
     // woken.
-    let mut face = WhenWoken::new(face);
+    let mut frontend = WhenWoken::new(frontend);
     let saved = node.saved();
     let until_saved = || async {
         while saved.get().is_none() {
@@ -576,7 +576,7 @@ async fn run_to_end(
             node.run().await;
             None
         };
-        let closed = async { Some((&mut face).await) };
+        let closed = async { Some((&mut frontend).await) };
         let stop = async {
             stop.await;
             // A second signal may be no sign of impatience: some supervisors signal both the process and its
@@ -596,7 +596,7 @@ async fn run_to_end(
                 };
                 (result, future::or(async { node.await.is_none() }, late).await)
             }
-            None => (timeout(GOODBYE, face).await.unwrap_or(Ok(())), true),
+            None => (timeout(GOODBYE, frontend).await.unwrap_or(Ok(())), true),
         }
     };
     let cut = saved.get().is_none().then(|| "a second signal came before its files were written".into());

@@ -126,19 +126,23 @@ impl Control {
         let mut clients = Clients::default();
         let mut renewal = Box::pin(renew(self.path.clone(), self.file, &handle.faults));
         loop {
-            let accepted = async { Turn::Accepted(self.listener.read_with(accept).await) };
+            let accepted = async { ServerEvent::Accepted(self.listener.read_with(accept).await) };
             let renewed = async {
-                if self.is_renewed { Turn::Renewed((&mut renewal).await) } else { future::pending().await }
+                if self.is_renewed {
+                    ServerEvent::Renewed((&mut renewal).await)
+                } else {
+                    future::pending().await
+                }
             };
             let ended = async {
                 handle.ended().await;
-                Turn::Ended
+                ServerEvent::Ended
             };
             // `serve_clients` never completes. It drives the clients while the other futures are pending.
             match future::or(future::or(ended, renewed), future::race(accepted, serve_clients(&mut clients)))
                 .await
             {
-                Turn::Accepted(Ok(stream))
+                ServerEvent::Accepted(Ok(stream))
                     if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
                 {
                     // Clients above the regular limit are served for a short time only.
@@ -146,16 +150,16 @@ impl Control {
                     let time = is_brief.then_some(limits::CONTROL_VISIT);
                     clients.lines.push(Box::pin(serve_lines(stream, handle.clone(), time, Carrier::Socket)));
                 }
-                Turn::Accepted(Ok(stream)) => refuse(&stream),
-                Turn::Accepted(Err(e)) => {
+                ServerEvent::Accepted(Ok(stream)) => refuse(&stream),
+                ServerEvent::Accepted(Err(e)) => {
                     logs::warn!("the control socket accepts no clients for a while: {e}");
                     timeout(limits::CONTROL_PAUSE, serve_clients::<()>(&mut clients)).await;
                 }
-                Turn::Renewed(control) => {
+                ServerEvent::Renewed(control) => {
                     self = control;
                     renewal.set(renew(self.path.clone(), self.file, &handle.faults));
                 }
-                Turn::Ended => break,
+                ServerEvent::Ended => break,
             }
             // A stream of new clients must not starve the node.
             future::yield_now().await;
@@ -165,7 +169,7 @@ impl Control {
 }
 
 /// An event that wakes the loop of [`Control::serve`].
-enum Turn {
+enum ServerEvent {
     Accepted(io::Result<UnixStream>),
     Renewed(Control),
     Ended,
@@ -180,7 +184,7 @@ async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
         let look = move || (!is_at(&owned, file)).then(|| Control::new(&owned)).transpose();
         // Use a thread, since the socket may be on a disk that hangs. If no thread starts, try again later.
         let Ok(result) = on_thread::run(look).await else { continue };
-        report_lack(&path, result.as_ref().err(), faults);
+        report_missing_socket(&path, result.as_ref().err(), faults);
         if let Ok(Some(control)) = result {
             logs::warn!("the control socket '{}' was removed, and is made again", path.display());
             return control;
@@ -189,7 +193,7 @@ async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
 }
 
 /// Raises the fault that the node has no control socket, or clears the fault if `why` is `None`.
-pub(crate) fn report_lack(path: &Path, why: Option<&ControlError>, faults: &FaultList) {
+pub(crate) fn report_missing_socket(path: &Path, why: Option<&ControlError>, faults: &FaultList) {
     let message = why.map(|why| format!("{why}; this node runs without a control socket"));
     faults!(faults, Kind::Unavailable).set(&path.display(), message);
 }
@@ -265,26 +269,30 @@ struct Clients {
 
 /// A client that has asked for an upgrade.
 struct Upgraded {
-    request: Wish,
+    request: UpgradeRequest,
     stream: UnixStream,
     handle: Handle,
 }
 
 /// The kind of upgrade that a client has asked for.
-enum Wish {
+enum UpgradeRequest {
     /// The parsed request, and its original line, which may have further fields.
     Tunnel(Result<Upgrade, BadLine>, String),
     /// A terminal attaches with this line.
     Chat(String),
 }
 
-impl Wish {
+impl UpgradeRequest {
     /// Returns `None` if the line does not ask for an upgrade.
     fn parse(line: &str) -> Option<Self> {
         let upgrade = Upgrade::parse(line)?;
         let is_chat =
             features::HAS_ATTACHING && json::read(line).is_some_and(|line| line.text("upgrade") == "chat");
-        Some(if is_chat { Wish::Chat(line.into()) } else { Wish::Tunnel(upgrade, line.into()) })
+        Some(if is_chat {
+            UpgradeRequest::Chat(line.into())
+        } else {
+            UpgradeRequest::Tunnel(upgrade, line.into())
+        })
     }
 }
 
@@ -292,7 +300,7 @@ impl Wish {
 struct Commands<'a> {
     lines: Lines,
     /// Receives the request for an upgrade. `None` if this client may not upgrade.
-    upgrade: Option<&'a mut Option<Wish>>,
+    upgrade: Option<&'a mut Option<UpgradeRequest>>,
 }
 
 impl LineSource for Commands<'_> {
@@ -302,7 +310,7 @@ impl LineSource for Commands<'_> {
             && let Some(upgrade) = &mut self.upgrade
             && let Some(Line::Text(text)) = &line
         {
-            **upgrade = Wish::parse(text);
+            **upgrade = UpgradeRequest::parse(text);
             if upgrade.is_some() {
                 return Ok(None);
             }
@@ -318,10 +326,10 @@ impl LineSource for Commands<'_> {
 impl Upgraded {
     fn serve(self) -> future::Boxed<()> {
         match self.request {
-            Wish::Tunnel(upgrade, line) if features::HAS_TUNNELS => {
+            UpgradeRequest::Tunnel(upgrade, line) if features::HAS_TUNNELS => {
                 Box::pin(upgraded::serve((upgrade, line), self.stream.into(), self.handle))
             }
-            Wish::Chat(hello) if features::HAS_ATTACHING => {
+            UpgradeRequest::Chat(hello) if features::HAS_ATTACHING => {
                 Box::pin(terminal::serve_attached(hello, self.stream, self.handle))
             }
             _ => Box::pin(async {}),

@@ -56,7 +56,7 @@ use tinyjson::JsonValue;
 use self::{
     client::{ControlClient, PeerSilent, ReceivedLine},
     input::InputLines,
-    sockets::{connect, existing_sockets, is_nobody_there},
+    sockets::{connect, existing_sockets, is_node_absent},
 };
 use super::{
     commands::inviting,

@@ -89,7 +89,7 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
         }
         Err(e) => return Err(failed(e)),
     };
-    tell_ignored(given);
+    warn_of_ignored_options(given);
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     future::block_on(attached.run(history)).map(|()| true).map_err(failed)
 }
@@ -112,7 +112,7 @@ fn sockets(config: &Config) -> Vec<PathBuf> {
 }
 
 /// Warns about the given options that have no effect on a running node.
-fn tell_ignored(given: &NodeOptions) {
+fn warn_of_ignored_options(given: &NodeOptions) {
     let none = NodeOptions::new(given.mode);
     let mut names = given.differences(&none, Needs::Reload);
     names.extend(given.differences(&none, Needs::Start));

@@ -43,7 +43,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
     let is_usual = args.identity.is_none() && args.state_dir.is_none();
     if is_usual {
-        let [identity, state_dir, history] = configured()?;
+        let [identity, state_dir, history] = configured_paths()?;
         args.identity = identity;
         args.state_dir = state_dir;
         args.history = args.history.or(history);
@@ -69,7 +69,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
             ("mqtt-journal", SessionFile::is_journal_whole),
         ],
     };
-    let file = named(args.file.filter(|file| file != "/dev/stdout"));
+    let file = file_argument(args.file.filter(|file| file != "/dev/stdout"));
     let contents = match &file {
         None => to_stream(&source, io::stdout().as_fd().try_clone_to_owned().map_err(Fault::Stdio)?.into())?,
         Some(path) if path.metadata().is_ok_and(|there| !there.is_file()) => {
@@ -101,7 +101,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
 /// Implements `warren restore`.
 pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
-    let input: File = match named(args.file) {
+    let input: File = match file_argument(args.file) {
         Some(path) => File::open(&path).map_err(|e| failure(cannot("read", &path, e)))?,
         None => io::stdin().as_fd().try_clone_to_owned().map_err(Fault::Stdio)?.into(),
     };
@@ -118,7 +118,7 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         if let Err(other) = ctl::sockets::other_node::check_user() {
             print_error(&format!("this makes a second node; {other}"));
         }
-        let [None, state_dir, history] = configured()? else {
+        let [None, state_dir, history] = configured_paths()? else {
             return Err(usage(
                 "the configuration file has 'identity', but a restore puts the key into a state directory; remove that line, or give --state-dir",
             ));
@@ -178,7 +178,7 @@ fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, Str
             verify(file, temporary).map_err(|e| cannot("write", path, e))?;
             if !may_lose
                 && let Some(earlier) = &earlier
-                && let Some(why) = loss(earlier, &contents, source)
+                && let Some(why) = possible_loss(earlier, &contents, source)
             {
                 return Err(format!(
                     "{why}, so '{}' stays as it is; choose another name, or give --replace",
@@ -204,7 +204,7 @@ fn verify(file: &File, path: &Path) -> io::Result<()> {
 }
 
 /// Returns why the earlier backup may hold the only copy of something, or `None` if it can be replaced.
-fn loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
+fn possible_loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
     damage(new).or_else(|| match backup::examine(&mut BufReader::new(earlier)).ok()? {
         old if old.peer != new.peer => Some("the earlier backup has another key than the node".into()),
         old if old.has_history && !new.has_history && source.with_history => {
@@ -231,12 +231,12 @@ fn damage(contents: &Contents) -> Option<String> {
 }
 
 /// Returns the path in a file argument, or `None` for standard input or output.
-fn named(file: Option<String>) -> Option<PathBuf> {
+fn file_argument(file: Option<String>) -> Option<PathBuf> {
     file.filter(|file| file != "-").map(os_text::decode)
 }
 
 /// Returns the options `identity`, `state-dir` and `history` from the user's configuration file.
-fn configured() -> Result<[Option<String>; 3], Fault> {
+fn configured_paths() -> Result<[Option<String>; 3], Fault> {
     let config @ Some(_) = settings::user_file() else { return Ok(Default::default()) };
     let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
     let options = &ReadOptions::of(&of_file.source).all;

@@ -51,11 +51,12 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
         findings.history(config);
     }
     if let Some(path) = &config.identity_out {
-        findings.note("--identity-out", path, replaceable(path, fs::FileType::is_file), true);
+        findings.record("--identity-out", path, check_replaceable(path, fs::FileType::is_file), true);
     }
     if let ControlSocket::At(path) | ControlSocket::Usual(path) = &config.control {
-        let usable = SocketAddr::from_pathname(path).and_then(|_| replaceable(path, fs::FileType::is_socket));
-        findings.note("--control", path, usable, matches!(config.control, ControlSocket::At(_)));
+        let usable =
+            SocketAddr::from_pathname(path).and_then(|_| check_replaceable(path, fs::FileType::is_socket));
+        findings.record("--control", path, usable, matches!(config.control, ControlSocket::At(_)));
     }
     for dir in config.file_rules.iter().filter_map(|rule| rule.dir.as_ref()).map(os_text::decode) {
         findings.on_optional_disk(INBOX, &dir, Findings::inbox);
@@ -81,16 +82,18 @@ impl Findings {
         }
         let usable = match identity::load(path) {
             Ok(_) => return,
-            Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => directory(dir_of(path)),
+            Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => {
+                check_directory(dir_of(path))
+            }
             Err(IdentityError::Read(_, e)) => Err(e),
             Err(e) => return self.0.push(e.to_string()),
         };
-        self.note("the identity file", path, usable, is_needed);
+        self.record("the identity file", path, usable, is_needed);
     }
 
     fn state(&mut self, kept: &Kept, is_needed: bool) {
         let dir = dir_of(&kept.peers);
-        if !self.note("the state directory", dir, directory(dir), is_needed) {
+        if !self.record("the state directory", dir, check_directory(dir), is_needed) {
             return;
         }
         let names =
@@ -99,11 +102,11 @@ impl Findings {
         // These files are replaced, not modified, so read access is enough. `history` is skipped, since it
         // may be the directory of `--history`.
         for path in kept.all().into_iter().chain(&later).filter(|path| **path != kept.history) {
-            self.note("the state file", path, file(path, Access::READ_OK), is_needed);
+            self.record("the state file", path, check_file(path, Access::READ_OK), is_needed);
         }
         if features::TRANSFERS.is_built {
             for dir in [&kept.transfers, &kept.files] {
-                self.note("the directory", dir, directory(dir), is_needed);
+                self.record("the directory", dir, check_directory(dir), is_needed);
             }
         }
     }
@@ -138,22 +141,27 @@ impl Findings {
     }
 
     fn history_files(&mut self, dir: &Path, has_journal: bool) {
-        if !self.note("--history", dir, directory(dir), true) {
+        if !self.record("--history", dir, check_directory(dir), true) {
             return;
         }
         let journal = has_journal.then_some("mqtt-journal");
         for path in ["history.db", "history.db-wal"].into_iter().chain(journal).map(|name| dir.join(name)) {
-            self.note("the history's file", &path, file(&path, Access::READ_OK | Access::WRITE_OK), true);
+            self.record(
+                "the history's file",
+                &path,
+                check_file(&path, Access::READ_OK | Access::WRITE_OK),
+                true,
+            );
         }
         let bodies = dir.join("bodies");
-        self.note("the history's directory", &bodies, directory(&bodies), true);
+        self.record("the history's directory", &bodies, check_directory(&bodies), true);
     }
 
     fn inbox(&mut self, dir: &Path) {
-        let usable = directory(dir);
+        let usable = check_directory(dir);
         // Root may still create the directory before a file arrives, as Debian's service does.
         let may_come = !store::exists(dir) && usable.as_ref().is_err_and(is_denied);
-        self.note(INBOX, dir, usable, !may_come);
+        self.record(INBOX, dir, usable, !may_come);
     }
 
     /// Runs `examine` on a thread with a time limit, and returns whether the disk responded.
@@ -183,7 +191,7 @@ impl Findings {
 
     /// Records a failure if the path `is_needed`, and otherwise prints a warning. Returns whether it is
     /// usable.
-    fn note(&mut self, what: &str, path: &Path, usable: io::Result<()>, is_needed: bool) -> bool {
+    fn record(&mut self, what: &str, path: &Path, usable: io::Result<()>, is_needed: bool) -> bool {
         let Err(e) = usable else { return true };
         let remedy = if is_denied(&e) {
             Mount::of(path).and_then(Mount::advice).unwrap_or_else(|| {
@@ -207,7 +215,7 @@ fn is_denied(error: &io::Error) -> bool {
 }
 
 /// Checks that files can be created in a directory, or that a missing directory can be created.
-fn directory(dir: &Path) -> io::Result<()> {
+fn check_directory(dir: &Path) -> io::Result<()> {
     let is_missing =
         |path: &Path| fs::symlink_metadata(path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound);
     let nearest = dir.ancestors().find(|path| !is_missing(path)).unwrap_or(Path::new("."));
@@ -223,21 +231,21 @@ fn directory(dir: &Path) -> io::Result<()> {
 }
 
 /// Checks that a path is missing, or is a regular file that allows `access`.
-fn file(path: &Path, access: Access) -> io::Result<()> {
+fn check_file(path: &Path, access: Access) -> io::Result<()> {
     if store::exists(path) {
         rustix::fs::access(path, access)?;
     }
-    missing_or(path, fs::FileType::is_file)
+    check_kind(path, fs::FileType::is_file)
 }
 
 /// Checks that a file of a given kind can be created at `path`, or can replace the one that is there.
-fn replaceable(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
-    missing_or(path, is_of_kind)?;
-    directory(dir_of(path))
+fn check_replaceable(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
+    check_kind(path, is_of_kind)?;
+    check_directory(dir_of(path))
 }
 
 /// Checks that a path is missing, or is a file of a given kind.
-fn missing_or(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
+fn check_kind(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(there) if !is_of_kind(&there.file_type()) => {
             Err(io::Error::other("another kind of file has that name"))

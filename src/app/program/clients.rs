@@ -10,7 +10,7 @@ use smol::future;
 pub(crate) use super::shared::SPAWN;
 use super::{
     Deadline, Fault, handle_signals,
-    shared::{self, Place},
+    shared::{self, SharedNodeFiles},
 };
 use crate::{
     app::{
@@ -52,7 +52,7 @@ static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
 pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
     let name = given.path.last().copied().unwrap_or_default();
     client(features::CONTROL, || {
-        ctl::run_command(&cli::Ctl::new(&given.shared), name, &given.own, users_node)
+        ctl::run_command(&cli::Ctl::new(&given.shared), name, &given.own, start_user_node)
     })
 }
 
@@ -172,7 +172,7 @@ fn own_node(wanted: OwnNode, options: &cli::NodeOptions) -> Result<UnixStream, S
 }
 
 /// Starts a temporary node with the user's identity, for a command that has no node options.
-fn users_node(is_offline: bool) -> Result<UnixStream, String> {
+fn start_user_node(is_offline: bool) -> Result<UnixStream, String> {
     let wanted = OwnNode { bootstrap: Vec::new(), identity: None, is_user: true };
     start_node(wanted, &cli::NodeOptions::default(), is_offline)
 }
@@ -194,12 +194,13 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     let mut config = configure(args, is_user)?;
     if features::HAS_TUNNELS
         && is_user
-        && let Some(node) = Place::of(&config).and_then(|place| place.join((!is_offline).then_some(words)))
+        && let Some(node) =
+            SharedNodeFiles::of(&config).and_then(|files| files.join((!is_offline).then_some(words)))
     {
         return node;
     }
     let host = if has_identity {
-        Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT).map_err(|why| no_key(why, is_user))?
+        Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT).map_err(|why| key_error_message(why, is_user))?
     } else {
         Host::with_key(&mut config, identity::generate())
     };
@@ -279,23 +280,23 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     detach_errors();
     let mut config = configure(options, true)?;
     // If the lock file or the socket cannot be created, the command runs a node itself.
-    let Some(place) = Place::of(&config) else { return Ok(()) };
+    let Some(files) = SharedNodeFiles::of(&config) else { return Ok(()) };
     let began = Instant::now();
     let host = loop {
         match Host::open(&mut config, CONTROL_LOCK) {
             Ok(host) => break host,
-            Err(_) if UnixStream::connect(&place.socket).is_ok() => return Ok(()),
+            Err(_) if UnixStream::connect(&files.socket).is_ok() => return Ok(()),
             Err(NoKey::InUse(_)) if began.elapsed() < limits::KEY_LOCK_OF_CLIENT => {}
-            Err(why) => return Err(no_key(why, true)),
+            Err(why) => return Err(key_error_message(why, true)),
         }
     };
     ports::raise_file_limit();
     let signals = Signals::stop(true).map_err(|e| e.to_string())?;
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
-    let Ok(control) = Control::new(&place.socket) else { return Ok(()) };
+    let Ok(control) = Control::new(&files.socket) else { return Ok(()) };
     let ending = handle.clone();
     on_thread::detach(move || {
-        place.wait_until_unused();
+        files.wait_until_unused();
         ending.stop();
     })
     .map_err(|e| e.to_string())?;
@@ -311,7 +312,7 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
 }
 
 /// Returns the message for a key that cannot be used.
-fn no_key(why: NoKey, is_user: bool) -> String {
+fn key_error_message(why: NoKey, is_user: bool) -> String {
     match why {
         NoKey::InUse(path) if is_user => {
             format!("another warren uses '{path}'; name its control socket with --control")

@@ -23,13 +23,13 @@ use crate::{
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
 
 /// A server that is either open, or will be opened as soon as that succeeds.
-pub(super) struct Named<T> {
+pub(super) struct PendingServer<T> {
     opened: Option<T>,
     /// Makes another attempt, and reports its result.
     open: Box<dyn FnMut() -> Option<T> + Send>,
 }
 
-impl<T: Send + 'static> Named<T> {
+impl<T: Send + 'static> PendingServer<T> {
     pub(super) fn new(opened: Option<T>, open: impl FnMut() -> Option<T> + Send + 'static) -> Self {
         Self { opened, open: Box::new(open) }
     }
@@ -60,7 +60,7 @@ impl<T: Send + 'static> Named<T> {
 
     /// Waits until the server is open. Returns `None` if the node stops first.
     pub(super) async fn opened(self, node: &Handle) -> Option<T> {
-        let Named { opened: None, mut open } = self else { return self.opened };
+        let PendingServer { opened: None, mut open } = self else { return self.opened };
         let opened = Arc::new(Mutex::new(None));
         let result = opened.clone();
         retry(Box::new(move || open().map(|server| result.lock().replace(server)).is_some()), node).await;

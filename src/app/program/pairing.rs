@@ -41,7 +41,7 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
         no_stdin: !io::stdin().is_terminal(),
         ..NodeOptions::default()
     })?;
-    other_node::check_lasting(&config).map_err(|other| fault(CtlError::Failed(other.to_string())))?;
+    other_node::check_persistent(&config).map_err(|other| fault(CtlError::Failed(other.to_string())))?;
     // Do not join the default public room, which the user has not asked for.
     if !config.source.names_rooms {
         config.rooms.clear();

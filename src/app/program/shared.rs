@@ -35,17 +35,17 @@ pub(crate) static SPAWN: OnceLock<Spawn> = OnceLock::new();
 
 /// The locked files that this command holds while it uses the shared node and, if it started the node, its
 /// end of the node's standard input and output.
-static USE: Mutex<Option<(Place, Option<UnixStream>)>> = Mutex::new(None);
+static SHARED_NODE_IN_USE: Mutex<Option<(SharedNodeFiles, Option<UnixStream>)>> = Mutex::new(None);
 
 /// The files through which commands and the shared node coordinate: the control socket, the lock file and the
 /// node's key.
-pub(super) struct Place {
+pub(super) struct SharedNodeFiles {
     pub(super) socket: PathBuf,
     lock: File,
     key: PathBuf,
 }
 
-impl Place {
+impl SharedNodeFiles {
     /// Opens the lock file. Returns `None` if the node has no key file or state directory, if the socket's
     /// path is too long, or if the lock file cannot be opened.
     pub(super) fn of(config: &Config) -> Option<Self> {
@@ -57,7 +57,7 @@ impl Place {
         let flags = OFlags::CREATE | OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let lock = rustix::fs::open(kept.named("commands-lock"), flags, Mode::RUSR | Mode::WUSR).ok()?;
         files::owner::inherit(&kept.named("commands-lock"));
-        Some(Place { socket, lock: lock.into(), key: key.clone() })
+        Some(SharedNodeFiles { socket, lock: lock.into(), key: key.clone() })
     }
 
     /// Connects to the shared node. If it is not running and `options` is given, starts it with those
@@ -81,7 +81,7 @@ impl Place {
             child = Some(ours);
         }
         if node.is_ok() {
-            *USE.lock() = Some((self, child));
+            *SHARED_NODE_IN_USE.lock() = Some((self, child));
         } else if why.is_empty() {
             return None;
         }
@@ -102,7 +102,7 @@ impl Place {
 /// Releases this command's use of the shared node. The last command waits until the node has saved its state
 /// and unlocked the key.
 pub(super) fn leave() {
-    let Some((Place { lock, key, .. }, child)) = USE.lock().take() else {
+    let Some((SharedNodeFiles { lock, key, .. }, child)) = SHARED_NODE_IN_USE.lock().take() else {
         return;
     };
     let is_last = flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok();

@@ -55,7 +55,7 @@ pub(super) async fn notify(node: Handle) {
         Err(e) => return logs::warn!("cannot use $NOTIFY_SOCKET: {e}"),
     };
     let number = |name| env::var(name).ok()?.parse::<u64>().ok();
-    let pace = match number("WATCHDOG_USEC") {
+    let interval = match number("WATCHDOG_USEC") {
         Some(time @ 1..) if number("WATCHDOG_PID").is_none_or(|id| id == u64::from(process::id())) => {
             Duration::from_micros(time / limits::WATCHDOG_FEEDS)
         }
@@ -67,7 +67,7 @@ pub(super) async fn notify(node: Handle) {
         if is_sent {
             message = "WATCHDOG=1";
         }
-        Delay::new(if is_sent { pace } else { pace.min(limits::NOTIFY_RETRY) }).await;
+        Delay::new(if is_sent { interval } else { interval.min(limits::NOTIFY_RETRY) }).await;
     }
 }
 

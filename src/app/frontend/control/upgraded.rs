@@ -34,7 +34,8 @@ pub(super) async fn serve(
     handle: Handle,
 ) {
     let has_sockets = Upgrade::offers_sockets(&line);
-    let mut client = UpgradedClient { socket: Arc::new(socket.into()), handle, has_sockets, called: None };
+    let mut client =
+        UpgradedClient { socket: Arc::new(socket.into()), handle, has_sockets, peer_alias: None };
     let result = match upgrade.and_then(|upgrade| Ok((upgrade, Upgrade::namings(&line)?))) {
         Ok((upgrade, namings)) => client.run(upgrade, namings).await,
         Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
@@ -51,7 +52,7 @@ struct UpgradedClient {
     has_sockets: bool,
     /// The peer's ID, and the name that the client used for it. Error messages show the name instead of the
     /// ID.
-    called: Option<[String; 2]>,
+    peer_alias: Option<[String; 2]>,
 }
 
 impl UpgradedClient {
@@ -172,7 +173,7 @@ impl UpgradedClient {
     async fn resolve(&mut self, name: PeerName) -> Result<PeerId, Refusal> {
         let word = name.to_string();
         let peer = self.handle.resolve(name).await?;
-        self.called = Some([peer.to_base58(), word]);
+        self.peer_alias = Some([peer.to_base58(), word]);
         Ok(peer)
     }
 
@@ -191,7 +192,7 @@ impl UpgradedClient {
     }
 
     fn answer(&self, result: &Result<Answer, Refusal>) {
-        let result = match (result, &self.called) {
+        let result = match (result, &self.peer_alias) {
             (Err(Refusal::Tunnel(why)), Some([id, name])) => {
                 &Err(Refusal::Tunnel(why.replace(id.as_str(), name)))
             }

@@ -267,7 +267,7 @@ impl ControlClient {
             passing::pass(self.stream.get_ref().as_fd(), b"\n", sockets)
                 .map_err(|e| broken(e, self.patience))?;
             if let Upgrade::Open(..) = upgrade {
-                self.upgrade_again()?;
+                self.next_upgrade_answer()?;
             }
         }
         Ok(answer)
@@ -281,7 +281,7 @@ impl ControlClient {
     }
 
     /// Waits for a further answer to an upgrade.
-    pub(super) fn upgrade_again(&mut self) -> Result<ReceivedLine, CtlError> {
+    pub(super) fn next_upgrade_answer(&mut self) -> Result<ReceivedLine, CtlError> {
         self.answer(0, Instant::now())
     }
 

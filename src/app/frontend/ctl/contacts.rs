@@ -27,7 +27,7 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
 }
 
 /// Returns the peer ID of the contact or device that the running node knows as `word`, or else `word` itself.
-pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
+pub(super) fn peer_id_or_word(control: Option<String>, word: &str) -> String {
     holder(control, word).ok().flatten().map_or(word.into(), |holder| holder.text("peerId").into())
 }
 

@@ -15,7 +15,7 @@ use tinyjson::JsonValue;
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine, limit_first_answer},
-    connect, contacts, is_nobody_there, limits, print_progress,
+    connect, contacts, is_node_absent, limits, print_progress,
     pubsub::patience,
 };
 use crate::{
@@ -39,7 +39,7 @@ use crate::{
 
 /// A function that starts a temporary node with the user's identity and contacts, and returns a control
 /// connection to it. If the argument is `true`, the node stays off the network.
-pub(crate) type StartUsers = fn(bool) -> Result<UnixStream, String>;
+pub(crate) type StartUserNode = fn(bool) -> Result<UnixStream, String>;
 
 /// The node or nodes that a command addresses.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ pub(super) struct Addressee {
     is_all: bool,
     /// The value of `--timeout`.
     time: Option<Duration>,
-    start: StartUsers,
+    start: StartUserNode,
 }
 
 /// The requirement that a command has of the local node. It decides whether a temporary node is enough.
@@ -64,7 +64,7 @@ pub(super) enum Need<'a> {
 }
 
 impl Addressee {
-    pub(super) fn new(args: &Ctl, start: StartUsers) -> Result<Self, CtlError> {
+    pub(super) fn new(args: &Ctl, start: StartUserNode) -> Result<Self, CtlError> {
         if args.all && args.peer.is_some() {
             return Err(CtlError::Usage("--peer and --all cannot be used together; give one of them".into()));
         }
@@ -111,7 +111,7 @@ impl Addressee {
             Need::Contact(name) => name.parse().ok().and_then(|name| contacts::stored(&name)).is_some(),
         };
         let (mut client, is_own) = match connect(self.control.clone()) {
-            Err(e) if is_nobody_there(&e, &self.control) && is_enough() => {
+            Err(e) if is_node_absent(&e, &self.control) && is_enough() => {
                 let stream = (self.start)(matches!(need, Need::Files)).map_err(CtlError::Start)?;
                 (ControlClient::new(stream), true)
             }

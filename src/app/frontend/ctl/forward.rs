@@ -22,7 +22,7 @@ use socket2::Socket;
 use super::{
     CtlError, address,
     client::ControlClient,
-    connect, contacts, is_nobody_there, limits,
+    connect, contacts, is_node_absent, limits,
     own_node::{OwnNode, Start, open},
     print_progress,
 };
@@ -97,14 +97,14 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
                     let mut client = find(&|_| Err(String::new()))?.0;
                     client.upgrade_with(&upgrade, &sockets).map(|_| client)
                 };
-                client = find_again(&mut attempt, &|| false).ok_or(CtlError::Gone)?;
+                client = reconnect(&mut attempt, &|| false).ok_or(CtlError::Gone)?;
             }
         }
     }
 }
 
 /// Repeats `attempt` after the node has stopped, until it succeeds. Returns `None` once `is_stopped` is true.
-pub(super) fn find_again(
+pub(super) fn reconnect(
     attempt: &mut dyn FnMut() -> Result<ControlClient, CtlError>,
     is_stopped: &dyn Fn() -> bool,
 ) -> Option<ControlClient> {
@@ -148,7 +148,7 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let (peer, is_contact) = match name.parse()? {
         PeerName::Id(peer) => (peer.to_base58(), false),
         word => match connect(args.control.clone()) {
-            Err(e) if is_nobody_there(&e, &args.control) => {
+            Err(e) if is_node_absent(&e, &args.control) => {
                 let unknown = || {
                     print_error(&format!(
                         "no contact is called '{name}', and a nickname needs a node, as a member's name does"
@@ -158,7 +158,7 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
             }
             client => {
                 let peer = client?.upgrade(&Upgrade::Resolve(word))?.value.text("peerId").to_owned();
-                let is_contact = contacts::spelled_out(args.control.clone(), name) == peer;
+                let is_contact = contacts::peer_id_or_word(args.control.clone(), name) == peer;
                 (peer, is_contact)
             }
         },
@@ -241,7 +241,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     if let Some(mut client) = client {
         // A slow peer may need long for the last of the input.
         client.patience = TUNNEL_PATIENCE * 2;
-        client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
+        client.next_upgrade_answer().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
     match smol::future::block_on(timeout(GOODBYE, uploaded)) {
         Some(Ok(Ok(()))) => Ok(()),

@@ -21,7 +21,7 @@ pub(super) struct InputLines {
     /// The number of the last line that was found, counted from 1.
     number: usize,
     /// Maximum size of a message, in bytes.
-    most: usize,
+    max_bytes: usize,
     /// The line that was found but not yet returned: its range in the splitter, or `None` if it is too long.
     ahead: Option<io::Result<Option<Range<usize>>>>,
     /// The last line, with its escape sequences decoded.
@@ -37,24 +37,24 @@ impl InputLines {
     /// Creates a reader. `is_data` means that the lines are payloads for a subject instead of chat texts, and
     /// `is_escaped` that they have the format of `warren sub --escape`.
     pub(super) fn new(is_data: bool, is_escaped: bool) -> Result<Self, CtlError> {
-        let most = if is_data { LARGE_BYTES } else { TEXT_BYTES };
-        let mut splitter = Splitter::new(most);
+        let max_bytes = if is_data { LARGE_BYTES } else { TEXT_BYTES };
+        let mut splitter = Splitter::new(max_bytes);
         splitter.is_data = is_data;
         splitter.is_escaped = is_escaped;
         let input = standard().map_err(CtlError::Stdio)?;
-        Ok(InputLines { input, splitter, number: 0, most, ahead: None, unescaped: Vec::new() })
+        Ok(InputLines { input, splitter, number: 0, max_bytes, ahead: None, unescaped: Vec::new() })
     }
 
     /// Waits for the next message, and returns its line number and bytes, or `None` at the end of the input.
     /// The bytes are UTF-8, except for escaped data.
     pub(super) fn next(&mut self) -> Option<Result<(usize, &[u8]), CtlError>> {
         self.look_ahead(None);
-        let place = match self.ahead.take()? {
-            Ok(place) => place,
+        let range = match self.ahead.take()? {
+            Ok(range) => range,
             Err(e) => return Some(Err(CtlError::Stdio(e))),
         };
         let bad = |why| Some(Err(CtlError::Line { line: self.number, why }));
-        let mut line = place.map(|place| self.splitter.line(place));
+        let mut line = range.map(|range| self.splitter.line(range));
         if self.splitter.is_escaped
             && let Some(escaped) = line
         {
@@ -66,8 +66,8 @@ impl InputLines {
         let may_be_binary = self.splitter.is_data && self.splitter.is_escaped;
         let is_literal = self.splitter.is_data || self.splitter.is_escaped;
         let is_text = |line| str::from_utf8(line).is_ok() && (is_literal || !is_utf16(line));
-        match line.filter(|line| line.len() <= self.most) {
-            None => bad(format!("it has more than {} bytes", self.most)),
+        match line.filter(|line| line.len() <= self.max_bytes) {
+            None => bad(format!("it has more than {} bytes", self.max_bytes)),
             Some(line) if may_be_binary || is_text(line) => Some(Ok((self.number, line))),
             Some(_) if self.splitter.is_data => {
                 bad(format!("it is {NOT_TEXT}, or send it with --file or --escape"))
@@ -89,7 +89,7 @@ impl InputLines {
         let pause = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
         while Instant::now() < give_up {
             if let Some(line) = self.splitter.next() {
-                lines += usize::from(!line.is_ok_and(|place| place.is_empty()));
+                lines += usize::from(!line.is_ok_and(|range| range.is_empty()));
             } else if !self.read(Some(&pause)).unwrap_or(false) {
                 return (lines + usize::from(self.ahead.is_some()), false);
             }

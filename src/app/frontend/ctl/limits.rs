@@ -60,7 +60,7 @@ pub(crate) const NODE_RETRY: Duration = Duration::from_millis(250);
 pub(crate) const BUNDLED_FILE_BYTES: u64 = 512 * 1024;
 
 /// How long `send-file` waits for the node to scan a folder: enough for a million files on a slow disk.
-pub(crate) const FOLDER_SURVEY: Duration = Duration::from_secs(1800);
+pub(crate) const FOLDER_SCAN_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// How long `send-file` waits for the peer before it reports the wait to a pipe or a log. A dial through a
 /// relay takes less.
@@ -95,11 +95,11 @@ pub(super) const DEVICES_LINE_BYTES: usize = 2 * FLEET_LINE_BYTES;
 
 /// Maximum number of unanswered `send_lines` commands. With several in flight, the node need not wait for the
 /// next one, and they share a disk sync. The node reads this many even while nobody reads its answers.
-pub(crate) const PUBLISH_FLIGHTS: usize = crate::app::frontend::limits::CONTROL_ANSWERS + 1;
+pub(crate) const MAX_COMMANDS_IN_FLIGHT: usize = crate::app::frontend::limits::CONTROL_ANSWERS + 1;
 
 /// Maximum answer time at which `warren pub` still pipelines commands. Beyond it, a slow member sets the
 /// pace, and more commands would only keep other clients waiting.
-pub(crate) const PUBLISH_BRISK: Duration = Duration::from_millis(250);
+pub(crate) const FAST_ANSWER: Duration = Duration::from_millis(250);
 
 /// How long `warren join` waits for an invitation to clear the fault of a closed room. That takes one request
 /// to a member.

@@ -15,10 +15,10 @@ use crate::{
 
 /// Asks the question at a terminal, unless the user has answered before. Returns whether the DHT is on.
 ///
-/// `why` is a sentence that explains the need, and names "BitTorrent's DHT". `is_due` is a field that the
+/// `why` is a sentence that explains the need, and names "BitTorrent's DHT". `required_field` is a field that the
 /// node's answer to `mainline` must have for the question to be asked: `unasked` for no further condition,
 /// `localOnly` before an invitation, or an empty name to never ask.
-pub(super) fn offer(client: &mut ControlClient, why: &str, is_due: &str) -> Result<bool, CtlError> {
+pub(super) fn offer(client: &mut ControlClient, why: &str, required_field: &str) -> Result<bool, CtlError> {
     if !features::MAINLINE.is_built {
         return Ok(false);
     }
@@ -28,7 +28,7 @@ pub(super) fn offer(client: &mut ControlClient, why: &str, is_due: &str) -> Resu
         Err(CtlError::Refused(_)) => return Ok(false),
         state => state?.value,
     };
-    if !(state.has("unasked") && state.has(is_due) && is_terminal() && io::stdin().is_terminal()) {
+    if !(state.has("unasked") && state.has(required_field) && is_terminal() && io::stdin().is_terminal()) {
         return Ok(state.text("state") == "on");
     }
     let mut prompt = format!("{why}\n  {QUESTION} ");

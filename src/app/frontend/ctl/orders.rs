@@ -14,7 +14,7 @@ use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
     export,
-    fleet::{Addressee, Need, StartUsers},
+    fleet::{Addressee, Need, StartUserNode},
     input::InputLines,
     is_terminal,
     job::Job,
@@ -42,7 +42,7 @@ use crate::{
 };
 
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
-pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers) -> Result<(), CtlError> {
+pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNode) -> Result<(), CtlError> {
     let row =
         commands::of_shell(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
     let values = match &values[..] {

@@ -40,7 +40,7 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let is_proven = ["reachable", "partly"].contains(&nat.text("verdict"));
     let peer = status.text("peerId");
     let listening = status.texts("listening");
-    if !addrs.iter().any(|addr| leads_in(addr, peer, &listening, is_proven)) {
+    if !addrs.iter().any(|addr| is_reachable_from_outside(addr, peer, &listening, is_proven)) {
         print_error(LOCAL_ONLY);
     }
     let role = args.private.then_some(Role::Member);
@@ -55,7 +55,7 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
 ///
 /// A UDP port that only STUN has seen is behind a NAT, and home routers block incoming IPv6 connections. Such
 /// addresses count only if AutoNAT has confirmed that the node is reachable (`is_proven`).
-fn leads_in(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool {
+fn is_reachable_from_outside(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool {
     let Ok(addr) = text.parse::<Multiaddr>() else { return false };
     let is_own_or_mapped = text
         .split_once("/webtransport")
@@ -69,7 +69,7 @@ fn leads_in(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool
 mod tests {
     use libp2p::PeerId;
 
-    use super::leads_in;
+    use super::is_reachable_from_outside;
 
     #[test]
     fn only_some_addresses_serve_a_friend_elsewhere() {
@@ -86,7 +86,7 @@ mod tests {
         ] {
             let addr = format!("/{host}/udp/1/quic-v1/webtransport/p2p/{peer}");
             assert_eq!(
-                leads_in(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_proven),
+                is_reachable_from_outside(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_proven),
                 wanted,
                 "{addr}"
             );

@@ -211,6 +211,6 @@ fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlE
         client.ask(&command.text("state", "on"))?;
     }
     let skips_offer = args.json || relay_option(&client.ask(&Object::command("status"))?.value).is_some();
-    let is_due = if skips_offer { "" } else { "unasked" };
-    mainline::offer(client, TO_PAIR, is_due)
+    let required_field = if skips_offer { "" } else { "unasked" };
+    mainline::offer(client, TO_PAIR, required_field)
 }

@@ -18,7 +18,7 @@ use super::{
     CtlError, InputLines, address,
     client::{ControlClient, limit_first_answer},
     input, large,
-    limits::{PUBLISH_BRISK, PUBLISH_FLIGHTS},
+    limits::{FAST_ANSWER, MAX_COMMANDS_IN_FLIGHT},
     own_node::{OwnNode, Start},
     print_json, room_guard,
 };
@@ -56,7 +56,7 @@ use crate::{
 /// fails if sent messages did not arrive.
 pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
-    let meant = room_guard::Meant::new(args.no_public_rooms, &addrs);
+    let room_kind = room_guard::RoomKind::new(args.no_public_rooms, &addrs);
     let visit = visit(&room, &mut addrs);
     let subject: Option<Subject> = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
@@ -70,7 +70,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
     limit_first_answer(Some(wait));
     let start: Start<'_> = if args.queue { &|_| Err(String::new()) } else { start };
-    let (mut client, is_own) = match room_guard::open(&room, meant, args.control, own, start) {
+    let (mut client, is_own) = match room_guard::open(&room, room_kind, args.control, own, start) {
         Err(CtlError::Start(_)) if args.queue => {
             return Err(not_queued(
                 "a temporary node would take the messages along; use one that 'warren run' has started",
@@ -96,12 +96,12 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         is_json: args.json,
         sent: 0,
         has_large: false,
-        is_older: false,
+        is_legacy_node: false,
         was_closed: false,
         is_queued: args.queue,
         can_chain: visit.has("queue") || visit.has("noQueue"),
         should_explain_wait: visit.has("noLeaf") && !visit.has("warning"),
-        flights: VecDeque::new(),
+        in_flight: VecDeque::new(),
         window: 1,
     };
     let result = match file {
@@ -169,7 +169,7 @@ struct Publisher {
     /// Whether a large payload was sent, which a neighbour may take minutes to fetch.
     has_large: bool,
     /// Whether the node is version 0.2, which accepts only one line per command.
-    is_older: bool,
+    is_legacy_node: bool,
     /// Whether the room did not open in time for the previous line. With `--keep-going`, the next line then
     /// does not wait again.
     was_closed: bool,
@@ -179,7 +179,7 @@ struct Publisher {
     /// Whether the node is a hub whose leaves do not receive the subject, and that has not been reported yet.
     should_explain_wait: bool,
     /// The number of lines in each command that has no answer yet.
-    flights: VecDeque<usize>,
+    in_flight: VecDeque<usize>,
     /// The current maximum number of unanswered commands.
     window: usize,
 }
@@ -238,15 +238,17 @@ impl Publisher {
     }
 
     /// Sends one `send_lines` command with as many of the unsent lines as fit. Returns whether it sent one.
-    fn launch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
+    fn send_batch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
         let subject = self.subject.as_ref().map_or("", Subject::as_str);
         let mut texts = Vec::new();
         let mut filled = 0;
         let mut json_bytes = 0;
         // The number of lines that fill whole envelopes. An envelope is one signed message on the network.
         let mut whole = 0;
-        let flying = self.flights.iter().sum();
-        for (_, line) in ready.iter().skip(flying).take(BATCH_LINES).map_while(|line| line.as_ref().ok()) {
+        let lines_in_flight = self.in_flight.iter().sum();
+        for (_, line) in
+            ready.iter().skip(lines_in_flight).take(BATCH_LINES).map_while(|line| line.as_ref().ok())
+        {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
             let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
             if series::BATCH.len() + filled + size >= limits::TEXT_BYTES {
@@ -270,18 +272,18 @@ impl Publisher {
         if whole > 0 {
             texts.truncate(whole);
         }
-        let can_grow = flying > 0 && whole == 0 && texts.len() < BATCH_LINES;
-        if texts.len() < 2 || can_grow || self.is_retained || self.is_older {
+        let can_grow = lines_in_flight > 0 && whole == 0 && texts.len() < BATCH_LINES;
+        if texts.len() < 2 || can_grow || self.is_retained || self.is_legacy_node {
             return Ok(false);
         }
         let command =
             Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
-        let command = command.flag_if("queue", self.is_queued).flag_if("chained", flying > 0);
+        let command = command.flag_if("queue", self.is_queued).flag_if("chained", lines_in_flight > 0);
         // If the node refuses for lack of a receiver, `send` does the waiting.
         let command = command.flag_if("impatient", self.wait < PUBLISH_PATIENCE);
         let command = command.flag_if("brief", self.can_chain && !self.is_json);
         self.client.tell(command.text("text", &texts.join("\n")).number("id", 0))?;
-        self.flights.push_back(texts.len());
+        self.in_flight.push_back(texts.len());
         Ok(true)
     }
 
@@ -289,8 +291,8 @@ impl Publisher {
     ///
     /// Returns `false` if the first line has to be sent alone. A refusal applies to the first remaining line.
     fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
-        while self.flights.len() < self.window && self.launch(ready)? {}
-        let Some(count) = self.flights.pop_front() else { return Ok(false) };
+        while self.in_flight.len() < self.window && self.send_batch(ready)? {}
+        let Some(count) = self.in_flight.pop_front() else { return Ok(false) };
         let began = Instant::now();
         let expected = self.sent + count;
         self.client.asked += 1;
@@ -318,12 +320,12 @@ impl Publisher {
         }
         ready.drain(..sent.min(count));
         self.sent += sent;
-        let is_brisk = self.sent == expected && began.elapsed() < PUBLISH_BRISK;
-        self.window = if self.can_chain && is_brisk { PUBLISH_FLIGHTS } else { 1 };
+        let is_fast = self.sent == expected && began.elapsed() < FAST_ANSWER;
+        self.window = if self.can_chain && is_fast { MAX_COMMANDS_IN_FLIGHT } else { 1 };
         write(printed).map_err(CtlError::Stdio)?;
         // Discard the answers to the commands chained to an incomplete one, since the node sends none of
         // their lines. Only a disk failure is noticed too late for that, and it ends this program.
-        while self.sent < expected && self.flights.pop_front().is_some() {
+        while self.sent < expected && self.in_flight.pop_front().is_some() {
             match self.client.next_answer() {
                 Ok(_) | Err(CtlError::Refused(_)) => {}
                 Err(e) => return Err(e),
@@ -333,8 +335,8 @@ impl Publisher {
         let Some(mut refusal) = refusal else {
             return Ok(answer.has("messageIds") || answer.has("sent"));
         };
-        self.is_older = code == "bad_command";
-        if self.is_older || code == "no_peers" || refusal.is_opening() {
+        self.is_legacy_node = code == "bad_command";
+        if self.is_legacy_node || code == "no_peers" || refusal.is_opening() {
             return Ok(false);
         }
         refusal.line =

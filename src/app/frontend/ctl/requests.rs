@@ -31,7 +31,7 @@ use super::{
     client::{ControlClient, PeerSilent, limit_first_answer},
     connect,
     fleet::ask_each,
-    forward::{find_again, node},
+    forward::{node, reconnect},
     limits,
     own_node::Start,
     print_progress,
@@ -253,7 +253,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
             drop(smol::future::block_on(worker));
         }
         let has_signal = || signals.take();
-        next = if is_stopped { None } else { find_again(&mut offer, &has_signal) };
+        next = if is_stopped { None } else { reconnect(&mut offer, &has_signal) };
     }
     Ok(())
 }

@@ -48,7 +48,7 @@ const SERVICE_FILES: [&str; 3] = ["/etc/warren/warren.conf", "/etc/warren/warren
 
 /// The kind of room that the command line asks for.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Meant {
+pub(super) enum RoomKind {
     Private,
     /// The room was given as an invitation with an address and without a key.
     Public,
@@ -56,13 +56,13 @@ pub(super) enum Meant {
     Either,
 }
 
-impl Meant {
+impl RoomKind {
     /// `addrs` are the addresses of the invitation that names the room, if there is one.
     pub(super) fn new(no_public_rooms: bool, addrs: &[Multiaddr]) -> Self {
         match (no_public_rooms, addrs) {
-            (true, _) => Meant::Private,
-            (false, []) => Meant::Either,
-            (false, _) => Meant::Public,
+            (true, _) => RoomKind::Private,
+            (false, []) => RoomKind::Either,
+            (false, _) => RoomKind::Public,
         }
     }
 }
@@ -80,18 +80,19 @@ struct Findings<'a> {
 /// room by mistake, or against the configuration.
 pub(super) fn open(
     room: &Room,
-    meant: Meant,
+    room_kind: RoomKind,
     control: Option<String>,
     own: OwnNode,
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     // Only a bare name can have been meant for a service that does not run.
-    let services = if meant == Meant::Either && own.identity.is_none() { &SERVICE_FILES[..] } else { &[] };
-    let (mut client, is_own) = match meant {
-        Meant::Public => own_node::open(control, own, start)?,
+    let services =
+        if room_kind == RoomKind::Either && own.identity.is_none() { &SERVICE_FILES[..] } else { &[] };
+    let (mut client, is_own) = match room_kind {
+        RoomKind::Public => own_node::open(control, own, start)?,
         _ => open_by_name(room, control, own, start)?,
     };
-    if meant == Meant::Private {
+    if room_kind == RoomKind::Private {
         visit_private(&mut client, room)?;
     } else if is_own {
         let users = settings::user_file();
@@ -99,7 +100,7 @@ pub(super) fn open(
         let sudo_users = sudo_users.map(|dirs| os_text::encode(dirs.config_file()));
         let mut files = users.iter().chain(&sudo_users).map(String::as_str).chain(services.iter().copied());
         if let Some(file) =
-            files.find(|file| forbids_public_rooms(&in_own_format(&read(&os_text::decode(file)))))
+            files.find(|file| forbids_public_rooms(&to_config_format(&read(&os_text::decode(file)))))
         {
             visit_private(&mut client, room).map_err(|e| {
                 CtlError::Failed(format!("this command uses no running node, and follows '{file}': {e}"))
@@ -124,7 +125,7 @@ fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError
 
 /// Converts the options in OpenWrt's UCI format and in `WARREN_OPTIONS` to lines of a configuration file.
 /// Other lines are unchanged.
-fn in_own_format(text: &str) -> String {
+fn to_config_format(text: &str) -> String {
     let rewrite = |(_, line): (usize, &str)| {
         let bare = line.trim().replace(['"', '\''], "");
         match bare.split_once(['=', ' ', '\t']) {
@@ -315,7 +316,7 @@ mod tests {
             "no-public-rooms = ja",
             "WARREN_OPTIONS=\"--nick pi --no-public-rooms --no-mdns\"",
         ] {
-            assert!(forbids_public_rooms(&in_own_format(text)), "{text}");
+            assert!(forbids_public_rooms(&to_config_format(text)), "{text}");
         }
         for text in [
             "publish no-public-rooms",
@@ -325,7 +326,7 @@ mod tests {
             "no-public-rooms = off",
             "option public_rooms '1'",
         ] {
-            assert!(!forbids_public_rooms(&in_own_format(text)), "{text}");
+            assert!(!forbids_public_rooms(&to_config_format(text)), "{text}");
         }
     }
 }

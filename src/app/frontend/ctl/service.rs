@@ -97,7 +97,7 @@ impl Service {
             Kind::Procd => Ok(()),
             Kind::System if Path::new(SERVICE_STATE_DIRS[0]).join("identity.key").exists() => Ok(()),
             Kind::System => other_node::check_sudo(),
-            Kind::User | Kind::None => match other_node::check_lasting(config) {
+            Kind::User | Kind::None => match other_node::check_persistent(config) {
                 // `down` stops the service wherever its files are, and `up` checks them with the unit.
                 Err(OtherNode::Moved(_)) if self.kind == Kind::User => Ok(()),
                 checked => checked,
@@ -299,9 +299,9 @@ fn runtime_dir() -> String {
 }
 
 /// Polls until a condition holds. Returns `false` if it still does not after `most`.
-pub(super) fn until(most: Duration, is_so: &mut dyn FnMut() -> bool) -> bool {
+pub(super) fn until(most: Duration, condition: &mut dyn FnMut() -> bool) -> bool {
     let began = Instant::now();
-    while !is_so() {
+    while !condition() {
         if began.elapsed() > most {
             return false;
         }

@@ -53,7 +53,7 @@ pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
 
 /// Whether [`connect`] failed because no node is running, so that the command may do without one. This is
 /// never the case if the user named a socket, since that selects one particular node.
-pub(super) fn is_nobody_there(error: &CtlError, word: &Option<String>) -> bool {
+pub(super) fn is_node_absent(error: &CtlError, word: &Option<String>) -> bool {
     let is_named = word.is_some() || of_environment().is_some();
     features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
 }

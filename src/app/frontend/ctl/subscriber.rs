@@ -46,7 +46,7 @@ use crate::{
 /// Fails if fewer messages than requested arrive in time, the cursor file is unusable, or the node stops.
 pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
-    let meant = super::room_guard::Meant::new(args.no_public_rooms, &addrs);
+    let room_kind = super::room_guard::RoomKind::new(args.no_public_rooms, &addrs);
     let visit = pubsub::visit(&room, &mut addrs);
     if let Some(word) = words.first() {
         return Err(CtlError::Word(word.clone()));
@@ -73,7 +73,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
         (None, None) => (Start::Now, args.last),
     };
-    let (client, is_own) = super::room_guard::open(&room, meant, args.control, own, start_node)?;
+    let (client, is_own) = super::room_guard::open(&room, room_kind, args.control, own, start_node)?;
     let is_terminal = super::is_terminal();
     let mut subscriber = Subscriber {
         client,
@@ -174,20 +174,20 @@ impl Subscriber {
             last = self.client.ask(&history)?.value;
         }
         let last = last.list("messages");
-        let mut goes_on = true;
+        let mut should_continue = true;
         for message in last {
-            goes_on = goes_on
+            should_continue = should_continue
                 && self.wants_more()
                 && self.print(message, &message.stringify().unwrap_or_default())?;
         }
         // The deadline does not apply until all retained messages have arrived.
-        let mut is_owed = has_last && is_following;
-        while goes_on && self.wants_more() {
-            let deadline = if is_owed { None } else { self.deadline };
-            goes_on = match self.backlog.next(&mut self.client, deadline)? {
+        let mut awaits_retained = has_last && is_following;
+        while should_continue && self.wants_more() {
+            let deadline = if awaits_retained { None } else { self.deadline };
+            should_continue = match self.backlog.next(&mut self.client, deadline)? {
                 Some(event) => {
                     if matches!(event.value.text("event"), "retained_end" | "lagged") {
-                        is_owed = false;
+                        awaits_retained = false;
                     }
                     self.on_event(&event, is_following, last)?
                 }
@@ -227,7 +227,7 @@ impl Subscriber {
         };
         let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
         let is_printed = || value.has("retain") && last.iter().any(is_same);
-        let goes_on = match value.text("event") {
+        let should_continue = match value.text("event") {
             "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
                 self.print(value, line)?
             }
@@ -243,13 +243,13 @@ impl Subscriber {
             "stopped" => return Err(CtlError::Gone),
             _ => true,
         };
-        if goes_on
+        if should_continue
             && !position.is_empty()
             && let Some(file) = &mut self.file
         {
             file.advance(position)?;
         }
-        Ok(goes_on)
+        Ok(should_continue)
     }
 
     /// Prints a message, whose JSON text is `line`. Returns whether the message, or its loss, was printed.

@@ -76,7 +76,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
                 queue.push((path, true));
             }
             Ok(_) => queue.push((path, false)),
-            Err(e) => keep(&mut failure, failed(path, &e)),
+            Err(e) => record_failure(&mut failure, failed(path, &e)),
         }
     }
     if !queue.is_empty() {
@@ -103,7 +103,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
                     sender.poll()?;
                 }
                 Err(e @ (CtlError::Refused(_) | CtlError::File { .. } | CtlError::Failed(_))) => {
-                    keep(&mut sender.failure, e)
+                    record_failure(&mut sender.failure, e)
                 }
                 result => result?,
             }
@@ -147,7 +147,7 @@ impl Sender<'_> {
             {
                 return Ok(false);
             }
-            Some(e) => keep(&mut self.failure, e),
+            Some(e) => record_failure(&mut self.failure, e),
             None => {}
         }
         Ok(true)
@@ -165,10 +165,10 @@ impl Sender<'_> {
             let path = std::env::current_dir().unwrap_or_default().join(os_text::decode(given));
             let command = Object::command("send_file").text("path", &os_text::encode(path));
             let patience = self.client.patience;
-            self.client.patience = if is_folder { limits::FOLDER_SURVEY } else { patience };
+            self.client.patience = if is_folder { limits::FOLDER_SCAN_TIMEOUT } else { patience };
             let answer = self.client.ask(&command.text("nick", self.peer));
             self.client.patience = patience;
-            let answer = answer.map_err(advise)?;
+            let answer = answer.map_err(suggest_copy)?;
             self.on_offered(given, &answer)?;
             return match answer.value.list("files").first().map(|transfer| transfer.text("cause")) {
                 Some(cause) if job.has("no_wait") && cause.starts_with(obstacle::OFFERED_PARTLY) => {
@@ -280,7 +280,7 @@ impl Sender<'_> {
             let listed =
                 answer.value.list("files").iter().find(|transfer| count(transfer, "transfer") == number);
             let Some(transfer) = listed else {
-                keep(&mut self.failure, failed(&given, &"the node does not list it any more"));
+                record_failure(&mut self.failure, failed(&given, &"the node does not list it any more"));
                 continue;
             };
             match transfer.text("state") {
@@ -292,9 +292,11 @@ impl Sender<'_> {
                     if transfer.has("path") && why.contains(Reason::Unreadable.words()) {
                         why += USE_COPY;
                     }
-                    keep(&mut self.failure, CtlError::Failed(why));
+                    record_failure(&mut self.failure, CtlError::Failed(why));
                 }
-                "cancelled" | "failed" => keep(&mut self.failure, failed(&given, &transfer_state(transfer))),
+                "cancelled" | "failed" => {
+                    record_failure(&mut self.failure, failed(&given, &transfer_state(transfer)))
+                }
                 "done" if self.job.has("no_wait") => {}
                 "done" if self.job.is_json => print_progress(&answer.line)?,
                 "done" => print_progress(&display::transfer(transfer))?,
@@ -369,7 +371,7 @@ fn failed(path: &str, why: &dyn ToString) -> CtlError {
 
 /// Stores a failure for the exit code, and prints the previous one unless it has the same text. So an unknown
 /// peer is reported once, and not for each file.
-fn keep(latest: &mut Option<CtlError>, failure: CtlError) {
+fn record_failure(latest: &mut Option<CtlError>, failure: CtlError) {
     let text = failure.to_string();
     if let Some(earlier) = latest.replace(failure).map(|e| e.to_string()).filter(|earlier| *earlier != text) {
         print_error(&earlier);
@@ -378,7 +380,7 @@ fn keep(latest: &mut Option<CtlError>, failure: CtlError) {
 
 /// Suggests `--copy` if the node cannot find or read a file that this process can. A service runs as another
 /// user, and sees other directories.
-fn advise(mut error: CtlError) -> CtlError {
+fn suggest_copy(mut error: CtlError) -> CtlError {
     if let CtlError::Refused(refused) = &mut error
         && (refused.why.ends_with("(os error 2)") || refused.why.ends_with("(os error 13)"))
     {

@@ -66,7 +66,7 @@ struct Setup {
 
 /// A child node that runs only during this command, on a machine without a service manager. If this process
 /// dies, the node's input closes and it exits too.
-struct BriefNode {
+struct TemporaryNode {
     child: Pid,
     _input: UnixStream,
 }
@@ -85,13 +85,15 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         None => setup.start_under_procd()?,
     };
     let is_listening = &mut || UnixStream::connect(&socket).is_ok();
-    let brief = if setup.service.kind == Kind::None && !is_listening() {
-        Some(BriefNode::start(spawn, &socket)?)
+    let temporary = if setup.service.kind == Kind::None && !is_listening() {
+        Some(TemporaryNode::start(spawn, &socket)?)
     } else {
         None
     };
     let wait = waiting(&"the node to start");
-    until(limits::UP_START, &mut || is_listening() || brief.as_ref().is_some_and(BriefNode::has_ended));
+    until(limits::UP_START, &mut || {
+        is_listening() || temporary.as_ref().is_some_and(TemporaryNode::has_ended)
+    });
     drop(wait);
     let mut client = ControlClient::connect(socket.clone())?;
     let status = client.ask(&Object::command("status"))?.value;
@@ -100,7 +102,7 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         setup.check_key(&status, config, &socket)?;
     }
     setup.name_node(&mut client, &status)?;
-    setup.choose_way(&mut client, &status, invitation.is_some())?;
+    setup.choose_discovery(&mut client, &status, invitation.is_some())?;
     setup.meet(&mut client, invitation, os_text::encode(&socket))?;
     for line in names::describe(&mut client, config.as_ref().and_then(|config| config.kept.as_ref()))? {
         setup.say(&line)?;
@@ -111,7 +113,7 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
             socket.display()
         ));
     }
-    setup.say(match (setup.service.kind, &brief) {
+    setup.say(match (setup.service.kind, &temporary) {
         (Kind::None, None) => "no service manager runs here; the node runs, and needs this at each boot: warren run --no-stdin &",
         (Kind::None, _) => "no service manager runs here; run this now and at each boot: warren run --no-stdin &",
         (Kind::System, _) => "the machine's service runs, also after a reboot; its commands need sudo, as 'sudo warren status'",
@@ -466,7 +468,7 @@ impl Setup {
     /// Arranges for nodes in other networks to find this one, through a relay or the mainline DHT. If
     /// `is_invited`, the user is not asked about the DHT, since the invitation determines whether it is
     /// needed.
-    fn choose_way(
+    fn choose_discovery(
         &self,
         client: &mut ControlClient,
         status: &JsonValue,
@@ -476,10 +478,10 @@ impl Setup {
             client.ask(&Object::command("mainline").text("state", "on"))?;
         }
         if status.list("named").iter().any(|host| host.text("kind") != "stun") {
-            let has_place = &mut || {
+            let has_reservation = &mut || {
                 client.ask(&Object::command("nat")).is_ok_and(|nat| !nat.value.list("relays").is_empty())
             };
-            if !until(limits::UP_RELAY, has_place) {
+            if !until(limits::UP_RELAY, has_reservation) {
                 print_error(
                     "no relay has given this node a place yet; 'warren status' says whether it needs one",
                 );
@@ -559,7 +561,7 @@ impl Setup {
     }
 }
 
-impl BriefNode {
+impl TemporaryNode {
     fn start(spawn: Spawn, socket: &Path) -> Result<Self, CtlError> {
         let words = [
             files::own_program(),
@@ -571,7 +573,7 @@ impl BriefNode {
         ];
         let start = || {
             let (_input, theirs) = UnixStream::pair()?;
-            Ok(BriefNode { child: spawn(&words, "RUST_LOG=error", [theirs.as_fd(); 2])?, _input })
+            Ok(TemporaryNode { child: spawn(&words, "RUST_LOG=error", [theirs.as_fd(); 2])?, _input })
         };
         start().map_err(|e: io::Error| CtlError::Start(e.to_string()))
     }
@@ -581,7 +583,7 @@ impl BriefNode {
     }
 }
 
-impl Drop for BriefNode {
+impl Drop for TemporaryNode {
     /// Stops the node, and waits until it has saved its state. The node reports any failure itself.
     fn drop(&mut self) {
         if !self.has_ended() {

@@ -119,7 +119,7 @@ pub(crate) fn warn(config: &Config) {
 
 /// Like [`check`], but stricter, for `pair` and `up`, whose effects are permanent. Root may have a key from
 /// an earlier mistake, so root's key only counts if its node has been used.
-pub(crate) fn check_lasting(config: &Config) -> Result<(), OtherNode> {
+pub(crate) fn check_persistent(config: &Config) -> Result<(), OtherNode> {
     let Some(key) = usual_key(config) else { return Ok(()) };
     if !geteuid().is_root() {
         return check(config);
