@@ -8,17 +8,6 @@ pub(crate) const OPTION_BYTES: usize = 4096;
 /// How often a node that is built with glibc gives freed memory back to the system.
 pub const HEAP_TRIM: Duration = Duration::from_secs(30);
 
-/// Number of messages sent to systemd's watchdog per watchdog period. systemd asks for two, and a busy
-/// machine may delay one.
-pub(crate) const WATCHDOG_FEEDS: u64 = 3;
-
-/// Delay before retrying a message that systemd did not accept, as when its queue is full during a boot.
-pub(crate) const NOTIFY_RETRY: Duration = Duration::from_secs(5);
-
-/// How long a node may take to exit after a signal. Even with the time for a last error message, this is
-/// within the 10 s that `docker stop` allows.
-pub(crate) const STOP: Duration = Duration::from_secs(9);
-
 /// Maximum number of messages given to `--publish`.
 pub const PUBLISH_AT_START: usize = 16;
 

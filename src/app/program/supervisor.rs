@@ -17,7 +17,6 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::Fault;
 use crate::{
-    app::limits,
     base::{
         delay::Delay, error_stream::flush_errors, faults::FaultList, logs, on_thread,
         standard_streams::print_error,
@@ -25,17 +24,28 @@ use crate::{
     engine::api::{Command, Handle},
 };
 
+/// How long a node may take to exit after a signal. Even with the time for a last error message, this is
+/// within the 10 s that `docker stop` allows.
+const STOP: Duration = Duration::from_secs(9);
+
+/// Number of messages sent to systemd's watchdog per watchdog period. systemd asks for two, and a busy
+/// machine may delay one.
+const WATCHDOG_FEEDS: u64 = 3;
+
+/// Delay before retrying a message that systemd did not accept, as when its queue is full during a boot.
+const NOTIFY_RETRY: Duration = Duration::from_secs(5);
+
 /// Exits the process if a stopping node hangs, for example on a disk. Dropping it cancels the deadline.
 #[derive(Default)]
 pub(super) struct Deadline(Arc<()>);
 
 impl Deadline {
-    /// Starts the countdown of [`limits::STOP`].
+    /// Starts the countdown of [`STOP`].
     pub(super) fn begin(&self, faults: FaultList) {
         let pending = Arc::downgrade(&self.0);
         // Without a thread, the supervisor has to kill a node that hangs.
         let _ = on_thread::detach(move || {
-            thread::sleep(limits::STOP);
+            thread::sleep(STOP);
             if pending.strong_count() > 0 {
                 let why = faults.why_unsaved().unwrap_or_else(|| "a disk has not answered in time".into());
                 print_error(&Fault::Unsaved(why).to_string());
@@ -57,7 +67,7 @@ pub(super) async fn notify(node: Handle) {
     let number = |name| env::var(name).ok()?.parse::<u64>().ok();
     let interval = match number("WATCHDOG_USEC") {
         Some(time @ 1..) if number("WATCHDOG_PID").is_none_or(|id| id == u64::from(process::id())) => {
-            Duration::from_micros(time / limits::WATCHDOG_FEEDS)
+            Duration::from_micros(time / WATCHDOG_FEEDS)
         }
         _ => Duration::MAX,
     };
@@ -67,7 +77,7 @@ pub(super) async fn notify(node: Handle) {
         if is_sent {
             message = "WATCHDOG=1";
         }
-        Delay::new(if is_sent { interval } else { interval.min(limits::NOTIFY_RETRY) }).await;
+        Delay::new(if is_sent { interval } else { interval.min(NOTIFY_RETRY) }).await;
     }
 }
 

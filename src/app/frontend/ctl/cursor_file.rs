@@ -20,17 +20,27 @@ use std::{
 
 use rustix::{fs::FlockOperation, io::Errno};
 
-use super::{CtlError, limits};
+use super::CtlError;
 use crate::{
     base::{
         faults::FaultList,
         files::{durable, os_text, owner},
-        model::{Room, cursor::Cursor, limits::CURSOR_WORD_CHARS},
+        model::{
+            Room,
+            cursor::Cursor,
+            limits::{CURSOR_CHARS, CURSOR_WORD_CHARS},
+        },
         standard_streams::print_error,
         store::{self, MountNote, Watch},
     },
     engine::settings::home_state_dir,
 };
+
+/// Size at which a cursor file is compacted. That waits for the disk, so it happens only about every 5,000
+/// lines.
+const CURSOR_FILE_BYTES: usize = 256 * 1024;
+
+const _: () = assert!(4 * CURSOR_CHARS < CURSOR_FILE_BYTES);
 
 /// An open cursor file, locked against other processes.
 pub(in crate::app::frontend) struct CursorFile {
@@ -81,7 +91,7 @@ impl CursorFile {
         let end = self.words.len();
         self.words += position;
         self.words.push('\n');
-        let written = if self.words.len() < limits::CURSOR_FILE_BYTES {
+        let written = if self.words.len() < CURSOR_FILE_BYTES {
             self.file.write_all(&self.words.as_bytes()[end..])
         } else {
             self.rewrite()
@@ -91,7 +101,7 @@ impl CursorFile {
 
     fn read(&mut self) -> io::Result<Option<Cursor>> {
         let mut bytes = Vec::new();
-        let most = 2 * limits::CURSOR_FILE_BYTES;
+        let most = 2 * CURSOR_FILE_BYTES;
         self.file.try_clone()?.take(most as u64).read_to_end(&mut bytes)?;
         let text = crate::base::text_input::decode(&bytes);
         match text.strip_prefix(self.head.as_str()) {
@@ -202,7 +212,7 @@ mod tests {
             file.advance(&format!("4.9.1.{number:x}")).expect("writes");
         }
         assert!(open(&dir).is_err_and(|why| why.contains("another 'warren sub'")));
-        assert!(file.file.metadata().expect("there").len() < limits::CURSOR_FILE_BYTES as u64);
+        assert!(file.file.metadata().expect("there").len() < CURSOR_FILE_BYTES as u64);
         drop(file);
         assert_eq!(open(&dir).expect("free").1.as_deref(), Some("7 4.9.1.10000"));
         assert_eq!(fs::read_dir(&dir.0).expect("there").count(), 1);

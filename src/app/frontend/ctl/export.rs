@@ -16,7 +16,7 @@ use super::{
     CtlError,
     client::{ControlClient, ReceivedLine},
     job::Job,
-    limits, print,
+    print,
 };
 use crate::{
     app::frontend::{
@@ -31,6 +31,9 @@ use crate::{
     },
     engine::blobs::limits::BODY_PATIENCE_MOST,
 };
+
+/// Number of messages per page of `warren export`. The node reads this many in one slice of a search.
+const EXPORT_MESSAGES: usize = 250;
 
 const MESSAGES: &str = "messages.jsonl";
 const ATTACHMENTS: &str = "attachments";
@@ -181,7 +184,7 @@ impl Export {
 
 /// Returns the command that lists one page of messages.
 fn listing() -> Object {
-    Object::command("search").flag("all", true).number("limit", limits::EXPORT_MESSAGES)
+    Object::command("search").flag("all", true).number("limit", EXPORT_MESSAGES)
 }
 
 fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlError> {

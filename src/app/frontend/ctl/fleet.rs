@@ -34,8 +34,12 @@ use crate::{
         standard_streams::waiting,
         timeout::timeout,
     },
-    engine::{api::Command, settings::Service},
+    engine::{api::Command, settings::Service, tunnels::limits::FLEET_NODES},
 };
+
+/// Number of nodes that `--all` queries at once. It is half of the tunnels for a fleet, since tunnels to
+/// absent nodes close a little later.
+const FLEET_AT_ONCE: usize = FLEET_NODES / 2;
 
 /// A function that starts a temporary node with the user's identity and contacts, and returns a control
 /// connection to it. If the argument is `true`, the node stays off the network.
@@ -191,7 +195,7 @@ pub(super) fn ask_each<T: Send + 'static>(
     let mut asked = VecDeque::new();
     let mut failed = Vec::new();
     loop {
-        for node in unasked.by_ref().take(limits::FLEET_AT_ONCE - asked.len()) {
+        for node in unasked.by_ref().take(FLEET_AT_ONCE - asked.len()) {
             let ask = ask.clone();
             let peer = node.text("peerId").to_owned();
             asked.push_back((

@@ -22,6 +22,10 @@ use crate::{
     engine::{api::limits::PART_BYTES, blobs::limits::BODY_PATIENCE_MOST},
 };
 
+/// How long `warren sub` waits for the next part of a large payload, even beyond its `--timeout`. A node that
+/// has the payload answers within milliseconds.
+const PART_GRACE: Duration = Duration::from_secs(2);
+
 /// Sends a large payload, and returns the node's answer to the last part.
 pub(super) fn send(
     client: &mut ControlClient,
@@ -110,7 +114,7 @@ impl Backlog {
         let mut bytes = Vec::new();
         loop {
             client.tell(read.clone().number("offset", bytes.len()))?;
-            let deadline = deadline.map(|deadline| deadline.max(Instant::now() + limits::PART_GRACE));
+            let deadline = deadline.map(|deadline| deadline.max(Instant::now() + PART_GRACE));
             let answer = loop {
                 let Some(ReceivedLine { line, value }) = client.next_event(stdout(), deadline)? else {
                     return Ok(Fetched::Interrupted);

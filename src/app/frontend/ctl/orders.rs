@@ -41,6 +41,14 @@ use crate::{
     engine::api::Command,
 };
 
+/// Maximum length of the answer to `warren devices --peer`: enough for 4,096 leaves with the longest names,
+/// and their faults.
+const DEVICES_LINE_BYTES: usize = 2 * limits::FLEET_LINE_BYTES;
+
+/// How long `warren join` waits for an invitation to clear the fault of a closed room. That takes one request
+/// to a member.
+const ADMISSION_WAIT: Duration = Duration::from_secs(5);
+
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
 pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNode) -> Result<(), CtlError> {
     let row =
@@ -155,7 +163,7 @@ fn prepare(
 ) -> Result<Object, CtlError> {
     match command {
         Command::Join(room) => client.warn_of(room),
-        Command::Devices(_) => client.line_bytes = client.line_bytes.max(limits::DEVICES_LINE_BYTES),
+        Command::Devices(_) => client.line_bytes = client.line_bytes.max(DEVICES_LINE_BYTES),
         Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
         // Send the invitation in canonical form: a node of 0.2 cannot parse one that a mail program has
         // wrapped.
@@ -216,7 +224,7 @@ fn check_open(
     is_invited: bool,
 ) -> Result<ReceivedLine, CtlError> {
     let id = client.asked.to_string();
-    let give_up = Instant::now() + if is_invited { limits::ADMISSION_WAIT } else { Duration::ZERO };
+    let give_up = Instant::now() + if is_invited { ADMISSION_WAIT } else { Duration::ZERO };
     let why = loop {
         let status = client.ask(&Object::command("status"))?.value;
         let closed = status.list("faults").iter().find(|fault| {

@@ -18,7 +18,6 @@ use super::{
     CtlError, InputLines, address,
     client::{ControlClient, limit_first_answer},
     input, large,
-    limits::{FAST_ANSWER, MAX_COMMANDS_IN_FLIGHT},
     own_node::{OwnNode, Start},
     print_json, room_guard,
 };
@@ -48,6 +47,14 @@ use crate::{
     },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
+
+/// Maximum number of unanswered `send_lines` commands. With several in flight, the node need not wait for the
+/// next one, and they share a disk sync. The node reads this many even while nobody reads its answers.
+const MAX_COMMANDS_IN_FLIGHT: usize = crate::app::frontend::limits::CONTROL_ANSWERS + 1;
+
+/// Maximum answer time at which `warren pub` still pipelines commands. Beyond it, a slow member sets the
+/// pace, and more commands would only keep other clients waiting.
+const FAST_ANSWER: Duration = Duration::from_millis(250);
 
 /// Sends the given text, or each line of standard input.
 ///

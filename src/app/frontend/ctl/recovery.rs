@@ -34,6 +34,9 @@ use crate::{
     },
 };
 
+/// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from another terminal.
+const RECOVERY_WAIT: Duration = Duration::from_secs(120);
+
 /// Creates and shows the recovery code of a new room, but only at a terminal, where a person can write it
 /// down. A code that nobody has seen could never be replaced.
 pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<(), CtlError> {
@@ -60,7 +63,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     if !job.node.is_local() {
         return Err(CtlError::Usage("--peer would send the code to another machine; recover there".into()));
     }
-    let wait = seconds("wait", job.words("wait").pop())?.unwrap_or(limits::RECOVERY_WAIT);
+    let wait = seconds("wait", job.words("wait").pop())?.unwrap_or(RECOVERY_WAIT);
     super::client::limit_first_answer(Some(wait));
     let mut client = job.node.connect()?;
     let asked = Asked::bare(job.row);

@@ -18,7 +18,6 @@ use super::{
     cursor_file::CursorFile,
     escape,
     large::{Backlog, Fetched},
-    limits,
     own_node::{self, OwnNode},
     pubsub::{self, Target},
 };
@@ -39,6 +38,13 @@ use crate::{
     },
     engine::api::{Start, limits::HISTORY_SHOWN_MOST},
 };
+
+/// Number of bytes that a pipe accepts without blocking once poll(2) reports it writable (`PIPE_BUF`).
+const OUTPUT_PIECE_BYTES: usize = 4096;
+
+/// How long `warren sub` keeps trying to finish a partly written line after a signal. Service managers kill a
+/// process after 5 s or more.
+const OUTPUT_GRACE: Duration = Duration::from_secs(3);
 
 /// Prints the messages of a room.
 ///
@@ -333,10 +339,10 @@ impl Subscriber {
         }
         let mut is_begun = false;
         let mut give_up = None;
-        for piece in bytes.chunks(limits::OUTPUT_PIECE_BYTES) {
+        for piece in bytes.chunks(OUTPUT_PIECE_BYTES) {
             let deadline = if is_begun { None } else { self.deadline };
             if !self.client.wait(Awaited::Output, stdout(), deadline)? {
-                let give_up = *give_up.get_or_insert(Instant::now() + limits::OUTPUT_GRACE);
+                let give_up = *give_up.get_or_insert(Instant::now() + OUTPUT_GRACE);
                 if !is_begun || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
                     return Ok(false);
                 }

@@ -49,6 +49,17 @@ use crate::{
     },
 };
 
+/// Maximum size of a file that `send-file` bundles with others. For a larger file, transmission takes longer
+/// than the round trips.
+const BUNDLED_FILE_BYTES: u64 = 512 * 1024;
+
+/// How long `send-file` waits for the node to scan a folder: enough for a million files on a slow disk.
+const FOLDER_SCAN_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// How long `send-file` waits for the peer before it reports the wait to a pipe or a log. A dial through a
+/// relay takes less.
+const TRANSFER_SILENT_WAIT: Duration = Duration::from_secs(5);
+
 /// Offers files, and waits until the peer has them. A file that fails does not stop the others.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let peer = job.words("peer").concat();
@@ -71,7 +82,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let mut failure = None;
     for path in paths.into_iter().rev() {
         match examine(path) {
-            Ok((_, Some(0..=limits::BUNDLED_FILE_BYTES))) if name_of(path).len() <= FILE_NAME_BYTES => {
+            Ok((_, Some(0..=BUNDLED_FILE_BYTES))) if name_of(path).len() <= FILE_NAME_BYTES => {
                 small.push(path.into());
                 queue.push((path, true));
             }
@@ -165,7 +176,7 @@ impl Sender<'_> {
             let path = std::env::current_dir().unwrap_or_default().join(os_text::decode(given));
             let command = Object::command("send_file").text("path", &os_text::encode(path));
             let patience = self.client.patience;
-            self.client.patience = if is_folder { limits::FOLDER_SCAN_TIMEOUT } else { patience };
+            self.client.patience = if is_folder { FOLDER_SCAN_TIMEOUT } else { patience };
             let answer = self.client.ask(&command.text("nick", self.peer));
             self.client.patience = patience;
             let answer = answer.map_err(suggest_copy)?;
@@ -312,7 +323,7 @@ impl Sender<'_> {
                 }
             }
         }
-        let is_stuck = !is_running && self.changed.elapsed() > limits::TRANSFER_SILENT_WAIT;
+        let is_stuck = !is_running && self.changed.elapsed() > TRANSFER_SILENT_WAIT;
         if let Some(text) = &progress
             && is_stuck
             && !rustix::termios::isatty(io::stderr().as_fd())

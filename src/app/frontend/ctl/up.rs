@@ -54,6 +54,10 @@ use crate::{
     net::scope,
 };
 
+/// How long `warren up` waits for a relay reservation, without which the next invitation would lack the
+/// relay.
+const UP_RELAY: Duration = Duration::from_secs(5);
+
 /// How long `up` waits for an owner to add the node to the room's roster, after it has reached a member. An
 /// owner that is online needs only a moment.
 const LISTING_WAIT: Duration = Duration::from_secs(10);
@@ -481,7 +485,7 @@ impl Setup {
             let has_reservation = &mut || {
                 client.ask(&Object::command("nat")).is_ok_and(|nat| !nat.value.list("relays").is_empty())
             };
-            if !until(limits::UP_RELAY, has_reservation) {
+            if !until(UP_RELAY, has_reservation) {
                 print_error(
                     "no relay has given this node a place yet; 'warren status' says whether it needs one",
                 );
