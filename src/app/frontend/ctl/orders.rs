@@ -77,7 +77,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         ("mute", true) if job.has("undo") => "unmute",
         ("allow", false) if job.has("undo") => {
             return Err(CtlError::Usage(
-                "--undo needs a peer; 'warren allow' lists those with rights".into(),
+                "--undo needs a peer; 'warren allow' lists those with permissions".into(),
             ));
         }
         ("allow", true) if job.has("undo") => "disallow",
@@ -109,7 +109,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     drop(wait);
     if is_own && other == "allow" && job.has("right") && answer.is_ok() {
         print_error(
-            "no node runs here now; the right is stored for the next one, as 'warren run --no-stdin &'",
+            "no node runs here now; the permission is stored for the next one, as 'warren run --no-stdin &'",
         );
     }
     let answer = match command {

@@ -157,7 +157,7 @@ fn note_of_staying(args: &Pair) -> String {
 fn show_code(code: &str, options: &[String], seconds: f64) -> Result<(), CtlError> {
     let mut command = commands::pairing::command_line(code, options.iter().map(String::as_str));
     if super::is_terminal() {
-        command += "\nwith 'up' in place of 'pair', that machine also becomes a lasting node";
+        command += "\nwith 'up' in place of 'pair', that machine also runs warren as a service";
     }
     print(&format!(
         "{code}\non the other machine, type: {command}\nwaiting for that; the code works once, for {seconds} s, or until Ctrl-C"

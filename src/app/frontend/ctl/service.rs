@@ -277,7 +277,7 @@ fn wait(child: Pid, words: &[&str]) -> Result<(), CtlError> {
     match waitpid(Some(child), WaitOptions::empty()) {
         Ok(Some((_, status))) if status.exit_status() == Some(0) => Ok(()),
         _ => Err(CtlError::Failed(format!(
-            "'{}' has failed; mend that, and repeat this command",
+            "'{}' has failed; fix that, and repeat this command",
             words.join(" ")
         ))),
     }
