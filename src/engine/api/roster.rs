@@ -143,9 +143,10 @@ pub(crate) struct OwnersChanged {
 impl OwnersChanged {
     pub(crate) fn new(roster: &Roster, added: Vec<PeerId>, removed: Vec<PeerId>, is_recovery: bool) -> Self {
         let room = roster.room.clone();
-        let mut message = match is_recovery {
-            true => format!("'{room}' was recovered with its recovery code"),
-            false => format!("the owners of '{room}' have changed"),
+        let mut message = if is_recovery {
+            format!("'{room}' was recovered with its recovery code")
+        } else {
+            format!("the owners of '{room}' have changed")
         };
         for (peers, what) in [(&added, "is an owner now"), (&removed, "is no longer an owner")] {
             for peer in peers {
