@@ -126,8 +126,8 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
 
 /// Runs a command line, without the program's name.
 ///
-/// The functions need unsafe code, which the library forbids: `trim` gives freed memory back to the system, `ssh`
-/// replaces the process by OpenSSH, and `spawn` starts a child.
+/// The functions need unsafe code, which the library forbids: `trim` gives freed memory back to the system,
+/// `ssh` replaces the process by OpenSSH, and `spawn` starts a child.
 pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> ExitCode {
     let split = cli::split(args);
     let words: Vec<&str> = split.iter().map(String::as_str).collect();

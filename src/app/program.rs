@@ -334,12 +334,7 @@ fn run_node(
     if input.is_some() {
         events.listen();
     }
-    let control = match control {
-        Some(control) if features::CONTROL.is_built => {
-            Some(when_open(executor, &handle, control, |control, _, handle| control.serve(handle)))
-        }
-        _ => None,
-    };
+    let control = spawn_control(control, executor, &handle);
     let web = match web {
         Some(web) if features::WEB.is_built => Some(spawn_web(web, &config, executor, &node, &handle)),
         _ => None,
@@ -401,6 +396,18 @@ fn open_web(config: &Config) -> Result<Option<PendingServer<WebServer>>, Fault> 
     bind(features::WEB, config.web, &config.faults, move |addr| {
         WebServer::open_for(addr, token.as_deref(), &faults)
     })
+}
+
+/// Spawns the task that serves the control socket, if there is one.
+fn spawn_control(
+    control: Option<PendingServer<Control>>,
+    executor: &Arc<Executor<'static>>,
+    handle: &Handle,
+) -> Option<Task<()>> {
+    if !features::CONTROL.is_built {
+        return None;
+    }
+    Some(when_open(executor, handle, control?, |control, _, handle| control.serve(handle)))
 }
 
 /// Spawns the task that runs the server of `--web`.

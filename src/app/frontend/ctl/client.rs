@@ -187,7 +187,8 @@ impl ControlClient {
         self.answer_observing(self.asked, Instant::now(), on_event)
     }
 
-    /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer to the first.
+    /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer
+    /// to the first.
     pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
         let mut lines = String::new();
         let first = self.asked + 1;

@@ -31,7 +31,8 @@ pub(super) fn peer_id_or_word(control: Option<String>, word: &str) -> String {
     holder(control, word).ok().flatten().map_or(word.into(), |holder| holder.text("peerId").into())
 }
 
-/// Asks the running node about the contact or the device that a word names. Fails if no node runs, or if it refuses the word.
+/// Asks the running node about the contact or the device that a word names. Fails if no node runs, or if it
+/// refuses the word.
 pub(super) fn holder(control: Option<String>, word: &str) -> Result<Option<JsonValue>, CtlError> {
     if !features::PAIRING.is_built || matches!(word.parse(), Ok(Grantee::Room(_))) {
         return Ok(None);

@@ -3,7 +3,10 @@
 //! A payload that does not fit into one message is sent with `send_large` and `append`. A subscriber gets a
 //! `large` event with a reference, and fetches the bytes with `read`.
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use rustix::stdio::stdout;
 use tinyjson::JsonValue;

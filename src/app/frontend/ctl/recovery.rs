@@ -34,7 +34,8 @@ use crate::{
     },
 };
 
-/// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from another terminal.
+/// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from
+/// another terminal.
 const RECOVERY_WAIT: Duration = Duration::from_secs(120);
 
 /// Creates and shows the recovery code of a new room, but only at a terminal, where a person can write it

@@ -159,7 +159,8 @@ fn exchange(
         .map_err(|e| CtlError::Failed(format!("{place}: {e}")))
 }
 
-/// The peers of `--from`. Names are resolved only once, so that a device which takes a name later gets no permission.
+/// The peers of `--from`. Names are resolved only once, so that a device which takes a name later gets no
+/// permission.
 #[derive(Default)]
 struct Callers {
     /// The permitted callers, each with its name as a leaf if it is one.

@@ -6,7 +6,7 @@
 
 use std::{
     io,
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use rustix::stdio::stdout;

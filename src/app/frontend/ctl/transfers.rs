@@ -11,7 +11,7 @@ use std::{
         fd::AsFd,
         unix::fs::{FileExt, FileTypeExt},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use rustix::event::{PollFd, PollFlags, Timespec};
