@@ -1,4 +1,8 @@
-//! The subcommands: each runs with a valid configuration until it ends.
+//! Implements the subcommands to which `entry` dispatches.
+//!
+//! This file has `run`, `relay`, `id`, `nat` and `completions`. Most of it starts a node: it opens the
+//! control socket and the servers, connects standard input and output to a frontend, and handles signals. The
+//! subcommands that are clients of a node are in `clients`.
 
 mod attaching;
 pub(crate) mod backup;
@@ -17,7 +21,7 @@ use std::{
 
 use smol::{Executor, Task, future};
 
-use self::{named::Named, supervisor::Deadline};
+use self::{named::PendingServer, supervisor::Deadline};
 use crate::{
     app::{
         cli::{self, NodeOptions},
@@ -72,7 +76,7 @@ use crate::{
     net::transport::proxy::Proxy,
 };
 
-/// Why the program ends without success.
+/// An error with which the program exits.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// The command line or a configuration file is wrong.
@@ -96,7 +100,7 @@ pub(crate) enum Fault {
     Threads(io::Error),
     #[error("cannot receive signals: {0}")]
     Signals(io::Error),
-    /// There is no control socket, although the operator named one.
+    /// The control socket given with `--control` cannot be created.
     #[error("{0}")]
     Control(String),
     #[error("the node has ended without saving all: {0}")]
@@ -111,7 +115,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// The exit code. docs/reference/exit-codes.md lists them.
+    /// Returns the exit code. docs/reference/exit-codes.md lists them.
     pub(crate) fn code(&self) -> u8 {
         match self {
             Fault::Usage(_) | Fault::Completions(_) => 2,
@@ -130,24 +134,33 @@ impl From<NoKey> for Fault {
     }
 }
 
-/// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
+/// Implements `warren run` and `warren relay`, including `--check`. `trim` returns freed memory to the
+/// system.
 pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
     let config = configure(args)?;
-    // A node warns of a room when it joins it.
-    for room in config.rooms.iter().filter(|_| is_check).chain(&config.batch_texts) {
-        spelling::doubt("room", room.as_str()).inspect(|doubt| print_error(doubt));
+    // Warn about names that look mistyped. A node does that itself for each room that it joins.
+    let unjoined_rooms = if is_check { &config.rooms[..] } else { &[] };
+    for room in unjoined_rooms.iter().chain(&config.batch_texts) {
+        if let Some(doubt) = spelling::doubt("room", room.as_str()) {
+            print_error(&doubt);
+        }
     }
-    if let Some(nick) = config.nick.as_ref().filter(|nick| nick.as_str().starts_with(spelling::is_quote)) {
-        spelling::doubt("nickname", nick.as_str()).inspect(|doubt| print_error(doubt));
+    if let Some(nick) = &config.nick
+        && nick.as_str().starts_with(spelling::is_quote)
+        && let Some(doubt) = spelling::doubt("nickname", nick.as_str())
+    {
+        print_error(&doubt);
     }
     if is_check {
-        // The smallest build has no room for this.
+        // The smallest build leaves the path checks out, to save space.
         return if features::CONTROL.is_built { check::paths(&config) } else { Ok(()) };
     }
-    // A node that has nothing to say still starts: it may be the only way into its machine.
+    // An empty room file is only an error if there is something to send. Otherwise the node still starts,
+    // since it may be the only way into its machine.
     let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());
-    if let Some(file) = config.source.empty_file.as_ref().filter(|_| has_input || !config.publish.is_empty())
+    if let Some(file) = &config.source.empty_file
+        && (has_input || !config.publish.is_empty())
     {
         let why = "it names no room; put a room or an invitation into it, or give --room".into();
         return Err(ConfigError::RoomFile { file: file.into(), why }.into());
@@ -158,11 +171,13 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     node(config, trim, None)
 }
 
-/// The configuration of a node that a user starts.
+/// Builds a node's configuration from the command line and the configuration file. Without `--config`,
+/// `warren run` reads the user's default file.
 fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let file = args.config.as_ref().map(os_text::decode).or_else(settings::user_file_path);
     let _watch = file.map(|file| Watch::printing(&file, print_error));
-    let found = (args.config.is_none() && args.mode == cli::Mode::Run).then(settings::user_file).flatten();
+    let found =
+        if args.config.is_none() && args.mode == cli::Mode::Run { settings::user_file() } else { None };
     if found.is_some() {
         args.config.clone_from(&found);
     }
@@ -175,17 +190,18 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     if let Some(file) = found {
         let note = format!("options are read from '{file}'");
         logs::set(config.log);
-        // Without -v the log has only warnings, and nobody may have this file in mind.
+        // Use a warning, which is shown without -v: the user may have forgotten about this file.
         if config.is_interactive { print_error(&note) } else { logs::warn!("{note}") }
     }
     Ok(config)
 }
 
-/// `warren id`.
+/// Implements `warren id`: prints the peer ID and the public key, and creates the key if it is missing.
 pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
-    // It is the identity that `warren run` has.
-    if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
+    // Follow the user's configuration file, to show the identity that `warren run` would use.
+    let config = settings::user_file();
+    if is_usual && config.is_some() {
         let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
         let options = &ReadOptions::of(&of_file.source).all;
         args.identity = options.identity.clone();
@@ -207,7 +223,7 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     let public = key.public();
     let peer = public.to_peer_id();
     let encoded = public.encode_protobuf();
-    // Other commands go to a service, whose key is elsewhere.
+    // Other commands talk to the running node, which may be a service with another key.
     if features::CONTROL.is_built
         && is_usual
         && let Some(running) = ctl::of_running_node("peerId").filter(|running| *running != peer.to_base58())
@@ -217,15 +233,17 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
         ));
     }
     let kind = identity::kind(&key);
-    let text = match config.json {
-        true => json::identity(&peer, kind, &encoded) + "\n",
-        false if config.is_short => format!("{peer}\n"),
-        false => format!("peer ID     {peer}\npublic key  {kind} {}\n", json::hex(&encoded)),
+    let text = if config.json {
+        json::identity(&peer, kind, &encoded) + "\n"
+    } else if config.is_short {
+        format!("{peer}\n")
+    } else {
+        format!("peer ID     {peer}\npublic key  {kind} {}\n", json::hex(&encoded))
     };
     print(&text).map_err(Fault::Stdio)
 }
 
-/// `warren nat`.
+/// Implements `warren nat`: examines this machine's NAT and prints a report.
 pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     if !features::STUN.is_built {
         return Err(Fault::Nat(format!("this warren was built without {}", features::STUN.noun)));
@@ -235,20 +253,21 @@ pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let _waiting = waiting(&"answers of the router and of STUN servers");
     let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
-    let running = features::CONTROL.is_built.then(ctl::advice).flatten();
+    let running = if features::CONTROL.is_built { ctl::advice() } else { None };
     found.advice = found.advice.take().or(running).or_else(|| found.relay_advice());
     let text = if config.json { json::nat_report(&found) + "\n" } else { found.to_string() };
     print(&text).map_err(Fault::Stdio)
 }
 
-/// `warren completions`.
+/// Implements `warren completions`: prints the completion script for a shell.
 pub(crate) fn show_completions(args: cli::Completions) -> Result<(), Fault> {
     print(args.script()?).map_err(Fault::Stdio)
 }
 
-/// What a running node does before its terminal begins. If the result is `false`, it ends instead.
+/// A task that runs on the started node before the frontend does. If it returns `false`, the node stops.
 type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
 
+/// Prepares the process, opens the node's key and state directory, and runs the node until it stops.
 fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
     memory::begin(config.keep.bytes, std::time::Instant::now());
     if !config.has_output {
@@ -260,7 +279,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         ports::raise_file_limit();
     }
 
-    // It outlives the host, since closing a file can hang, too.
+    // Declared first so that it outlives the host, since closing a file can hang too.
     let deadline = Deadline::default();
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
@@ -269,7 +288,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if features::HISTORY.is_built {
         config.settle_memory();
     }
-    let kept = config.kept.as_ref().filter(|_| features::HAS_BACKUPS);
+    let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
     let _places =
         kept.and_then(|kept| places::note(kept, &config.identity, config.history.as_deref(), &config.faults));
     if let Some(path) = &config.identity_out {
@@ -278,7 +297,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     run_node(config, &host, &deadline, trim, prelude)
 }
 
-/// Runs a node with its frontends and servers until it ends.
+/// Runs a node with its frontends and servers until it stops.
 fn run_node(
     mut config: Config,
     host: &Host,
@@ -287,7 +306,8 @@ fn run_node(
     prelude: Option<Prelude>,
 ) -> Result<(), Fault> {
     let executor = &host.executor;
-    // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
+    // SIGHUP reloads the configuration if that is possible, and otherwise stops a node whose terminal was
+    // closed. If neither applies, SIGHUP keeps its default action, or stays ignored (nohup).
     let is_reloadable = config.source.is_reloadable;
     let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
     let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
@@ -296,14 +316,16 @@ fn run_node(
     let output = Output::stdout().map_err(Fault::Stdio)?;
     let metrics = bind(features::METRICS, config.metrics, &config.faults, MetricsServer::bind)?;
     let web = open_web(&config)?;
-    // Before the node starts, since `--history` may name the former path of this file.
+    // This must happen before the node starts, since `--history` may name the former path of this file.
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
     open_mqtt(&mut config, host, &node, &handle)?;
-    if let Some(metrics) = metrics.filter(|_| features::METRICS.is_built) {
+    if features::METRICS.is_built
+        && let Some(metrics) = metrics
+    {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
-    spawn_chores(executor, &handle, trim);
+    spawn_background_tasks(executor, &handle, trim);
     if features::HAS_EDITING {
         task::spawn(executor, terminal::forget_withdrawn(history.clone(), &handle)).detach();
     }
@@ -312,39 +334,37 @@ fn run_node(
     if input.is_some() {
         events.listen();
     }
-    let control = control
-        .filter(|_| features::CONTROL.is_built)
-        .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
-    let web = web.filter(|_| features::WEB.is_built).map(|web| {
-        let hosts = config.web_hosts.clone();
-        let peers = node.handshakes();
-        let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
-        when_open(executor, &page_handle(&config, &handle), web, run)
-    });
+    let control = spawn_control(control, executor, &handle);
+    let web = match web {
+        Some(web) if features::WEB.is_built => Some(spawn_web(web, &config, executor, &node, &handle)),
+        _ => None,
+    };
     if let Some(hangups) = hangups {
         task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
     }
     let stop = handle_signals(signals, handle.clone(), deadline);
     let ending = handle.clone();
-    // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
+    // A calm terminal hides addresses and connections. That does not suit a relay, whose operator wants its
+    // addresses, or plain rooms, whose members have no names.
     let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
-    let face = async {
+    let frontend = async {
         if features::PAIRING.is_built
             && let Some(prelude) = prelude
             && !prelude(handle.clone()).await
         {
             return Ok(());
         }
-        match config.json {
-            true => json_lines::run(&handle, events, input, output, Carrier::Stdio).await,
-            false => terminal::serve(handle, events, input, output, history, is_calm).await,
+        if config.json {
+            json_lines::run(&handle, events, input, output, Carrier::Stdio).await
+        } else {
+            terminal::serve(handle, events, input, output, history, is_calm).await
         }
     };
     let mut result = Ok(false);
     host.run(Box::pin(async {
-        result = run_to_end(node, &ending, face, stop).await;
+        result = run_to_end(node, &ending, frontend, stop).await;
         if matches!(result, Ok(true) | Err(Fault::Unsaved(_))) {
-            // The clients of the servers receive the last events, unless they do not read.
+            // Give the servers a short time to deliver the last events to their clients.
             let finished = async {
                 for server in [control, web].into_iter().flatten() {
                     server.await;
@@ -356,8 +376,8 @@ fn run_node(
     result.map(drop)
 }
 
-/// Starts the tasks that need no option.
-fn spawn_chores(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
+/// Spawns the background tasks that run regardless of the options.
+fn spawn_background_tasks(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
     if features::FLEET.is_built {
         task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
     }
@@ -370,7 +390,7 @@ fn spawn_chores(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option
 }
 
 /// Opens the server of `--web`.
-fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
+fn open_web(config: &Config) -> Result<Option<PendingServer<WebServer>>, Fault> {
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
     let faults = config.faults.clone();
     bind(features::WEB, config.web, &config.faults, move |addr| {
@@ -378,11 +398,37 @@ fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
     })
 }
 
-/// The handle of the node's page, with the rights of its token.
+/// Spawns the task that serves the control socket, if there is one.
+fn spawn_control(
+    control: Option<PendingServer<Control>>,
+    executor: &Arc<Executor<'static>>,
+    handle: &Handle,
+) -> Option<Task<()>> {
+    if !features::CONTROL.is_built {
+        return None;
+    }
+    Some(when_open(executor, handle, control?, |control, _, handle| control.serve(handle)))
+}
+
+/// Spawns the task that runs the server of `--web`.
+fn spawn_web(
+    web: PendingServer<WebServer>,
+    config: &Config,
+    executor: &Arc<Executor<'static>>,
+    node: &Node,
+    handle: &Handle,
+) -> Task<()> {
+    let hosts = config.web_hosts.clone();
+    let peers = node.handshakes();
+    let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
+    when_open(executor, &page_handle(config, handle), web, run)
+}
+
+/// Returns the handle for the node's web page, restricted to the permissions of the page's token.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().granting(has_grants);
-    let Some(kept) = config.kept.as_ref().filter(|_| features::WEB.is_built) else { return handle };
+    let Some(kept) = &config.kept else { return handle };
     let rights = token_rights::of(kept);
     let is_limited = rights == TokenRights::Limited && !has_grants;
     if is_limited {
@@ -425,11 +471,11 @@ async fn keep_trimming(trim: fn()) {
     }
 }
 
-/// Runs a server as soon as it is open, unless the node has ended before.
+/// Spawns a task that runs a server as soon as its socket is open, unless the node stops first.
 fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     executor: &Arc<Executor<'static>>,
     handle: &Handle,
-    server: Named<T>,
+    server: PendingServer<T>,
     serve: impl FnOnce(T, Arc<Executor<'static>>, Handle) -> F + Send + 'static,
 ) -> Task<()> {
     let spawner = executor.clone();
@@ -441,33 +487,37 @@ fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     })
 }
 
-/// Listens at the address of the option that has a feature's name, if it was given. Inlined, so that a build without the
-/// feature has none of its server.
+/// Opens a server at `addr`, if one was given. The server's option has the same name as its feature.
+///
+/// This function is inlined so that a build without the feature does not link the server.
 #[inline(always)]
 fn bind<T: Send + 'static>(
     Feature { name: option, is_built, .. }: Feature,
     addr: Option<SocketAddr>,
     faults: &FaultList,
     listen: impl Fn(SocketAddr) -> io::Result<T> + Send + 'static,
-) -> Result<Option<Named<T>>, Fault> {
-    let Some(addr) = addr.filter(|_| is_built) else { return Ok(None) };
+) -> Result<Option<PendingServer<T>>, Fault> {
+    if !is_built {
+        return Ok(None);
+    }
+    let Some(addr) = addr else { return Ok(None) };
     let is_permanent = |e: &io::Error| e.kind() == io::ErrorKind::PermissionDenied;
-    Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent, faults)
+    PendingServer::open(format!("--{option} {addr}"), move || listen(addr), is_permanent, faults)
         .map(Some)
         .map_err(|why| Fault::Bind { option, addr, why })
 }
 
-/// Opens the control socket. A failure that does not pass is fatal only if the operator named the path.
+/// Opens the control socket. A permanent failure is fatal only if the path was given with `--control`.
 fn open_control(
     wanted: &settings::ControlSocket,
     faults: &FaultList,
-) -> Result<Option<Named<Control>>, Fault> {
+) -> Result<Option<PendingServer<Control>>, Fault> {
     match wanted {
         _ if !features::CONTROL.is_built => Ok(None),
         settings::ControlSocket::At(path) => {
             let option = format!("--control {}", path.display());
             let path = path.clone();
-            Named::open(option, move || Control::new(&path), ControlError::is_permanent, faults)
+            PendingServer::open(option, move || Control::new(&path), ControlError::is_permanent, faults)
                 .map(Some)
                 .map_err(|e| Fault::Control(e.to_string()))
         }
@@ -476,22 +526,22 @@ fn open_control(
             let faults = faults.clone();
             let open = move || {
                 let opened = Control::new(&path);
-                control::report_lack(&path, opened.as_ref().err(), &faults);
+                control::report_missing_socket(&path, opened.as_ref().err(), &faults);
                 opened
             };
             Ok(match open() {
                 // A second node must not take the socket while the first one restarts.
                 Err(e) if e.is_permanent() || matches!(e, ControlError::InUse(_)) => None,
-                opened => Some(Named::new(opened.ok(), move || open().ok())),
+                opened => Some(PendingServer::new(opened.ok(), move || open().ok())),
             })
         }
         settings::ControlSocket::Off => Ok(None),
     }
 }
 
-/// Opens a socket for the commands with `--state-dir`, for a node that has no other. A node that a program steers through its
-/// standard input needs none.
-fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
+/// Opens a control socket in the directory given with `--state-dir`, for a node that has no other socket. A
+/// node that a program controls through standard input does not need one.
+fn open_in_state_dir(config: &Config) -> Option<PendingServer<Control>> {
     let options = &ReadOptions::of(&config.source).all;
     if !features::CONTROL.is_built
         || options.state_dir.is_none()
@@ -500,26 +550,28 @@ fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
     {
         return None;
     }
-    // Some file systems have no sockets. The commands then say that they need --control.
+    // Some file systems do not support sockets. Commands then report that they need --control.
     let control = Control::new(&config.kept.as_ref()?.named("control")).ok()?;
     if let settings::ControlSocket::Usual(taken) = &config.control {
-        control::report_lack(taken, None, &config.faults);
+        control::report_missing_socket(taken, None, &config.faults);
     }
-    Some(Named::new(Some(control.without_renewal()), || None))
+    Some(PendingServer::new(Some(control.without_renewal()), || None))
 }
 
-/// Runs the node and its frontend. After the node has ended, the frontend may take a little longer to write the last events. If
-/// the frontend ends first, for example because its output was closed, the node says goodbye to its peers and ends, too.
-/// Returns whether the node has ended in an orderly way.
+/// Runs the node and its frontend, and returns whether the node has finished stopping.
+///
+/// If the node stops first, the frontend gets a short time to write the last events. If the frontend exits
+/// first, for example because its output was closed, the node says goodbye to its peers and stops too.
 async fn run_to_end(
     node: Node,
     handle: &Handle,
-    face: impl Future<Output = io::Result<()>>,
+    frontend: impl Future<Output = io::Result<()>>,
     stop: impl Future<Output = ()>,
 ) -> Result<bool, Fault> {
-    let face = std::pin::pin!(face);
-    // Frontend and node share a task, and each would be polled for the wake-ups of the other.
-    let mut face = WhenWoken::new(face);
+    let frontend = std::pin::pin!(frontend);
+    // The frontend and the node share a task. Without `WhenWoken`, each would be polled whenever the other is
+    // woken.
+    let mut frontend = WhenWoken::new(frontend);
     let saved = node.saved();
     let until_saved = || async {
         while saved.get().is_none() {
@@ -531,10 +583,11 @@ async fn run_to_end(
             node.run().await;
             None
         };
-        let closed = async { Some((&mut face).await) };
+        let closed = async { Some((&mut frontend).await) };
         let stop = async {
             stop.await;
-            // Some supervisors signal both the process and its group.
+            // A second signal may be no sign of impatience: some supervisors signal both the process and its
+            // group. So allow a short time for saving.
             timeout(GOODBYE, until_saved()).await;
             None
         };
@@ -550,7 +603,7 @@ async fn run_to_end(
                 };
                 (result, future::or(async { node.await.is_none() }, late).await)
             }
-            None => (timeout(GOODBYE, face).await.unwrap_or(Ok(())), true),
+            None => (timeout(GOODBYE, frontend).await.unwrap_or(Ok(())), true),
         }
     };
     let cut = saved.get().is_none().then(|| "a second signal came before its files were written".into());
@@ -563,7 +616,7 @@ async fn run_to_end(
     }
 }
 
-/// The first signal stops the node in an orderly way, the second one at once.
+/// Starts an orderly shutdown at the first signal, and returns at the second one.
 async fn handle_signals(signals: Signals, handle: Handle, deadline: &Deadline) {
     signals.next().await;
     deadline.begin(handle.faults.clone());
@@ -571,11 +624,11 @@ async fn handle_signals(signals: Signals, handle: Handle, deadline: &Deadline) {
     signals.next().await;
 }
 
-/// SIGHUP reloads the files of the configuration.
+/// Reloads the configuration files at each SIGHUP.
 async fn keep_reloading(hangups: Signals, handle: Handle) {
     loop {
         hangups.next().await;
-        // All that have come so far would read the same files.
+        // One reload covers all pending signals.
         while hangups.take() {}
         // The node logs the result.
         drop(handle.request(Command::Reload).await);

@@ -1,10 +1,13 @@
-//! Reads a command line by its grammar: its parser splits the words, and the result is checked here.
+//! Parses a command line according to a [`Grammar`].
+//!
+//! The grammar's parser splits the words into options and operands. This module descends into subcommands,
+//! checks the result against the grammar, and adds hints to the error messages.
 
 use argh::EarlyExit;
 
 use super::{
     Exit,
-    grammar::{Given, Grammar, meant},
+    grammar::{Given, Grammar, closest_match},
     help,
     parser::duplicate,
     spec::{Spec, Times},
@@ -15,10 +18,10 @@ use crate::{
 };
 
 impl Grammar {
-    /// Parses the words that follow the name. The program's own grammar has an empty one.
+    /// Parses the words that follow the name of this subcommand, or of the program.
     pub(crate) fn parse(self, words: &[&str]) -> Result<Given, Exit> {
         let mut line = CommandLine::new(self);
-        let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Wrong)) {
+        let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Invalid)) {
             Ok(()) => return Ok(line.into_given()),
             Err(Stop::Help) => {
                 return Err(Exit::Help(help::text(
@@ -27,26 +30,27 @@ impl Grammar {
                     words.contains(&"--help-all"),
                 )));
             }
-            Err(Stop::NoValue(_, why) | Stop::Wrong(why)) => why,
+            Err(Stop::NoValue(_, why) | Stop::Invalid(why)) => why,
         };
         Err(Exit::Usage(format!("{why}; see '{} --help'", line.name())))
     }
 }
 
-/// What argh gets in place of `-` for standard input, which it would take for an option. No command line has a NUL.
+/// The placeholder that argh gets for `-` (standard input), which it would mistake for an option. A real
+/// argument cannot contain a NUL.
 const DASH: &str = "\0-";
 
-/// Why a command line is not accepted.
+/// Why parsing a command line has stopped.
 pub(super) enum Stop {
     Help,
-    /// It ends with this option, which needs a value.
+    /// The command line ends with this option, which needs a value. The string is the error message.
     NoValue(&'static Spec, String),
-    Wrong(String),
+    Invalid(String),
 }
 
-/// A command line, which may be incomplete.
+/// The state of parsing a command line, which may be incomplete.
 pub(super) struct CommandLine {
-    /// The last subcommand so far.
+    /// The grammar of the innermost subcommand so far.
     pub(super) grammar: Grammar,
     given: Given,
     /// The number of operands that are complete.
@@ -56,24 +60,25 @@ pub(super) struct CommandLine {
 impl CommandLine {
     pub(super) fn new(grammar: Grammar) -> Self {
         let mut given = Given::default();
-        given.path.extend(Some(grammar.name).filter(|name| !name.is_empty()));
+        if !grammar.name.is_empty() {
+            given.path.push(grammar.name);
+        }
         CommandLine { grammar, given, operands: 0 }
     }
 
-    /// The operand that comes next.
+    /// Returns the operand that is expected next.
     pub(super) fn operand(&self) -> Option<&'static Spec> {
         self.grammar.operands().get(self.operands)
     }
 
-    /// Parses the words, once for each level of subcommands.
+    /// Parses the words, and recurses for each nested subcommand.
     pub(super) fn read(&mut self, words: &[&str]) -> Result<(), Stop> {
         let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH } else { word }).collect();
         let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
         for (field, values) in &parsed.options {
-            values
-                .iter()
-                .try_for_each(|value| self.add_option(field, unmasked(value)))
-                .map_err(Stop::Wrong)?;
+            for value in values {
+                self.add_option(field, unmasked(value)).map_err(Stop::Invalid)?;
+            }
         }
         let operands: Vec<&str> = parsed.operands.iter().map(|word| unmasked(word)).collect();
         for (at, &word) in operands.iter().enumerate() {
@@ -81,36 +86,47 @@ impl CommandLine {
                 return Err(self.help(&operands));
             }
             if let Some(command) = self.grammar.command(word) {
-                return self.enter(command).and_then(|()| self.read(&operands[at + 1..]));
+                self.enter(command)?;
+                return self.read(&operands[at + 1..]);
             }
             let fits = |operand: &&Spec| word != "-" || operand.field == "file" || words.contains(&"--");
-            let operand = self.operand().filter(fits).ok_or_else(|| Stop::Wrong(self.unknown(word)))?;
+            let operand =
+                self.operand().filter(fits).ok_or_else(|| Stop::Invalid(self.unknown_argument(word)))?;
             let row = self.grammar.specs.len() - self.grammar.operands().len() + self.operands;
             self.given.own.push((row, word.into()));
-            self.operands += usize::from(operand.times != Times::Many);
+            if operand.times != Times::Many {
+                self.operands += 1;
+            }
         }
         Ok(())
     }
 
+    /// Descends into a subcommand. Fails if this build lacks it.
     fn enter(&mut self, command: Grammar) -> Result<(), Stop> {
         self.grammar = command;
         self.given.path.push(command.name);
         self.given.own.clear();
-        command
-            .missing
-            .map_or(Ok(()), |noun| Err(Stop::Wrong(format!("this warren was built without {noun}"))))
+        match command.missing {
+            Some(noun) => Err(Stop::Invalid(format!("this warren was built without {noun}"))),
+            None => Ok(()),
+        }
     }
 
-    /// The help is that of the subcommand that the words name, as in `warren help ctl send`.
+    /// Descends into the subcommand whose help the words ask for, as in `warren help ctl send`.
     fn help(&mut self, words: &[&str]) -> Stop {
-        let mut names =
+        let names =
             words.iter().skip_while(|word| !matches!(**word, "-h" | "--help" | "--help-all" | "help"));
-        let entered =
-            names.try_for_each(|name| self.grammar.command(name).map_or(Ok(()), |next| self.enter(next)));
-        entered.err().unwrap_or(Stop::Help)
+        for name in names {
+            if let Some(command) = self.grammar.command(name)
+                && let Err(stop) = self.enter(command)
+            {
+                return stop;
+            }
+        }
+        Stop::Help
     }
 
-    /// Adds hints to an error of argh, which tells its errors apart only by their text.
+    /// Converts an error of argh, and adds hints. argh's errors can be distinguished only by their text.
     fn explain(&mut self, exit: EarlyExit, words: &[&str]) -> Stop {
         let why = exit.output.strip_suffix('\n').unwrap_or(&exit.output);
         if exit.status.is_ok() || why.starts_with("Trailing arguments") {
@@ -118,18 +134,18 @@ impl CommandLine {
         }
         let word = why.strip_prefix("Unrecognized argument: ").or(why.split('\'').nth(1)).unwrap_or(why);
         let Some(option) = self.grammar.options().find(|option| option.matches(word)) else {
-            return Stop::Wrong(self.unknown(word));
+            return Stop::Invalid(self.unknown_argument(word));
         };
         if why.starts_with("No value") {
             return Stop::NoValue(option, why.trim_end_matches('.').into());
         }
         let oversized = words.iter().filter(|word| word.len() > limits::OPTION_BYTES);
-        Stop::Wrong(oversized.fold(why.replace(DASH, "-"), |why, word| why.replace(word, &shortened(word))))
+        Stop::Invalid(oversized.fold(why.replace(DASH, "-"), |why, word| why.replace(word, &shortened(word))))
     }
 
     fn add_option(&mut self, field: &str, value: &str) -> Result<(), String> {
-        let (Grammar { specs, shared, mode, .. }, option) =
-            (self.grammar, format!("--{}", field.replace('_', "-")));
+        let Grammar { specs, shared, mode, .. } = self.grammar;
+        let option = format!("--{}", field.replace('_', "-"));
         let row = |specs: &[Spec]| specs.iter().position(|spec| spec.is_in(mode) && spec.matches(&option));
         let (spec, at, values) = match (row(specs), row(shared)) {
             (Some(at), _) => (&specs[at], at, &mut self.given.own),
@@ -139,7 +155,7 @@ impl CommandLine {
                 self.operands = 1;
                 (&specs[specs.len() - 1], specs.len() - 1, &mut self.given.own)
             }
-            _ => return Err(self.unknown(&option)),
+            _ => return Err(self.unknown_argument(&option)),
         };
         if value.len() > limits::OPTION_BYTES && spec.value != Some("text") {
             let start = shortened(value);
@@ -147,7 +163,8 @@ impl CommandLine {
             let most = limits::OPTION_BYTES;
             return Err(format!("{option} '{start}' has {bytes} bytes; at most {most} fit in an option"));
         }
-        // A parser sees one level at a time, and lets an option repeat if any of its commands does.
+        // The parser misses some duplicates: it sees one level of subcommands at a time, and lets an option
+        // repeat if any of the commands that it serves allows that.
         if spec.times != Times::Many && values.iter().any(|(other, _)| *other == at) {
             return Err(duplicate(&option, value));
         }
@@ -155,6 +172,7 @@ impl CommandLine {
         Ok(())
     }
 
+    /// Fails if a required operand or subcommand is missing.
     fn check_complete(&self) -> Result<(), String> {
         if let Some(operand) = self.operand().filter(|operand| operand.times == Times::Once) {
             return Err(format!("<{}> is missing: {}", operand.field, operand.help));
@@ -178,20 +196,26 @@ impl CommandLine {
         given
     }
 
-    /// As `warren ctl send`.
+    /// Returns the command so far, such as `warren ctl send`.
     fn name(&self) -> String {
         self.given.path.iter().fold("warren".into(), |name, word| name + " " + word)
     }
 
-    fn unknown(&self, word: &str) -> String {
+    /// Returns the error message for an unknown argument, with a suggestion if there is one.
+    fn unknown_argument(&self, word: &str) -> String {
         let word = &shortened(word);
         let mut known = Vec::new();
-        match word.starts_with('-') {
-            true => self.grammar.options().for_each(|option| known.push(option.field)),
-            false => (self.grammar.commands)().iter().for_each(|command| known.push(command.name)),
+        if word.starts_with('-') {
+            for option in self.grammar.options() {
+                known.push(option.field);
+            }
+        } else {
+            for command in (self.grammar.commands)() {
+                known.push(command.name);
+            }
         }
         let is_number = word.as_bytes().get(1).is_some_and(u8::is_ascii_digit) && self.operand().is_some();
-        let hint = match self.misplaced(word).or_else(|| meant(word, &known)) {
+        let hint = match self.with_subcommand(word).or_else(|| closest_match(word, &known)) {
             _ if features::CONTROL.is_built && is_number => {
                 "; put -- before a text that begins with a dash".into()
             }
@@ -201,8 +225,8 @@ impl CommandLine {
         format!("Unrecognized argument: {word}{hint}")
     }
 
-    /// A word that lacks only the subcommand before it, with that, as `run --room`.
-    fn misplaced(&self, word: &str) -> Option<String> {
+    /// If `word` is an option of a subcommand, returns both words, such as `run --room`.
+    fn with_subcommand(&self, word: &str) -> Option<String> {
         if !features::CONTROL.is_built {
             return None;
         }
@@ -216,7 +240,8 @@ fn unmasked(word: &str) -> &str {
     if word == DASH { "-" } else { word }
 }
 
-/// Refuses [bytes that are not UTF-8](os_text), except in paths, in rules about files, and in the words for another program.
+/// Rejects [bytes that are not UTF-8](os_text), except in paths, in rules about files, and in the arguments for
+/// another program.
 pub(crate) fn check_bytes(program: Grammar, given: Given) -> Result<Given, Exit> {
     let grammar = given.path.iter().fold(program, |outer, name| {
         (outer.commands)().into_iter().find(|inner| inner.name == *name).unwrap_or(outer)

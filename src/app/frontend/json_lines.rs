@@ -41,7 +41,7 @@ enum QueuedAnswer {
 
 /// What the writer of a connection has to know of its commands.
 #[derive(Default)]
-struct Progress {
+struct ClientState {
     /// How many `follow` commands were read.
     follows: AtomicUsize,
     /// The client reads a large value, and wants no events meanwhile. An answer ends that, and so wakes the writer.
@@ -50,7 +50,7 @@ struct Progress {
     is_joined: AtomicBool,
 }
 
-impl Progress {
+impl ClientState {
     fn is_paused(&self) -> bool {
         features::HAS_LARGE && self.is_paused.load(Ordering::Relaxed)
     }
@@ -60,7 +60,7 @@ impl Progress {
 #[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
 enum Step {
     /// The node gets its command.
-    Give(Parsed),
+    Submit(Parsed),
     /// It is answered with this line.
     Answer(String),
     /// It is answered out of turn.
@@ -133,15 +133,15 @@ pub async fn run(
     }
     events.want_batches();
     let (answers, queued) = async_channel::bounded(SENDS);
-    let (taken, room) = async_channel::bounded(1);
-    let progress = Progress::default();
+    let (taken, space) = async_channel::bounded(1);
+    let state = ClientState::default();
     let read = async {
         match input {
-            Some(input) => read(handle, input, (answers, room), &progress, carrier).await,
+            Some(input) => read(handle, input, (answers, space), &state, carrier).await,
             None => future::pending().await,
         }
     };
-    let write = write(handle, events, (queued, taken), &progress, output, carrier);
+    let write = write(handle, events, (queued, taken), &state, output, carrier);
     // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
     // ends `write`.
     future::or(write, read).await
@@ -150,8 +150,8 @@ pub async fn run(
 async fn read(
     handle: &Handle,
     mut input: impl LineSource,
-    (answers, room): (Sender<QueuedAnswer>, Receiver<()>),
-    progress: &Progress,
+    (answers, space): (Sender<QueuedAnswer>, Receiver<()>),
+    state: &ClientState,
     carrier: Carrier,
 ) -> io::Result<()> {
     let mut parts = Parts::default();
@@ -162,7 +162,7 @@ async fn read(
         {
             input.on_message();
         }
-        if !give(handle, line, &mut parts, (&answers, &room), progress, carrier).await {
+        if !submit(handle, line, &mut parts, (&answers, &space), state, carrier).await {
             break;
         }
     }
@@ -191,26 +191,30 @@ fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
 }
 
 /// Gives a command to the node, and queues its answer. Returns whether answers are still written.
-async fn give<'a>(
+async fn submit<'a>(
     handle: &Handle,
     (parsed, is_small): (Result<Parsed, BadLine>, bool),
     parts: &mut Parts<'a>,
-    (answers, room): (&Sender<QueuedAnswer>, &Receiver<()>),
-    progress: &'a Progress,
+    (answers, space): (&Sender<QueuedAnswer>, &Receiver<()>),
+    state: &'a ClientState,
     carrier: Carrier,
 ) -> bool {
     // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
-    while !is_small && answers.len() > carrier.answers() && room.recv().await.is_ok() {}
+    while !is_small && answers.len() > carrier.answers() {
+        if space.recv().await.is_err() {
+            break;
+        }
+    }
     if let Ok(Parsed { command: Command::Follow { is_joined, .. }, .. }) = &parsed {
-        progress.follows.fetch_add(1, Ordering::Relaxed);
-        progress.is_joined.store(*is_joined, Ordering::Relaxed);
+        state.follows.fetch_add(1, Ordering::Relaxed);
+        state.is_joined.store(*is_joined, Ordering::Relaxed);
     }
     let step = match parsed {
-        Ok(parsed) => parts.take(parsed, handle, answers, &progress.is_paused),
+        Ok(parsed) => parts.take(parsed, handle, answers, &state.is_paused),
         Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
     };
     let answer = match step {
-        Step::Give(Parsed { command, name, id, typed, warning }) => {
+        Step::Submit(Parsed { command, name, id, typed, warning }) => {
             let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
             // Only a node that ends takes no commands, and a closed channel stands for that.
             QueuedAnswer::Awaited {
@@ -234,7 +238,7 @@ async fn write(
     handle: &Handle,
     events: EventReader,
     (incoming, taken): (Receiver<QueuedAnswer>, Sender<()>),
-    progress: &Progress,
+    state: &ClientState,
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
@@ -245,7 +249,7 @@ async fn write(
     let mut held: Option<(Item, usize)> = None;
     loop {
         let event = async {
-            if features::HAS_LARGE && progress.is_paused() {
+            if features::HAS_LARGE && state.is_paused() {
                 handle.ended().await;
             }
             if held.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
@@ -264,22 +268,18 @@ async fn write(
             match next {
                 Next::Event(item) => {
                     let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
-                    held =
-                        Some((item, if is_followed { progress.follows.load(Ordering::Relaxed) } else { 0 }));
+                    held = Some((item, if is_followed { state.follows.load(Ordering::Relaxed) } else { 0 }));
                 }
                 Next::Answer(line) => push_line(&mut lines, &line),
             }
             if let Some((item, _)) = held.take_if(|(_, follows)| *follows <= answers.follows) {
-                push(&mut lines, &item, handle, progress.is_joined.load(Ordering::Relaxed));
+                push(&mut lines, &item, handle, state.is_joined.load(Ordering::Relaxed));
             }
             if lines.len() >= WRITE_TOGETHER {
                 break;
             }
-            let event = if held.is_some() || progress.is_paused() {
-                None
-            } else {
-                events.try_recv().map(Next::Event)
-            };
+            let event =
+                if held.is_some() || state.is_paused() { None } else { events.try_recv().map(Next::Event) };
             let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
             next = ready;
         }
@@ -374,7 +374,7 @@ fn push_line(lines: &mut String, line: &str) {
 fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
     let line = match item {
         Item::Event(event) => {
-            let joined = is_joined.then(|| json::joined(event)).flatten();
+            let joined = if is_joined { json::joined(event) } else { None };
             privacy::of_event(joined.unwrap_or_else(|| json::event_line(event)), event, handle)
         }
         Item::Missed(missed) => json::lagged(*missed),

@@ -1,4 +1,7 @@
-//! `--check`: whether this user can use the files and directories that a start needs. Nothing is created or changed.
+//! Implements the file checks of `--check`.
+//!
+//! It tests whether this user can use the files and directories that the node needs in order to start.
+//! Nothing is created or changed.
 
 use std::{
     fs, io,
@@ -28,13 +31,15 @@ use crate::{
     },
 };
 
+/// How messages refer to a directory for received files.
 const INBOX: &str = "the directory for received files";
 
-/// What is wrong with the paths that the node needs.
+/// The problems found so far that make the check fail. Warnings are printed at once instead.
 #[derive(Default)]
 struct Findings(Vec<String>);
 
-/// Reports all that is wrong. A place that no option names, and without which a node runs, is only a warning.
+/// Checks all paths, and reports every problem. A default path that the node can run without only causes a
+/// warning.
 pub(super) fn paths(config: &Config) -> Result<(), Fault> {
     let mut findings = Findings::default();
     findings.key(config);
@@ -46,18 +51,22 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
         findings.history(config);
     }
     if let Some(path) = &config.identity_out {
-        findings.note("--identity-out", path, replaceable(path, fs::FileType::is_file), true);
+        findings.record("--identity-out", path, check_replaceable(path, fs::FileType::is_file), true);
     }
     if let ControlSocket::At(path) | ControlSocket::Usual(path) = &config.control {
-        let usable = SocketAddr::from_pathname(path).and_then(|_| replaceable(path, fs::FileType::is_socket));
-        findings.note("--control", path, usable, matches!(config.control, ControlSocket::At(_)));
+        let usable =
+            SocketAddr::from_pathname(path).and_then(|_| check_replaceable(path, fs::FileType::is_socket));
+        findings.record("--control", path, usable, matches!(config.control, ControlSocket::At(_)));
     }
     for dir in config.file_rules.iter().filter_map(|rule| rule.dir.as_ref()).map(os_text::decode) {
         findings.on_optional_disk(INBOX, &dir, Findings::inbox);
     }
     let Some(why) = findings.0.pop() else { return Ok(()) };
-    findings.0.iter().for_each(|why| print_error(why));
-    // Not 2: the options are valid, and scripts drop those that are not, although a disk may be mounted later.
+    for earlier in &findings.0 {
+        print_error(earlier);
+    }
+    // Not exit code 2, which means invalid options: scripts drop those, but a disk may still be mounted
+    // later.
     Err(Fault::Ctl { code: 1, why })
 }
 
@@ -73,38 +82,44 @@ impl Findings {
         }
         let usable = match identity::load(path) {
             Ok(_) => return,
-            Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => directory(dir_of(path)),
+            Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => {
+                check_directory(dir_of(path))
+            }
             Err(IdentityError::Read(_, e)) => Err(e),
             Err(e) => return self.0.push(e.to_string()),
         };
-        self.note("the identity file", path, usable, is_needed);
+        self.record("the identity file", path, usable, is_needed);
     }
 
     fn state(&mut self, kept: &Kept, is_needed: bool) {
         let dir = dir_of(&kept.peers);
-        if !self.note("the state directory", dir, directory(dir), is_needed) {
+        if !self.record("the state directory", dir, check_directory(dir), is_needed) {
             return;
         }
         let names =
             ["contacts", "paired-rooms", "private-rooms.names", "remembered", "runs", "mqtt-sessions"];
         let later = names.map(|name| kept.named(name));
-        // They are written by replacing them. `history` may be the directory of `--history`.
+        // These files are replaced, not modified, so read access is enough. `history` is skipped, since it
+        // may be the directory of `--history`.
         for path in kept.all().into_iter().chain(&later).filter(|path| **path != kept.history) {
-            self.note("the state file", path, file(path, Access::READ_OK), is_needed);
+            self.record("the state file", path, check_file(path, Access::READ_OK), is_needed);
         }
-        for dir in [&kept.transfers, &kept.files].into_iter().filter(|_| features::TRANSFERS.is_built) {
-            self.note("the directory", dir, directory(dir), is_needed);
+        if features::TRANSFERS.is_built {
+            for dir in [&kept.transfers, &kept.files] {
+                self.record("the directory", dir, check_directory(dir), is_needed);
+            }
         }
     }
 
     fn history(&mut self, config: &Config) {
         let kept = config.kept.as_ref();
-        let conversation = kept.filter(|_| config.remembers).map(|kept| kept.named("conversation"));
+        let conversation = if config.remembers { kept.map(|kept| kept.named("conversation")) } else { None };
         let Some(dir) = config.history.as_ref().or(conversation.as_ref()) else { return };
         let may_be_typed = kept.is_some_and(|kept| kept.history == *dir);
         let has_journal = config.mqtt.is_some();
         let has_answered = self.on_optional_disk("--history", dir, move |findings, dir| {
-            // An earlier release has left its typed lines under this name, and a start moves them away.
+            // An earlier release stored the terminal's input history in a file of this name. The node moves
+            // that file away when it starts.
             if !may_be_typed || !dir.is_file() {
                 findings.history_files(dir, has_journal);
             }
@@ -126,26 +141,32 @@ impl Findings {
     }
 
     fn history_files(&mut self, dir: &Path, has_journal: bool) {
-        if !self.note("--history", dir, directory(dir), true) {
+        if !self.record("--history", dir, check_directory(dir), true) {
             return;
         }
         let journal = has_journal.then_some("mqtt-journal");
         for path in ["history.db", "history.db-wal"].into_iter().chain(journal).map(|name| dir.join(name)) {
-            self.note("the history's file", &path, file(&path, Access::READ_OK | Access::WRITE_OK), true);
+            self.record(
+                "the history's file",
+                &path,
+                check_file(&path, Access::READ_OK | Access::WRITE_OK),
+                true,
+            );
         }
         let bodies = dir.join("bodies");
-        self.note("the history's directory", &bodies, directory(&bodies), true);
+        self.record("the history's directory", &bodies, check_directory(&bodies), true);
     }
 
     fn inbox(&mut self, dir: &Path) {
-        let usable = directory(dir);
-        // Root may still make it before a file arrives, as Debian's service does.
+        let usable = check_directory(dir);
+        // Root may still create the directory before a file arrives, as Debian's service does.
         let may_come = !store::exists(dir) && usable.as_ref().is_err_and(is_denied);
-        self.note(INBOX, dir, usable, !may_come);
+        self.record(INBOX, dir, usable, !may_come);
     }
 
-    /// Examines a directory on a thread, since a service checks its options before it starts, and must start while that disk
-    /// hangs. Returns whether the disk has answered.
+    /// Runs `examine` on a thread with a time limit, and returns whether the disk responded.
+    ///
+    /// A service checks its options before it starts, and must be able to start while such a disk hangs.
     fn on_optional_disk(
         &mut self,
         what: &str,
@@ -168,19 +189,22 @@ impl Findings {
         has_answered
     }
 
-    /// Returns whether the path is usable.
-    fn note(&mut self, what: &str, path: &Path, usable: io::Result<()>, is_needed: bool) -> bool {
+    /// Records a failure if the path `is_needed`, and otherwise prints a warning. Returns whether it is
+    /// usable.
+    fn record(&mut self, what: &str, path: &Path, usable: io::Result<()>, is_needed: bool) -> bool {
         let Err(e) = usable else { return true };
-        let remedy = match is_denied(&e) {
-            true => Mount::of(path).and_then(Mount::advice).unwrap_or_else(|| {
+        let remedy = if is_denied(&e) {
+            Mount::of(path).and_then(Mount::advice).unwrap_or_else(|| {
                 format!("give user {} access, or name another path", rustix::process::getuid().as_raw())
-            }),
-            false => "correct that, or name another path".into(),
+            })
+        } else {
+            "correct that, or name another path".into()
         };
         let finding = format!("{what} '{}' cannot be used: {e}; {remedy}", path.display());
-        match is_needed {
-            true => self.0.push(finding),
-            false => print_error(&format!("{finding}. The node starts without it")),
+        if is_needed {
+            self.0.push(finding);
+        } else {
+            print_error(&format!("{finding}. The node starts without it"));
         }
         false
     }
@@ -190,8 +214,8 @@ fn is_denied(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied
 }
 
-/// Whether files can be made in a directory, after it has been made if it is missing.
-fn directory(dir: &Path) -> io::Result<()> {
+/// Checks that files can be created in a directory, or that a missing directory can be created.
+fn check_directory(dir: &Path) -> io::Result<()> {
     let is_missing =
         |path: &Path| fs::symlink_metadata(path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound);
     let nearest = dir.ancestors().find(|path| !is_missing(path)).unwrap_or(Path::new("."));
@@ -199,28 +223,29 @@ fn directory(dir: &Path) -> io::Result<()> {
         return Err(Errno::NOTDIR.into());
     }
     rustix::fs::access(nearest, Access::WRITE_OK | Access::EXEC_OK)?;
-    // There root has access, and still can make nothing.
+    // In these file systems root has write access, but still cannot create anything.
     if Mount::of(nearest).is_some_and(|mount| matches!(mount.kind.as_str(), "proc" | "sysfs" | "devpts")) {
         return Err(Errno::ROFS.into());
     }
     Ok(())
 }
 
-/// Whether a file is missing, or allows this access.
-fn file(path: &Path, access: Access) -> io::Result<()> {
+/// Checks that a path is missing, or is a regular file that allows `access`.
+fn check_file(path: &Path, access: Access) -> io::Result<()> {
     if store::exists(path) {
         rustix::fs::access(path, access)?;
     }
-    missing_or(path, fs::FileType::is_file)
+    check_kind(path, fs::FileType::is_file)
 }
 
-/// Whether a new file of a kind can take this name.
-fn replaceable(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
-    missing_or(path, is_of_kind)?;
-    directory(dir_of(path))
+/// Checks that a file of a given kind can be created at `path`, or can replace the one that is there.
+fn check_replaceable(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
+    check_kind(path, is_of_kind)?;
+    check_directory(dir_of(path))
 }
 
-fn missing_or(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
+/// Checks that a path is missing, or is a file of a given kind.
+fn check_kind(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(there) if !is_of_kind(&there.file_type()) => {
             Err(io::Error::other("another kind of file has that name"))

@@ -1,4 +1,6 @@
-//! What the supervisor of a node can rely on.
+//! Cooperation with a service manager such as systemd or Docker.
+//!
+//! The node exits within a fixed time after a signal, and sends systemd readiness and watchdog notifications.
 
 use std::{
     env,
@@ -15,7 +17,6 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::Fault;
 use crate::{
-    app::limits,
     base::{
         delay::Delay, error_stream::flush_errors, faults::FaultList, logs, on_thread,
         standard_streams::print_error,
@@ -23,17 +24,28 @@ use crate::{
     engine::api::{Command, Handle},
 };
 
-/// Ends the process if a node that was told to stop is held up, as by a disk. Dropping it calls that off.
+/// How long a node may take to exit after a signal. Even with the time for a last error message, this is
+/// within the 10 s that `docker stop` allows.
+const STOP: Duration = Duration::from_secs(9);
+
+/// Number of messages sent to systemd's watchdog per watchdog period. systemd asks for two, and a busy
+/// machine may delay one.
+const WATCHDOG_FEEDS: u64 = 3;
+
+/// Delay before retrying a message that systemd did not accept, as when its queue is full during a boot.
+const NOTIFY_RETRY: Duration = Duration::from_secs(5);
+
+/// Exits the process if a stopping node hangs, for example on a disk. Dropping it cancels the deadline.
 #[derive(Default)]
 pub(super) struct Deadline(Arc<()>);
 
 impl Deadline {
-    /// Begins the time of [`limits::STOP`].
+    /// Starts the countdown of [`STOP`].
     pub(super) fn begin(&self, faults: FaultList) {
         let pending = Arc::downgrade(&self.0);
         // Without a thread, the supervisor has to kill a node that hangs.
         let _ = on_thread::detach(move || {
-            thread::sleep(limits::STOP);
+            thread::sleep(STOP);
             if pending.strong_count() > 0 {
                 let why = faults.why_unsaved().unwrap_or_else(|| "a disk has not answered in time".into());
                 print_error(&Fault::Unsaved(why).to_string());
@@ -44,7 +56,8 @@ impl Deadline {
     }
 }
 
-/// Tells systemd that the node is ready, and feeds its watchdog for as long as the node's loop answers. See sd_notify(3).
+/// Notifies systemd that the node is ready, and feeds the watchdog while the node's event loop responds. See
+/// sd_notify(3).
 pub(super) async fn notify(node: Handle) {
     let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     let (socket, addr) = match open(name.into_vec()) {
@@ -52,9 +65,9 @@ pub(super) async fn notify(node: Handle) {
         Err(e) => return logs::warn!("cannot use $NOTIFY_SOCKET: {e}"),
     };
     let number = |name| env::var(name).ok()?.parse::<u64>().ok();
-    let pace = match number("WATCHDOG_USEC") {
+    let interval = match number("WATCHDOG_USEC") {
         Some(time @ 1..) if number("WATCHDOG_PID").is_none_or(|id| id == u64::from(process::id())) => {
-            Duration::from_micros(time / limits::WATCHDOG_FEEDS)
+            Duration::from_micros(time / WATCHDOG_FEEDS)
         }
         _ => Duration::MAX,
     };
@@ -64,12 +77,12 @@ pub(super) async fn notify(node: Handle) {
         if is_sent {
             message = "WATCHDOG=1";
         }
-        Delay::new(if is_sent { pace } else { pace.min(limits::NOTIFY_RETRY) }).await;
+        Delay::new(if is_sent { interval } else { interval.min(NOTIFY_RETRY) }).await;
     }
 }
 
 fn open(mut name: Vec<u8>) -> io::Result<(Socket, SockAddr)> {
-    // Such a name is in the abstract namespace.
+    // A leading `@` denotes a name in the abstract namespace.
     if let [first @ b'@', ..] = &mut name[..] {
         *first = 0;
     }

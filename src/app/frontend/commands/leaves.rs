@@ -1,4 +1,6 @@
-//! The rows for a hub's leaves in the table of commands, and the words for their answers.
+//! The rows of the commands that manage leaves, and the formatting of their answers.
+//!
+//! A leaf is a device that takes part in a room through one member, its hub, without being a member itself.
 
 use tinyjson::JsonValue;
 
@@ -27,13 +29,13 @@ pub(super) const APPROVE: Row = command("approve", approve)
     .takes(&[
         option("room", "name", "name of the room (default: the one in which it waits)").fills("room"),
         switch("force", "replace a leaf of the same name although it is online").fills("force"),
-        operand("peer", "name or peer ID of the board").fills("nick"),
+        operand("peer", "name or peer ID of the device").fills("nick"),
     ])
     .lists(change_of_leaves)
     .shell(
         Group::Rooms,
         "approve",
-        "Admit a board that waits at this hub. It replaces a leaf of the same name.",
+        "Admit a device that waits at this hub. It replaces a leaf of the same name.",
     );
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
@@ -42,7 +44,7 @@ pub(super) const ROLLOUT: Row = command("rollout", rollout)
         operand("value", "room and subject, as plant/all/config").fills("value"),
     ])
     .lists(holders)
-    .shell(Group::Scripts, "rollout", "List which leaves have a retained value. Ask their hub.");
+    .shell(Group::Scripts, "rollout", "List which leaves have a retained message. Ask their hub.");
 
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
@@ -60,14 +62,17 @@ fn approve(fields: &Fields) -> Result<Command, BadLine> {
 
 fn rollout(fields: &Fields) -> Result<Command, BadLine> {
     let value = fields.text("value")?;
-    let (room, subject) =
-        fields.optional("room")?.map(|room| (room, value)).or(value.split_once('/')).unwrap_or((value, ""));
+    let (room, subject) = match fields.optional("room")? {
+        Some(room) => (room, value),
+        None => value.split_once('/').unwrap_or((value, "")),
+    };
     Ok(Command::Roster(
         Some(json::value("room", room)?),
         if_private(RosterCommand::Rollout(json::value("subject", subject)?)),
     ))
 }
 
+/// Lists the leaves that have the retained message, and then the leaves that lack it.
 fn holders(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for (has_it, words) in [(true, "have it"), (false, "lack it")] {

@@ -1,5 +1,7 @@
-//! The commands that answer, edit and delete a chat line. A shell names the line in an operand. A chat names it by a first word
-//! that begins with `^`, or else means the latest line.
+//! The rows of the commands that reply to, edit and delete a chat message.
+//!
+//! In a shell, an operand selects the message. In a chat, a first word that begins with `^` selects it, and the
+//! default is the latest message.
 
 use super::{
     row::{Row, command, operand, option, variant_of},
@@ -33,21 +35,23 @@ const LINE: Spec = operand(
 const TEXT: Spec = operand("text", "the new text").fills("text").times(Times::Many);
 const TYPED: Spec = operand("[^word] text", "").fills("text").times(Times::Many);
 
-pub(super) const REPLY: Row = command("reply", |f| wish(f, named(f)?, Deed::Reply(f.text("text")?.into())))
-    .takes(&[IN_ROOM, LINE, TEXT])
-    .shell(Group::Messages, "reply", "Answer a message of a room.")
-    .lists(original)
-    .says("replied in {@room} to {@lines}|replied in {@room}")
-    .only_with(HISTORY);
+pub(super) const REPLY: Row =
+    command("reply", |f| revise_command(f, selected_message(f)?, Deed::Reply(f.text("text")?.into())))
+        .takes(&[IN_ROOM, LINE, TEXT])
+        .shell(Group::Messages, "reply", "Answer a message of a room.")
+        .lists(original)
+        .says("replied in {@room} to {@lines}|replied in {@room}")
+        .only_with(HISTORY);
 
-pub(super) const EDIT: Row = command("edit", |f| wish(f, named(f)?, Deed::Edit(f.text("text")?.into())))
-    .takes(&[IN_ROOM, LINE, TEXT])
-    .shell(Group::Messages, "edit", "Change the text of one of this node's messages.")
-    .lists(original)
-    .says("edited in {@room}; it was {@lines}|edited in {@room}")
-    .only_with(HISTORY);
+pub(super) const EDIT: Row =
+    command("edit", |f| revise_command(f, selected_message(f)?, Deed::Edit(f.text("text")?.into())))
+        .takes(&[IN_ROOM, LINE, TEXT])
+        .shell(Group::Messages, "edit", "Change the text of one of this node's messages.")
+        .lists(original)
+        .says("edited in {@room}; it was {@lines}|edited in {@room}")
+        .only_with(HISTORY);
 
-pub(super) const DELETE: Row = command("delete", |f| wish(f, named(f)?, Deed::Delete))
+pub(super) const DELETE: Row = command("delete", |f| revise_command(f, selected_message(f)?, Deed::Delete))
     .takes(&[IN_ROOM, LINE])
     .shell(
         Group::Messages,
@@ -71,7 +75,11 @@ pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, Deed::Edit))
     .only_with(HISTORY);
 
 pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
-    wish(f, if f.value.has("match") { named(f)? } else { LineName::Latest }, Deed::Delete)
+    revise_command(
+        f,
+        if f.value.has("match") { selected_message(f)? } else { LineName::Latest },
+        Deed::Delete,
+    )
 })
 .takes(&[operand("^word", "").fills("match").times(Times::Optional)])
 .chat("delete", "delete your last line [with WORD]")
@@ -79,20 +87,21 @@ pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
 .tells("deleted in {@room}: {@lines}|deleted")
 .only_with(HISTORY);
 
-/// The mode of `send`. To a program of 0.3, a field `replyTo` is its own, so only a message ID counts.
+/// Returns the mode of `send`. A program written for 0.3 may have its own field `replyTo`, so only a valid
+/// message ID counts.
 pub(super) fn send_mode(fields: &Fields) -> SendMode {
     let id = if features::HAS_EDITING { parse_id(fields.value.text("replyTo")) } else { None };
     let reply = id.map(|id| LineRef { id, time_ms: fields.whole("replyTimeMs").unwrap_or(0) });
     SendMode { reply, ..fields.mode() }
 }
 
-/// At a terminal, the text of the line that was chosen.
+/// Quotes the text of the selected message, but only at a terminal.
 fn original(view: &View<'_>) -> Vec<String> {
     let text = view.answer.text(if view.answer.text("state") == "dropped" { "text" } else { "original" });
-    Vec::from_iter((view.is_terminal && !text.is_empty()).then(|| format!("'{}'", one_line(text))))
+    if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }
 
-fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {
+fn revise_command(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {
     Ok(fields.mode().apply(Command::Revise(Box::new(LineWish {
         room: fields.room()?,
         name,
@@ -101,27 +110,31 @@ fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine>
     }))))
 }
 
-fn named(fields: &Fields) -> Result<LineName, BadLine> {
+/// Reads which message is meant from the field `messageId`, or else from `match`.
+fn selected_message(fields: &Fields) -> Result<LineName, BadLine> {
     let bad =
         |word, why| BadLine::new("bad_value", format!("'{}' names no message; give {why}", quote(word)));
-    match fields.optional("match")?.filter(|_| !fields.value.has("messageId")) {
-        Some(given) => match given.strip_prefix('^').unwrap_or(given).trim() {
-            "" => Err(bad(given, "a word of it, or its ID")),
-            word => Ok(LineName::of(word)),
-        },
-        None => {
+    match fields.optional("match")? {
+        Some(given) if !fields.value.has("messageId") => {
+            match given.strip_prefix('^').unwrap_or(given).trim() {
+                "" => Err(bad(given, "a word of it, or its ID")),
+                word => Ok(LineName::of(word)),
+            }
+        }
+        _ => {
             let word = fields.text("messageId")?;
             parse_id(word).map(LineName::Id).ok_or_else(|| bad(word, "the 64 digits of its messageId"))
         }
     }
 }
 
+/// Builds `/reply` or `/edit` from a text that may begin with `^WORD`.
 fn typed(fields: &Fields, deed: fn(String) -> Deed) -> Result<Command, BadLine> {
     let text = fields.text("text")?;
     let (first, rest) = first_word(text);
-    // `^^` and `^_^` are text.
+    // Emoticons such as `^^` and `^_^` are text.
     match first.strip_prefix('^').filter(|word| !word.is_empty() && !word.ends_with('^')) {
-        Some(word) => wish(fields, LineName::of(word), deed(rest.trim_start().into())),
-        None => wish(fields, LineName::Latest, deed(text.into())),
+        Some(word) => revise_command(fields, LineName::of(word), deed(rest.trim_start().into())),
+        None => revise_command(fields, LineName::Latest, deed(text.into())),
     }
 }

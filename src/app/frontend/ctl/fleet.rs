@@ -1,4 +1,8 @@
-//! `warren ctl --peer` and `--all`: the same commands for other nodes, through the one on this machine.
+//! Directs a command of `warren ctl` to the local node, to one remote node (`--peer`), or to a fleet
+//! (`--all`).
+//!
+//! A remote node is reached through a channel that the local node opens to its control service. The local
+//! node also supplies the list of the fleet's nodes.
 
 use std::{
     collections::VecDeque,
@@ -11,7 +15,7 @@ use tinyjson::JsonValue;
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine, limit_first_answer},
-    connect, contacts, is_nobody_there, limits, print_progress,
+    connect, contacts, is_node_absent, limits, print_progress,
     pubsub::patience,
 };
 use crate::{
@@ -30,36 +34,41 @@ use crate::{
         standard_streams::waiting,
         timeout::timeout,
     },
-    engine::{api::Command, settings::Service},
+    engine::{api::Command, settings::Service, tunnels::limits::FLEET_NODES},
 };
 
-/// Runs a node with the user's identity and contacts until the command ends, and returns the client's end of a control
-/// connection with it. With `true`, it stays off the network.
-pub(crate) type StartUsers = fn(bool) -> Result<UnixStream, String>;
+/// Number of nodes that `--all` queries at once. It is half of the tunnels for a fleet, since tunnels to
+/// absent nodes close a little later.
+const FLEET_AT_ONCE: usize = FLEET_NODES / 2;
 
-/// The nodes that a command is for.
+/// A function that starts a temporary node with the user's identity and contacts, and returns a control
+/// connection to it. If the argument is `true`, the node stays off the network.
+pub(crate) type StartUserNode = fn(bool) -> Result<UnixStream, String>;
+
+/// The node or nodes that a command addresses.
 #[derive(Clone)]
 pub(super) struct Addressee {
     control: Option<String>,
     peer: Option<String>,
     is_all: bool,
+    /// The value of `--timeout`.
     time: Option<Duration>,
-    start: StartUsers,
+    start: StartUserNode,
 }
 
-/// What a command needs of the node on this machine.
+/// The requirement that a command has of the local node. It decides whether a temporary node is enough.
 #[derive(Clone, Copy)]
 pub(super) enum Need<'a> {
-    /// That it runs, and stays.
+    /// A node that keeps running after the command.
     Running,
-    /// Only what it has stored.
+    /// Only the node's stored state.
     Files,
-    /// A connection to this peer. If that is a contact, any node of this user finds it.
+    /// A connection to this peer. If the peer is a contact, a temporary node can find it.
     Contact(&'a str),
 }
 
 impl Addressee {
-    pub(super) fn new(args: &Ctl, start: StartUsers) -> Result<Self, CtlError> {
+    pub(super) fn new(args: &Ctl, start: StartUserNode) -> Result<Self, CtlError> {
         if args.all && args.peer.is_some() {
             return Err(CtlError::Usage("--peer and --all cannot be used together; give one of them".into()));
         }
@@ -83,17 +92,18 @@ impl Addressee {
         features::FLEET.is_built && self.is_all
     }
 
-    /// Whether it is the node on this machine.
+    /// Whether `--peer` was not given.
     pub(super) fn is_local(&self) -> bool {
         self.peer.is_none()
     }
 
-    /// Connects with the one node that is meant.
+    /// Connects to the addressed node. Fails with `--all`, or if no local node is running.
     pub(super) fn connect(&self) -> Result<ControlClient, CtlError> {
         self.connect_for(Need::Running).map(|(client, _)| client)
     }
 
-    /// The same, with a node of this process if none runs and such a one will do. Also returns whether it is that.
+    /// Like [`Self::connect`], but starts a temporary node if none is running and that satisfies `need`. Also
+    /// returns whether the commands go to a temporary node.
     pub(super) fn connect_for(&self, need: Need<'_>) -> Result<(ControlClient, bool), CtlError> {
         if self.is_all() && self.peer.is_none() {
             return Err(CtlError::Usage("this command is for one node; use --peer instead of --all".into()));
@@ -105,13 +115,15 @@ impl Addressee {
             Need::Contact(name) => name.parse().ok().and_then(|name| contacts::stored(&name)).is_some(),
         };
         let (mut client, is_own) = match connect(self.control.clone()) {
-            Err(e) if is_nobody_there(&e, &self.control) && is_enough() => {
+            Err(e) if is_node_absent(&e, &self.control) && is_enough() => {
                 let stream = (self.start)(matches!(need, Need::Files)).map_err(CtlError::Start)?;
                 (ControlClient::new(stream), true)
             }
             client => (client?, false),
         };
-        if let Some(peer) = self.peer.as_ref().filter(|_| features::FLEET.is_built) {
+        if features::FLEET.is_built
+            && let Some(peer) = &self.peer
+        {
             client.open(peer.parse()?, Service::Control, self.time.unwrap_or(limits::TUNNEL_ANSWER))?;
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
@@ -130,7 +142,8 @@ impl Addressee {
         if matches!(command, Command::Quit) {
             return Err(CtlError::Usage("--all quit would leave no node to ask; use --peer".into()));
         }
-        // Any member of a room can pretend to obey, and other commands have arguments, such as an invitation.
+        // Only commands without arguments may fall back to the members of a room: any member can pretend to
+        // obey, and would then learn an argument such as an invitation.
         let or_members = matches!(
             command,
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
@@ -167,8 +180,8 @@ impl Addressee {
     }
 }
 
-/// Asks some nodes at a time, each on a thread, and prints what `show` makes of each node, its name and its answer. Fails with the
-/// names of those that gave none within `time`.
+/// Runs `ask` for each node, on a limited number of threads, and prints the answers in order. Fails with the
+/// names of the nodes that refused, or did not answer within `time`.
 pub(super) fn ask_each<T: Send + 'static>(
     nodes: &[JsonValue],
     time: Duration,
@@ -182,7 +195,7 @@ pub(super) fn ask_each<T: Send + 'static>(
     let mut asked = VecDeque::new();
     let mut failed = Vec::new();
     loop {
-        for node in unasked.by_ref().take(limits::FLEET_AT_ONCE - asked.len()) {
+        for node in unasked.by_ref().take(FLEET_AT_ONCE - asked.len()) {
             let ask = ask.clone();
             let peer = node.text("peerId").to_owned();
             asked.push_back((
@@ -198,7 +211,9 @@ pub(super) fn ask_each<T: Send + 'static>(
             .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
         let name = display::peer(node).trim_end().to_owned();
         print_progress(&show(node, &name, &answer))?;
-        failed.extend(answer.is_err().then_some(name));
+        if answer.is_err() {
+            failed.push(name);
+        }
     }
     match failed.len() {
         0 => Ok(()),
@@ -210,4 +225,5 @@ pub(super) fn ask_each<T: Send + 'static>(
     }
 }
 
+/// A function that formats a node's answer, given the node's entry in the fleet and its name.
 type Show<'a, T> = &'a dyn Fn(&JsonValue, &str, &Result<T, CtlError>) -> String;

@@ -1,4 +1,4 @@
-//! `warren page`.
+//! Implements `warren page`, which prints an HTML file with which a browser joins a room of this node.
 
 use libp2p::Multiaddr;
 
@@ -15,10 +15,11 @@ use crate::{
     net::scope,
 };
 
+/// The warning for a page whose addresses are not reachable from other networks.
 const LOCAL_ONLY: &str = "this file works only in this network: the node knows of no open port and no public relay, and a \
                           browser cannot use the mainline DHT; for a friend elsewhere, give the node --relay, or forward its UDP port";
 
-/// Prints the client for browsers, with the node's addresses and an invitation.
+/// Prints the browser client, configured with the node's addresses and an invitation.
 pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let room = args.room.as_deref().map(crate::base::model::Room::read).transpose()?;
     let page = PeerPage::load().map_err(CtlError::Failed)?;
@@ -39,20 +40,22 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let is_proven = ["reachable", "partly"].contains(&nat.text("verdict"));
     let peer = status.text("peerId");
     let listening = status.texts("listening");
-    if !addrs.iter().any(|addr| leads_in(addr, peer, &listening, is_proven)) {
+    if !addrs.iter().any(|addr| is_reachable_from_outside(addr, peer, &listening, is_proven)) {
         print_error(LOCAL_ONLY);
     }
     let role = args.private.then_some(Role::Member);
     let answer = invitation(&mut client, room, role, None, Default::default())?.value;
     print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())?;
     super::show_code_if_new(&mut client, role, &answer)?;
-    // The output is usually a file, perhaps on a stick that is pulled next.
+    // The output is usually a file, perhaps on a USB stick that is unplugged next.
     durable::sync(std::io::stdout()).map_err(CtlError::Stdio)
 }
 
-/// Whether an address for browsers shows a way to the node `peer` from another network. A UDP port that only STUN has seen
-/// is behind a NAT, and a home router lets nobody in over IPv6, so these count only if AutoNAT has proven them.
-fn leads_in(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool {
+/// Whether a browser in another network can reach the node `peer` through the address `text`.
+///
+/// A UDP port that only STUN has seen is behind a NAT, and home routers block incoming IPv6 connections. Such
+/// addresses count only if AutoNAT has confirmed that the node is reachable (`is_proven`).
+fn is_reachable_from_outside(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool {
     let Ok(addr) = text.parse::<Multiaddr>() else { return false };
     let is_own_or_mapped = text
         .split_once("/webtransport")
@@ -66,7 +69,7 @@ fn leads_in(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool
 mod tests {
     use libp2p::PeerId;
 
-    use super::leads_in;
+    use super::is_reachable_from_outside;
 
     #[test]
     fn only_some_addresses_serve_a_friend_elsewhere() {
@@ -83,7 +86,7 @@ mod tests {
         ] {
             let addr = format!("/{host}/udp/1/quic-v1/webtransport/p2p/{peer}");
             assert_eq!(
-                leads_in(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_proven),
+                is_reachable_from_outside(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_proven),
                 wanted,
                 "{addr}"
             );

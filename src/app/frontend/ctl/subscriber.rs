@@ -1,8 +1,12 @@
-//! `warren sub`: follows one room, and prints its messages one per line.
+//! Implements `warren sub`, which prints the messages of one room, one per line.
+//!
+//! The client enters the room with `visit`, and subscribes with `follow`, which can also replay earlier
+//! messages. A node of 0.2 lacks `follow`, so the client then filters the node's general events. The argument
+//! parsing is shared with `pubsub`.
 
 use std::{
     io,
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use rustix::stdio::stdout;
@@ -14,7 +18,6 @@ use super::{
     cursor_file::CursorFile,
     escape,
     large::{Backlog, Fetched},
-    limits,
     own_node::{self, OwnNode},
     pubsub::{self, Target},
 };
@@ -36,13 +39,20 @@ use crate::{
     engine::api::{Start, limits::HISTORY_SHOWN_MOST},
 };
 
+/// Number of bytes that a pipe accepts without blocking once poll(2) reports it writable (`PIPE_BUF`).
+const OUTPUT_PIECE_BYTES: usize = 4096;
+
+/// How long `warren sub` keeps trying to finish a partly written line after a signal. Service managers kill a
+/// process after 5 s or more.
+const OUTPUT_GRACE: Duration = Duration::from_secs(3);
+
 /// Prints the messages of a room.
 ///
 /// # Errors
-/// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
+/// Fails if fewer messages than requested arrive in time, the cursor file is unusable, or the node stops.
 pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
-    let meant = super::room_guard::Meant::new(args.no_public_rooms, &addrs);
+    let room_kind = super::room_guard::RoomKind::new(args.no_public_rooms, &addrs);
     let visit = pubsub::visit(&room, &mut addrs);
     if let Some(word) = words.first() {
         return Err(CtlError::Word(word.clone()));
@@ -69,7 +79,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
         (None, None) => (Start::Now, args.last),
     };
-    let (client, is_own) = super::room_guard::open(&room, meant, args.control, own, start_node)?;
+    let (client, is_own) = super::room_guard::open(&room, room_kind, args.control, own, start_node)?;
     let is_terminal = super::is_terminal();
     let mut subscriber = Subscriber {
         client,
@@ -89,7 +99,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
     };
     let result = subscriber.run(visit, start.with_late_if(args.late), has_last);
     match (is_own, result) {
-        // A signal ended the node, and it said goodbye.
+        // The temporary node was stopped by a signal, and has said goodbye to its peers.
         (true, Err(CtlError::Gone)) => Ok(()),
         (true, result) => {
             pubsub::end(subscriber.client);
@@ -102,39 +112,41 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
 struct Subscriber {
     client: ControlClient,
     backlog: Backlog,
-    /// For the first message.
+    /// The waiting indicator, shown until the first message arrives.
     waiting: Option<Waiting>,
     room: Room,
-    /// Data under these subjects; otherwise texts.
+    /// Selects data by its subject. Without a pattern, chat texts are printed.
     pattern: Option<Pattern>,
     file: Option<CursorFile>,
-    /// It ends after so many messages.
+    /// The number of messages after which to exit.
     count: Option<usize>,
     deadline: Option<Instant>,
+    /// Whether each message is preceded by its sender.
     has_names: bool,
     is_json: bool,
-    /// Messages have their times, and say whether the room is private.
+    /// Whether the output is a terminal. Headings then show the time, and whether the room is private.
     is_terminal: bool,
-    /// Only the bytes are printed, without line ends.
+    /// Whether only the payloads are printed, without newlines.
     is_raw: bool,
-    /// Each message is a line from which `warren pub --escape` gets it back.
+    /// Whether each message is escaped, so that `warren pub --escape` can restore it.
     is_escaped: bool,
     printed: usize,
 }
 
 impl Subscriber {
-    /// `has_last`: it begins with the retained values, however old.
+    /// Subscribes and prints messages. With `has_last`, it begins with the retained messages, however old.
     fn run(&mut self, visit: Object, start: Start, has_last: bool) -> Result<(), CtlError> {
         let is_plain = matches!(start, Start::Now) && self.file.is_none();
         self.client.warn_of(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
-        // A cursor moves on behind each line.
+        // Let the node join a batch into one event, unless the format needs an event per message. A cursor
+        // does, since it advances after each one.
         let is_joined = !self.is_json && !self.is_terminal && self.file.is_none();
         let follow = in_room("follow").flag("last", has_last).flag_if("joined", is_joined);
         let wants_late = matches!(start, Start::WithLate(_));
         commands.push(with_start(follow, &start));
-        // The last one, since a publisher on this node may be waiting for it.
+        // Send `listen` last, since a publisher on this node may be waiting for a listener.
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
         let is_following = match (self.client.answer_before(1), &mut self.file) {
@@ -146,37 +158,43 @@ impl Subscriber {
                 self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
                 true
             }
-            // The node is of 0.2: a package was upgraded, and its service still runs.
-            (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => match is_plain {
-                true => false,
-                false => {
+            // The node is version 0.2: the package was upgraded, but the old service is still running.
+            (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => {
+                if !is_plain {
                     return Err(CtlError::Failed(
                         "the node is too old for --since and --cursor; restart it".into(),
                     ));
                 }
-            },
+                false
+            }
             (answer, _) => answer.map(|_| true)?,
         };
-        // A follower gets the retained values as events. A node of 0.2 has few enough for one answer.
+        // With `follow`, retained messages arrive as events. A node of 0.2 has few enough for one answer.
         let mut last = JsonValue::Null;
-        if let (true, false, Some(pattern)) = (has_last, is_following, &self.pattern) {
+        if has_last
+            && !is_following
+            && let Some(pattern) = &self.pattern
+        {
             let history = Object::command("history").show("room", &self.room).show("subject", pattern);
             let history = history.number("limit", HISTORY_SHOWN_MOST).flag("retained", true);
             last = self.client.ask(&history)?.value;
         }
         let last = last.list("messages");
-        let mut goes_on = true;
+        let mut should_continue = true;
         for message in last {
-            goes_on = goes_on
+            should_continue = should_continue
                 && self.wants_more()
                 && self.print(message, &message.stringify().unwrap_or_default())?;
         }
-        // The deadline cuts none of the retained values off.
-        let mut is_owed = has_last && is_following;
-        while goes_on && self.wants_more() {
-            goes_on = match self.backlog.next(&mut self.client, self.deadline.filter(|_| !is_owed))? {
+        // The deadline does not apply until all retained messages have arrived.
+        let mut awaits_retained = has_last && is_following;
+        while should_continue && self.wants_more() {
+            let deadline = if awaits_retained { None } else { self.deadline };
+            should_continue = match self.backlog.next(&mut self.client, deadline)? {
                 Some(event) => {
-                    is_owed &= !matches!(event.value.text("event"), "retained_end" | "lagged");
+                    if matches!(event.value.text("event"), "retained_end" | "lagged") {
+                        awaits_retained = false;
+                    }
                     self.on_event(&event, is_following, last)?
                 }
                 None => false,
@@ -194,8 +212,8 @@ impl Subscriber {
         self.count.is_none_or(|count| self.printed < count)
     }
 
-    /// Handles an event from the node, and gives a selected message to [`Self::print`].
-    /// Returns whether to go on. `last`: the retained values that were printed at first.
+    /// Handles an event from the node, and passes a selected message to [`Self::print`]. Returns whether to
+    /// continue. `last` holds the retained messages that were printed at the start.
     fn on_event(
         &mut self,
         event: &ReceivedLine,
@@ -204,9 +222,10 @@ impl Subscriber {
     ) -> Result<bool, CtlError> {
         let ReceivedLine { line, value } = event;
         let position = value.text("position");
-        let is_ours = match is_following {
-            true => !position.is_empty() || value.has("unordered"),
-            false => value.text("room") == self.room.as_str() && !value.has("history"),
+        let is_ours = if is_following {
+            !position.is_empty() || value.has("unordered")
+        } else {
+            value.text("room") == self.room.as_str() && !value.has("history")
         };
         let is_selected = match &self.pattern {
             None => !value.has("subject"),
@@ -214,7 +233,7 @@ impl Subscriber {
         };
         let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
         let is_printed = || value.has("retain") && last.iter().any(is_same);
-        let goes_on = match value.text("event") {
+        let should_continue = match value.text("event") {
             "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
                 self.print(value, line)?
             }
@@ -223,20 +242,23 @@ impl Subscriber {
                 print_error(&display::gap(value));
                 true
             }
-            // What a follower misses this way are other events than those of its room.
+            // With `follow`, lagging only loses events other than the room's messages.
             "lagged" if !is_following => {
                 return Err(CtlError::Lagged(value.number("missed").unwrap_or_default() as usize));
             }
             "stopped" => return Err(CtlError::Gone),
             _ => true,
         };
-        if let Some(file) = self.file.as_mut().filter(|_| goes_on && !position.is_empty()) {
+        if should_continue
+            && !position.is_empty()
+            && let Some(file) = &mut self.file
+        {
             file.advance(position)?;
         }
-        Ok(goes_on)
+        Ok(should_continue)
     }
 
-    /// Returns whether the message was printed, or its loss. `line`: the same in JSON.
+    /// Prints a message, whose JSON text is `line`. Returns whether the message, or its loss, was printed.
     fn print(&mut self, message: &JsonValue, line: &str) -> Result<bool, CtlError> {
         if message.text("event") == "large" {
             return self.print_large(message, line);
@@ -264,7 +286,9 @@ impl Subscriber {
             } else {
                 escape::flatten(words, &mut bytes);
             }
-            bytes.extend((!self.is_raw).then_some(b'\n'));
+            if !self.is_raw {
+                bytes.push(b'\n');
+            }
             count += 1;
         }
         if self.is_terminal && !(self.is_raw || self.is_json || self.is_escaped) {
@@ -274,7 +298,7 @@ impl Subscriber {
         self.write_messages(&bytes, count)
     }
 
-    /// Prints a large value as the data that it is, or a gap in its place.
+    /// Fetches and prints a large payload like any other data, or reports a gap if it is unavailable.
     fn print_large(&mut self, event: &JsonValue, line: &str) -> Result<bool, CtlError> {
         let renamed = |name| Object::continued(line.replacen(r#""event":"large""#, name, 1));
         let why = match self.backlog.fetch(&mut self.client, event, self.deadline)? {
@@ -297,7 +321,7 @@ impl Subscriber {
         Ok(why.is_some())
     }
 
-    /// Returns whether all was written.
+    /// Writes and counts `count` messages. Returns whether all bytes were written.
     fn write_messages(&mut self, bytes: &[u8], count: usize) -> Result<bool, CtlError> {
         self.waiting = None;
         let is_printed = self.write(bytes)?;
@@ -305,16 +329,20 @@ impl Subscriber {
         Ok(is_printed)
     }
 
-    /// Returns whether all was written. A write that blocks would outlast a signal that is caught, so then it waits by itself.
+    /// Writes to standard output, and returns whether all bytes were written.
+    ///
+    /// With a cursor file, signals are caught and would not interrupt a blocking write. So the bytes are
+    /// written in pieces, each once the output has space for it.
     fn write(&self, bytes: &[u8]) -> Result<bool, CtlError> {
         if self.file.is_none() {
             return write(bytes).map(|()| true).map_err(CtlError::Stdio);
         }
         let mut is_begun = false;
         let mut give_up = None;
-        for piece in bytes.chunks(limits::OUTPUT_PIECE_BYTES) {
-            if !self.client.wait(Awaited::Output, stdout(), self.deadline.filter(|_| !is_begun))? {
-                let give_up = *give_up.get_or_insert(Instant::now() + limits::OUTPUT_GRACE);
+        for piece in bytes.chunks(OUTPUT_PIECE_BYTES) {
+            let deadline = if is_begun { None } else { self.deadline };
+            if !self.client.wait(Awaited::Output, stdout(), deadline)? {
+                let give_up = *give_up.get_or_insert(Instant::now() + OUTPUT_GRACE);
                 if !is_begun || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
                     return Ok(false);
                 }
@@ -326,6 +354,7 @@ impl Subscriber {
     }
 }
 
+/// Adds the fields for the starting point to a `follow` command.
 fn with_start(follow: Object, start: &Start) -> Object {
     match start {
         Start::Now => follow,
@@ -335,9 +364,9 @@ fn with_start(follow: Object, start: &Start) -> Object {
     }
 }
 
-/// So that no signal ends the process between a line and its position.
+/// Catches signals, so that the process is not killed between printing a message and recording its position.
 fn catch_signals() -> io::Result<Signals> {
-    // `nohup` has SIGHUP ignored, which is the lowest bit of the mask.
+    // Leave SIGHUP ignored under `nohup`. It is the lowest bit of the mask.
     let status = files::system_text("/proc/self/status");
     let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
     Signals::stop(ignored.unwrap_or(0) & 1 == 0)

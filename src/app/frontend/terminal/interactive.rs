@@ -29,7 +29,7 @@ use self::{
     terminal::Terminal,
     view::View,
 };
-use super::{Shown, Style};
+use super::{ScreenUpdate, Style};
 use crate::{
     app::frontend::{
         limits,
@@ -49,7 +49,7 @@ enum Input {
     Keys(Vec<u8>),
     /// The node has taken a typed line.
     Taken,
-    Shown(Shown),
+    ScreenUpdate(ScreenUpdate),
     Event(Item),
     Log(String),
     /// The node has ended.
@@ -77,10 +77,10 @@ impl<'a> Interactive<'a> {
         mut input: Lines,
         typed: Sender<String>,
         events: EventReader,
-        replies: Receiver<Shown>,
+        replies: Receiver<ScreenUpdate>,
     ) -> io::Result<()> {
-        // As another client, a typing mark does not wait behind a message.
         let mut typed = Some(typed);
+        // A clone counts as another client, so a typing notification does not wait behind a message.
         let handle = self.view.style.node.clone();
         // A complete line that the node has not taken yet: until then the keys after it wait, however much was pasted.
         let mut line = None;
@@ -99,7 +99,7 @@ impl<'a> Interactive<'a> {
                     (None, _) => future::pending().await,
                 }
             };
-            let reply = async { Ok(replies.recv().await.map_or(Input::End, Input::Shown)) };
+            let reply = async { Ok(replies.recv().await.map_or(Input::End, Input::ScreenUpdate)) };
             let log = async {
                 match logged.recv().await {
                     Ok(line) => Ok(Input::Log(line)),
@@ -117,13 +117,15 @@ impl<'a> Interactive<'a> {
                 }
                 Input::Taken => line = self.press(&mut typed).await?,
                 Input::Log(text) => self.draw(&text).await?,
-                Input::Shown(Shown::Keep(line)) => self.screen.history.append(&line),
-                Input::Shown(reply) => {
+                Input::ScreenUpdate(ScreenUpdate::Keep(line)) => self.screen.history.append(&line),
+                Input::ScreenUpdate(reply) => {
                     let text = self.view.on_reply(reply);
                     self.draw(&text).await?;
                 }
                 Input::Event(item) => {
-                    withdrawn(&item).inspect(|text| self.screen.forget(text));
+                    if let Some(text) = withdrawn(&item) {
+                        self.screen.forget(text);
+                    }
                     if let Some(text) = self.view.on_item(&item) {
                         self.draw(&text).await?;
                     }

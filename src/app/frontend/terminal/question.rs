@@ -2,7 +2,7 @@
 //! answer has its usual effect, and withdraws it.
 
 use super::{
-    Shown,
+    ScreenUpdate,
     parse::{ParsedLine, parse},
 };
 use crate::{
@@ -60,34 +60,37 @@ impl Question {
     }
 
     /// What to say at the start, or after an order that has succeeded.
-    pub(super) async fn raise(&mut self, occasion: Occasion, node: &Handle) -> Option<Shown> {
+    pub(super) async fn raise(&mut self, occasion: Occasion, node: &Handle) -> Option<ScreenUpdate> {
         if !(Self::IS_BUILT && self.has_user) {
             return None;
         }
         let MainlineChoice { choice, is_wanted, is_local } = node.mainline_choice().await.ok()?;
         let (why, invite) = match occasion {
-            Occasion::Invite(order) => (is_local.then_some(TO_INVITE)?, order.map(|order| *order)),
+            Occasion::Invite(order) if is_local => (TO_INVITE, order.map(|order| *order)),
             Occasion::Pair => (TO_PAIR, None),
-            Occasion::Join => (is_wanted.then_some(TO_JOIN)?, None),
+            Occasion::Join if is_wanted => (TO_JOIN, None),
+            Occasion::Invite(_) | Occasion::Join => return None,
         };
         if choice.is_some() {
             // The node itself warns those that join.
-            return invite.map(|_| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
+            return invite
+                .map(|_| ScreenUpdate::Text("* /mainline on, or --relay, lets other homes in".into()));
         }
         self.is_open = true;
         self.invite = invite;
-        Some(Shown::Text(format!("* {why}\n  {QUESTION}")))
+        Some(ScreenUpdate::Text(format!("* {why}\n  {QUESTION}")))
     }
 
     /// Adds what the terminal does not show yet.
-    pub(super) fn news(&mut self, shown: &mut Vec<Shown>) {
+    pub(super) fn push_updates(&mut self, shown: &mut Vec<ScreenUpdate>) {
         if std::mem::take(&mut self.is_withdrawn) && !self.is_open {
-            shown.push(Shown::Text(
+            shown.push(ScreenUpdate::Text(
                 "* the question about the DHT is dropped; /mainline on turns it on".into(),
             ));
         }
-        if std::mem::replace(&mut self.is_shown, self.is_open) != self.is_open {
-            shown.push(Shown::Asking(self.is_open));
+        if self.is_shown != self.is_open {
+            self.is_shown = self.is_open;
+            shown.push(ScreenUpdate::Asking(self.is_open));
         }
     }
 
@@ -99,7 +102,8 @@ impl Question {
         self.is_open = false;
         self.is_withdrawn = answer(line).is_none() && !line.starts_with("/mainline");
         let Some(is_on) = answer(line) else { return parsed };
-        self.repeated = self.invite.take().filter(|_| is_on);
+        let invite = self.invite.take();
+        self.repeated = if is_on { invite } else { None };
         parse(if is_on { "/mainline on" } else { "/mainline off" }, None, true)
     }
 }

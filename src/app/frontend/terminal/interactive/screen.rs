@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use super::{
     editor::{Edit, Editor},
-    history::{LineHistory, betrays},
+    history::{LineHistory, reveals},
     keys::{KeyDecoder, Keystroke},
     terminal::Terminal,
     words::Completions,
@@ -70,12 +70,15 @@ impl Screen {
 
     /// The lines that have sent a text cannot be recalled any more.
     pub(super) fn forget(&mut self, text: &str) {
-        self.editor.forget(&|line| betrays(line, text));
+        self.editor.forget(&|line| reveals(line, text));
     }
 
     /// The peer to which a direct message is being typed.
     pub(super) fn addressee(&self) -> Option<&str> {
-        let rest = self.editor.text().strip_prefix("/msg ").filter(|_| features::MAIL.is_built)?;
+        if !features::MAIL.is_built {
+            return None;
+        }
+        let rest = self.editor.text().strip_prefix("/msg ")?;
         Some(rest.split_once(' ')?.0)
     }
 

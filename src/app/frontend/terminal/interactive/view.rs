@@ -9,7 +9,7 @@ use crate::{
     app::frontend::{
         commands::outbox,
         json, local_time,
-        terminal::{Shown, Style, render, shown},
+        terminal::{ScreenUpdate, Style, render, shown},
         text,
     },
     base::{features, model::Room},
@@ -47,12 +47,12 @@ impl<'a> View<'a> {
     }
 
     /// What to show of a reply. With an empty text only the prompt may have changed.
-    pub(super) fn on_reply(&mut self, reply: Shown) -> String {
+    pub(super) fn on_reply(&mut self, reply: ScreenUpdate) -> String {
         match reply {
-            Shown::Text(text) => return text,
-            Shown::Room(room) => self.room = room,
-            Shown::Asking(is_asking) => self.is_asking = is_asking,
-            Shown::Keep(_) | Shown::Done(_) => {}
+            ScreenUpdate::Text(text) => return text,
+            ScreenUpdate::Room(room) => self.room = room,
+            ScreenUpdate::Asking(is_asking) => self.is_asking = is_asking,
+            ScreenUpdate::Keep(_) | ScreenUpdate::Done(_) => {}
         }
         String::new()
     }
@@ -71,23 +71,23 @@ impl<'a> View<'a> {
     /// What to show of an event. An empty text: only the prompt has changed.
     pub(super) fn on_event(&mut self, event: &Event) -> Option<String> {
         let text = match event {
-            _ if self.repeats_mark(event) => None,
+            _ if self.is_repeated_typing(event) => None,
             Event::Line(line) => Some(self.on_line(line, event)),
             Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
                 self.on_transfer(transfer);
-                Some(
-                    render(event, self.style)
-                        .filter(|_| transfer.state != TransferState::Running)
-                        .unwrap_or_default(),
-                )
+                if transfer.state == TransferState::Running {
+                    Some(String::new())
+                } else {
+                    Some(render(event, self.style).unwrap_or_default())
+                }
             }
             Event::Message(_) | Event::Said(_) | Event::Mail(_) => {
                 render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
             }
             // A member says its name a moment after it has come. One line for both is enough.
-            Event::MemberJoined { nick: None, .. } if self.style.is_calm => None,
+            Event::MemberJoined { nick: None, .. } if self.style.is_quiet => None,
             Event::MemberRenamed { room, peer, nick }
-                if self.style.is_calm && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
+                if self.style.is_quiet && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
             {
                 render(
                     &Event::MemberJoined { room: room.clone(), peer: *peer, nick: Some(nick.clone()) },
@@ -95,14 +95,14 @@ impl<'a> View<'a> {
                 )
             }
             Event::MemberLeft { peer, nick: None, .. }
-                if self.style.is_calm && self.words.nick_of(peer).is_none() =>
+                if self.style.is_quiet && self.words.nick_of(peer).is_none() =>
             {
                 None
             }
             _ => render(event, self.style),
         };
         self.learn(event);
-        text.map(|text| if self.rings(event) { text + BELL } else { text })
+        text.map(|text| if self.should_ring(event) { text + BELL } else { text })
     }
 
     /// The prompt has the bar of one running transfer, until that runs no more.
@@ -126,12 +126,12 @@ impl<'a> View<'a> {
             LineState::Delivered => was_shown,
             LineState::Dropped => true,
         };
-        let fields = is_shown.then(|| json::read(&json::event_line(event))).flatten();
+        let fields = if is_shown { json::read(&json::event_line(event)) } else { None };
         fields.map(|fields| format!("* {}", outbox::line(&fields))).unwrap_or_default()
     }
 
     /// Whether an event is meant for the user in person. Messages from before are another kind of event.
-    fn rings(&self, event: &Event) -> bool {
+    fn should_ring(&self, event: &Event) -> bool {
         match event {
             Event::Mail(event) => matches!(&**event, MailEvent::Direct(direct) if direct.state.is_received()),
             Event::Message(message) => {
@@ -143,10 +143,11 @@ impl<'a> View<'a> {
     }
 
     /// A line stays on a terminal, so one typing mark for each message is enough.
-    fn repeats_mark(&mut self, event: &Event) -> bool {
+    fn is_repeated_typing(&mut self, event: &Event) -> bool {
         let Event::Mail(event) = event else { return false };
         let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
-        std::mem::replace(&mut self.typist, typist) == typist && typist.is_some()
+        let previous = std::mem::replace(&mut self.typist, typist);
+        typist.is_some() && previous == typist
     }
 
     pub(super) fn prompt(&self) -> String {
@@ -167,7 +168,11 @@ impl<'a> View<'a> {
     /// Remembers what words can be completed to.
     fn learn(&mut self, event: &Event) {
         match event {
-            Event::Started(me) => me.rooms.iter().for_each(|room| self.words.learn_room(room)),
+            Event::Started(me) => {
+                for room in &me.rooms {
+                    self.words.learn_room(room);
+                }
+            }
             Event::RoomFounded(room) => self.words.learn_room(room),
             Event::MemberJoined { room, peer, nick } => {
                 self.words.learn_room(room);
