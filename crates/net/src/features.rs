@@ -11,7 +11,6 @@ pub(crate) const DNS: bool = cfg!(feature = "dns");
 pub(crate) const MAINLINE: bool = cfg!(feature = "mainline");
 pub(crate) const MEMBER_RELAYS: bool = cfg!(feature = "member-relays");
 pub(crate) const QUIC: bool = cfg!(feature = "quic");
-pub(crate) const RELAY_SERVER: bool = cfg!(feature = "relay-server");
 pub(crate) const STUN: bool = cfg!(feature = "stun");
 pub(crate) const WEB: bool = cfg!(feature = "web");
 pub(crate) const WEBTRANSPORT: bool = WEB && QUIC;

@@ -51,7 +51,7 @@ impl StunService {
 
     pub fn on_listeners_changed(&self) {}
 
-    pub(crate) fn reconfigure(&mut self, _: &Settings<'_>) {}
+    pub fn reconfigure(&mut self, _: &Settings<'_>) {}
 
     pub fn ask_peers<'a>(&mut self, _: impl Iterator<Item = &'a Multiaddr>) {}
 }

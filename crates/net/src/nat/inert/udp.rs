@@ -22,25 +22,25 @@ pub struct UdpPunch;
 pub enum Punched {}
 
 pub(crate) mod approach {
-    use super::{Action, Instant, Metrics, Multiaddr, PeerId};
+    use super::{Action, Instant, Multiaddr, PeerId, PunchCounter};
 
     #[derive(Default)]
-    pub(crate) struct Approaches(());
+    pub struct Approaches(());
 
     impl Approaches {
-        pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        pub fn next_timeout(&self) -> Option<Instant> {
             None
         }
 
-        pub(crate) fn on_connected(&mut self, _: PeerId, _: &Multiaddr, _: &mut impl PunchCounter) -> bool {
+        pub fn on_connected(&mut self, _: PeerId, _: &Multiaddr, _: &mut impl PunchCounter) -> bool {
             false
         }
 
-        pub(crate) fn on_disconnected(&mut self, _: &PeerId) {}
+        pub fn on_disconnected(&mut self, _: &PeerId) {}
     }
 
     impl crate::nat::Traversal {
-        pub(crate) fn poll_approaches(&mut self, _: Instant, _: &mut impl PunchCounter, _: &mut Vec<Action>) {
+        pub fn poll_approaches(&mut self, _: Instant, _: &mut impl PunchCounter, _: &mut Vec<Action>) {
         }
     }
 }

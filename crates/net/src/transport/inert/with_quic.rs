@@ -33,21 +33,21 @@ pub struct Route<'a> {
 }
 
 impl Carrier {
-    pub(crate) fn new(carriers: &Arc<Carriers>, _: libp2p::PeerId, _: u32) -> Self {
+    pub fn new(carriers: &Arc<Carriers>, _: libp2p::PeerId, _: u32) -> Self {
         match **carriers {}
     }
 
-    pub(crate) fn receive(&self, _: &Context<'_>) -> Option<Vec<u8>> {
+    pub fn receive(&self, _: &Context<'_>) -> Option<Vec<u8>> {
         match *self {}
     }
 
-    pub(crate) fn route(&mut self, _: u32, _: &Context<'_>) -> Option<Route<'_>> {
+    pub fn route(&mut self, _: u32, _: &Context<'_>) -> Option<Route<'_>> {
         Some(Route { is_full: true, never: self })
     }
 }
 
 impl Route<'_> {
-    pub(crate) fn send(&mut self, _: &[u8], _: &Context<'_>) -> bool {
+    pub fn send(&mut self, _: &[u8], _: &Context<'_>) -> bool {
         match *self.never {}
     }
 }
@@ -58,11 +58,11 @@ pub struct Chain;
 pub enum ServerConfig {}
 
 impl Chain {
-    pub(crate) fn read(_: &str) -> Option<Self> {
+    pub fn read(_: &str) -> Option<Self> {
         None
     }
 
-    pub(crate) fn with_key(self, _: &str) -> Option<Arc<ServerConfig>> {
+    pub fn with_key(self, _: &str) -> Option<Arc<ServerConfig>> {
         None
     }
 }
