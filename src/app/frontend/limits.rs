@@ -17,22 +17,10 @@ pub const PAGE_BYTES: u64 = 512 * 1024;
 
 const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
 
-/// Commands `read` of one client that wait at once, each with at most one line. Further commands wait behind them.
-pub(crate) const READS: usize = 8;
-
 const _: () = assert!(CURSOR_CHARS < LINE_BYTES && CURSOR_CHARS <= u16::MAX as usize);
 
 /// Messages from before that a terminal shows after joining a room.
 pub const HISTORY_JOINED: usize = 20;
-
-/// How often an attached terminal looks for its node while that is stopped. A restart then seems immediate.
-pub(crate) const ATTACH_RETRY: Duration = Duration::from_millis(250);
-
-/// Typed lines that are on their way to the node. A pasted mail with an invitation fits, and a socket holds twice as many.
-pub(crate) const ATTACH_LINES: usize = 128;
-
-/// How long a node may take to answer a terminal. One that starts opens its history first.
-pub(crate) const ATTACH_PATIENCE: Duration = Duration::from_secs(30);
 
 /// How long a code works, and the longest time that any pairing waits.
 pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
@@ -59,9 +47,6 @@ const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs() && UDP
 /// Bytes of one line of input: a command with the longest text, every byte escaped as `\u00xx`.
 pub const LINE_BYTES: usize = 6 * TEXT_BYTES + 4096;
 
-/// Bytes of an overlong line that are skipped between two pauses, if it comes from the node's own standard input: some milliseconds of work.
-pub(crate) const LINE_SKIP_BURST_BYTES: usize = 8 * 1024 * 1024;
-
 /// Nesting of arrays and objects in a JSON line: commands are flat, and the parser recurses.
 pub const JSON_DEPTH: usize = 16;
 
@@ -82,12 +67,6 @@ pub const COMMANDS: usize = 32;
 
 /// How long after its start a terminal says why no peer is there. Peers need a few seconds to find each other.
 pub const SOLITUDE: Duration = Duration::from_secs(15);
-
-/// Lines that a terminal delivers with shorter pauses were pasted together. Each typed line is sent so much later.
-pub(crate) const PASTE_PAUSE: Duration = Duration::from_millis(50);
-
-/// The longest time that a line waits for those pasted with it: a program at a terminal may write without a pause.
-pub(crate) const PASTE_TIME: Duration = Duration::from_secs(1);
 
 /// Lines that the line editor remembers.
 pub const EDITOR_LINES: usize = 500;
@@ -168,40 +147,15 @@ pub const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
 /// Seconds for which a session outlasts its connection, at most: a week. MQTT 3.1.1 has no end of its own.
 pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 
-/// How long a server that stops waits for its clients' acknowledgements, and for the room to take the next envelope.
-pub(crate) const MQTT_STOP: Duration = Duration::from_secs(1);
-
 /// A server that lacks its stored sessions uses a series from here on. When the sessions are back, even in a later run, they get
 /// the messages of such a series from the room.
 pub(crate) const MQTT_UNQUEUED_SERIES: u32 = 0xffff_0000;
-
-/// Time between two looks at whether a file of sessions has become readable. They touch no disk.
-pub(crate) const MQTT_UNREADABLE_LOOK: Duration = Duration::from_secs(1);
-
-/// The messages of stored sessions may take this part of `--keep-bytes`, which is 1 MB of a router's flash ...
-pub(crate) const MQTT_STORED_SHARE: usize = 4;
 
 /// ... but at least and at most so many bytes. Beyond it, the longest queue loses its latest messages.
 pub(crate) const MQTT_STORED_BYTES: [usize; 2] = [1024 * 1024, 16 * 1024 * 1024];
 
 /// Bytes of their file: the messages, all subscriptions, and a will and the unreleased identifiers of each session.
 pub(crate) const MQTT_STORED_FILE_BYTES: u64 = 48 * 1024 * 1024;
-
-/// Bytes up to which the journal of the sessions grows before it is written anew, unless the sessions fill half of it.
-pub(crate) const MQTT_JOURNAL_BYTES: usize = 1024 * 1024;
-
-/// How long a change of a session waits for others if no answer waits for it. A crash repeats the messages with QoS 1 that a
-/// client has acknowledged in this time.
-pub(crate) const MQTT_COMMIT: Duration = Duration::from_millis(250);
-
-/// The same if only the cursor has moved, which spares the next start some reading.
-pub(crate) const MQTT_COMMIT_CURSOR: Duration = Duration::from_secs(10);
-
-/// Changed subscriptions of a session that are noted for a commit: two full packets. With more, it has the whole session.
-pub(crate) const MQTT_CHANGED_FILTERS: usize = 1024;
-
-/// How long the log has to be silent after a crash before the envelopes of the journal count as missing in it.
-pub(crate) const MQTT_RECALL: Duration = Duration::from_secs(3);
 
 /// Envelopes with QoS 2 that are known if they come again: all that four brokers can have in flight when they crash.
 pub(crate) const MQTT_KNOWN_ENVELOPES: usize = 4 * MQTT_ENVELOPES;
@@ -212,15 +166,6 @@ pub(crate) const MQTT_UNSTORED: Duration = Duration::from_secs(30);
 
 /// The age at which a message of another home with QoS 0 that is not retained is dropped: long enough to replace a connection.
 pub(crate) const MQTT_STALE: Duration = Duration::from_secs(15);
-
-/// How often the figures under `$SYS` are published while a client has subscribed to them: mosquitto's `sys_interval`.
-pub(crate) const MQTT_FIGURES: Duration = Duration::from_secs(10);
-
-/// Other brokers of the room whose state is under `$SYS`.
-pub(crate) const MQTT_HOMES: usize = 64;
-
-/// Values under `$SYS` beyond which the state of a further bridge is dropped. Each has at most 400 bytes.
-pub(crate) const MQTT_SYSTEM_VALUES: usize = 256;
 
 /// How long a new connection may take to send its CONNECT.
 pub const MQTT_CONNECT: Duration = Duration::from_secs(10);
@@ -238,46 +183,14 @@ pub const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
 /// Bytes of the reference that takes the place of a large payload, at most.
 pub(crate) const MQTT_REFERENCE_BYTES: usize = 128;
 
-/// How long a large packet waits while those of other connections take the largest payload's bytes and [`MQTT_INPUT_BYTES`].
-/// Then it is refused.
-pub(crate) const MQTT_UPLOAD_WAIT: Duration = Duration::from_secs(10);
-
 /// How long a client may stall within a large packet, in either direction. It holds memory that others need.
 pub(crate) const MQTT_STALLED: Duration = Duration::from_secs(30);
-
-/// The pause before the body of a retained value is asked for again.
-pub(crate) const MQTT_REFETCH: Duration = Duration::from_secs(5);
-
-/// Topics of one connection that wait for a body while others go on ...
-pub(crate) const MQTT_FETCHES: usize = 64;
-
-/// ... and the messages of these topics that are overtaken. Each is looked at for each message that is sent.
-pub(crate) const MQTT_OVERTAKEN: usize = 1024;
-
-/// Bytes of unacknowledged messages up to which a client is sent more retained values. Publishers never wait for those.
-pub(crate) const MQTT_REPLAY_BYTES: usize = MQTT_CONGESTED_BYTES / 2;
-
-/// Retained values that are compared with a client's filters in one turn, without a match.
-pub(crate) const MQTT_REPLAY_PASSED: usize = 256;
-
-/// Bytes of a retained payload that stays in the broker even when memory is short. States and references are below it.
-pub(crate) const MQTT_SHED_BYTES: usize = 2 * MQTT_REFERENCE_BYTES;
-
-/// Larger ones that are fetched from the room at once: 256 KiB at most.
-pub(crate) const MQTT_RESTORED: usize = 16;
 
 /// Bytes of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
 pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
 
 /// Bytes of one read from a client, and of one write unless a packet goes beyond it.
 pub const MQTT_CHUNK_BYTES: usize = 16 * 1024;
-
-/// For how long a subscriber gets each message at once after one has waited a millisecond for others in vain. So a
-/// publisher that waits for its subscriber loses at most a twentieth of its rate.
-pub(crate) const MQTT_EAGER: Duration = Duration::from_millis(20);
-
-/// Bytes of TLS without plain text, which a client makes the server hold: a handshake, and a whole record behind it.
-pub(crate) const MQTT_TLS_BYTES: usize = 28 * 1024;
 
 /// Bytes of incomplete packets of all connections. Beyond it, the connection with the most is closed.
 pub const MQTT_INPUT_BYTES: usize = 1024 * 1024;
@@ -293,9 +206,6 @@ pub const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
 
 /// The same of all sessions. Beyond it, a session may still have its equal share.
 pub const MQTT_SUBSCRIPTION_BYTES_ALL: usize = 1024 * 1024;
-
-/// A session may have this part of the budget for retained values if that is more, and all sessions twice as much.
-pub(crate) const MQTT_SUBSCRIPTION_SHARE: usize = 8;
 
 /// Subscriptions of one session with a wildcard, and such filters in one packet. Each message is compared with each.
 pub const MQTT_WILDCARDS: usize = 256;
@@ -339,9 +249,6 @@ pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
 /// Bytes of retained messages that a connection may have added if it is to use the last sixteenth of their budget, or a
 /// 32nd of the budget if that is more.
 pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
-
-/// A node's clients may have this part of that budget even if other members have filled it. Those that have most make way then.
-pub(crate) const MQTT_RETAINED_OWN_SHARE: usize = 4;
 
 /// The least time between two warnings about clients. Those in between have the level info.
 pub const MQTT_REPORT: Duration = Duration::from_secs(10);

@@ -29,6 +29,9 @@ use crate::{
     net::transport::readiness::Polled,
 };
 
+/// Bytes of an overlong line that unthrottled input skips between two pauses: some milliseconds of work.
+const LINE_SKIP_BURST_BYTES: usize = 8 * 1024 * 1024;
+
 /// Lines of an input, such as standard input.
 pub struct Lines {
     file: File,
@@ -135,7 +138,7 @@ impl Lines {
             self.file.wait(PollFlags::IN).await?;
             let is_fast_skipping = self.splitter.is_skipping() && !self.is_throttled;
             let most = if is_fast_skipping { LINES_READ_BYTES } else { READ_BYTES };
-            let burst = if is_fast_skipping { limits::LINE_SKIP_BURST_BYTES } else { READ_BYTES };
+            let burst = if is_fast_skipping { LINE_SKIP_BURST_BYTES } else { READ_BYTES };
             let (read, is_blank) = self.splitter.read(self.file.fd(), most)?;
             // No answer slows a client down whose input contains no command. Yielding is not enough: the executor runs a
             // task that is always ready many times before the node runs again.

@@ -18,7 +18,6 @@ use crate::{
     app::frontend::{
         commands::Parsed,
         json::{self, Object},
-        limits,
         stdio::Line,
     },
     base::{base64, features},
@@ -26,6 +25,10 @@ use crate::{
         Answer, Body, Chore, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES,
     },
 };
+
+/// Maximum number of pending `read` and `search` commands of one client, each with at most one line. Further
+/// commands wait behind them.
+const READS: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Parts<'a> {
@@ -85,7 +88,7 @@ impl<'a> Parts<'a> {
 
     /// The next line of the client. Its reads go on meanwhile, and the end of its input waits for them.
     pub(super) async fn next_line(&mut self, input: &mut impl LineSource) -> io::Result<Option<Line>> {
-        self.answer_reads(Some(limits::READS - 1)).await;
+        self.answer_reads(Some(READS - 1)).await;
         let line = future::or(input.next(), self.answer_reads(None).map(|()| Ok(None))).await?;
         if line.is_none() {
             self.answer_reads(Some(0)).await;

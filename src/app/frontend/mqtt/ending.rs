@@ -3,10 +3,17 @@
 //! First the wills are published, the room gets all envelopes, and clients get their last messages and
 //! acknowledgements. Then the connections are closed, and the sessions are stored.
 
-use std::task::{Context, Poll};
+use std::{
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use super::{Server, SessionFile, packet::Reason};
-use crate::{app::frontend::limits, base::logs};
+use crate::base::logs;
+
+/// How long a stopping server waits for its clients' acknowledgements, and for the room to accept the next
+/// envelope.
+const MQTT_STOP: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Drives the shutdown once the node wants to stop. Returns `Ready` when the server has finished, and the
@@ -15,7 +22,7 @@ impl Server {
         let broker = &mut self.broker;
         // A router takes seconds to sign a few hundred wills, so each envelope that the room accepts extends
         // the deadline.
-        let next = (broker.now.after(limits::MQTT_STOP), broker.outbox.position.number);
+        let next = (broker.now.after(MQTT_STOP), broker.outbox.position.number);
         match broker.stop {
             None if !self.room.events.is_awaited() => return Poll::Pending,
             None => broker.begin_stop(next, self.stored.as_ref().is_some_and(SessionFile::is_on_disk)),

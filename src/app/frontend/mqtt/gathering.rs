@@ -4,8 +4,14 @@
 //! the signatures. So messages that follow a write within the same millisecond wait for the next millisecond.
 //! A lone message does not wait, nor does an answer or a backlog.
 
+use std::time::Duration;
+
 use super::Uptime;
 use crate::app::frontend::limits;
+
+/// How long a subscriber gets each message immediately after a message has waited a millisecond for others in
+/// vain. A publisher that waits for its subscriber thus loses at most a twentieth of its rate.
+const MQTT_EAGER: Duration = Duration::from_millis(20);
 
 /// Decides whether one connection's output is written now, or waits for more messages.
 #[derive(Default)]
@@ -40,7 +46,7 @@ impl Gathering {
             self.until = Uptime(now.0 + 1);
             // No other message came, so the publisher may be waiting for this subscriber.
             if self.held == bytes {
-                self.eager_until = now.after(limits::MQTT_EAGER);
+                self.eager_until = now.after(MQTT_EAGER);
             }
         }
         self.delayable_bytes = 0;
@@ -96,7 +102,7 @@ mod tests {
         let mut gathering = Gathering::default();
         assert!(writes(&mut gathering, 0, 7) && !writes(&mut gathering, 0, 7));
         assert!(gathering.may_write(100, Uptime(8)));
-        let end = Uptime(8).after(limits::MQTT_EAGER).0;
+        let end = Uptime(8).after(MQTT_EAGER).0;
         assert!((8..end).flat_map(|ms| [ms; 5]).all(|ms| writes(&mut gathering, 0, ms)));
     }
 }

@@ -27,6 +27,16 @@ use crate::{
     },
 };
 
+/// Size at which the journal is rewritten, unless the sessions themselves fill half of it.
+const MQTT_JOURNAL_BYTES: usize = 1024 * 1024;
+
+/// How long a change of a session waits for further changes if no acknowledgement depends on it. After a
+/// crash, QoS 1 messages that a client acknowledged within this time are sent again.
+const MQTT_COMMIT: Duration = Duration::from_millis(250);
+
+/// Delay of a commit if only the cursor has moved. Such a commit merely saves some reading at the next start.
+const MQTT_COMMIT_CURSOR: Duration = Duration::from_secs(10);
+
 /// The pauses between commits while writes fail.
 const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_UNSTORED };
 
@@ -100,9 +110,9 @@ impl Journal {
         } else if broker.commits.is_demanded() {
             Duration::ZERO
         } else if broker.has_changes() {
-            limits::MQTT_COMMIT
+            MQTT_COMMIT
         } else if room.has_advanced && broker.commits.has_sessions() {
-            limits::MQTT_COMMIT_CURSOR
+            MQTT_COMMIT_CURSOR
         } else {
             self.due = None;
             return;
@@ -144,7 +154,7 @@ impl Journal {
         let is_first = frames.bytes == 0;
         let bytes = frames.seal(broker.commit(&room.client.room, room.cursor.as_ref()?, is_first))?;
         if is_first {
-            self.max_bytes = limits::MQTT_JOURNAL_BYTES.max(2 * bytes.len());
+            self.max_bytes = MQTT_JOURNAL_BYTES.max(2 * bytes.len());
             self.file.write(bytes);
         } else {
             self.file.append(bytes);

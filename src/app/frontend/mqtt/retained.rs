@@ -18,6 +18,13 @@ use crate::{
     },
 };
 
+/// Maximum number of retained messages that are compared with a client's filters in one turn without a match.
+const MQTT_REPLAY_PASSED: usize = 256;
+
+/// This node's clients may use the budget for retained messages divided by this, even if other members have
+/// filled it. The members that use most then lose messages.
+const MQTT_RETAINED_OWN_SHARE: usize = 4;
+
 #[derive(Default)]
 pub(super) struct Retained {
     /// Sorted by topic. An entry without a payload is a deletion, which keeps earlier messages out.
@@ -157,7 +164,7 @@ impl Retained {
         let replaced = if known.is_some_and(|entry| entry.kind == Kind::Own) { before } else { 0 };
         let fits = after <= before
             || own + foreign + after - before + spared <= self.budget
-            || own + after - replaced <= self.budget / limits::MQTT_RETAINED_OWN_SHARE;
+            || own + after - replaced <= self.budget / MQTT_RETAINED_OWN_SHARE;
         if fits {
             *added = total;
         }
@@ -327,7 +334,7 @@ impl Replays {
         permissions: &Permissions,
         work: &mut usize,
     ) -> Option<Arc<Publication>> {
-        for _ in 0..limits::MQTT_REPLAY_PASSED {
+        for _ in 0..MQTT_REPLAY_PASSED {
             let (subscription, serial) = self.waiting.front()?;
             *work += limits::MQTT_ITEM_BYTES;
             let filter = subscription.filter.as_str();

@@ -8,6 +8,7 @@ use std::{
     pin::pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::{TryFutureExt, future::BoxFuture};
@@ -30,6 +31,10 @@ use crate::{
     embed::{Reply, RoomClient},
     engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, Start, log_page::LogPage},
 };
+
+/// After a crash, how long the room's log must be silent before the journal's envelopes count as missing from
+/// it.
+const MQTT_RECALL: Duration = Duration::from_secs(3);
 
 pub(super) struct RoomLink {
     pub(super) client: RoomClient,
@@ -143,7 +148,7 @@ impl RoomLink {
         match event {
             Event::Envelope(envelope) => {
                 if envelope.is_earlier {
-                    self.recall = broker.now.after(limits::MQTT_RECALL);
+                    self.recall = broker.now.after(MQTT_RECALL);
                 }
                 // Version 0.2 does not number its lines, so its order is not promised.
                 let is_late = |step: &Step| step.is_late && step.position.next.run != 0;
@@ -315,7 +320,7 @@ impl RoomLink {
                 self.cursor = Some(cursor.clone());
                 self.step = NextCommand::LoadRetained;
                 broker.on_following(cursor.marks.first().copied().unwrap_or_default());
-                self.recall = broker.now.after(limits::MQTT_RECALL);
+                self.recall = broker.now.after(MQTT_RECALL);
                 // The room may have counted as closed until it could be joined.
                 broker.check_room_again();
                 broker.retained.is_unpadded = self.client.is_public();

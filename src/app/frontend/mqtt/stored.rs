@@ -17,6 +17,7 @@ use std::{
     path::{Path, PathBuf},
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use async_channel::Receiver;
@@ -35,6 +36,13 @@ use crate::{
     },
     engine::{node, rooms::private::sealed, settings::Config},
 };
+
+/// Interval between checks of whether a session file has become readable. A check does not touch the disk.
+const MQTT_UNREADABLE_LOOK: Duration = Duration::from_secs(1);
+
+/// The messages of stored sessions may use `--keep-bytes` divided by this, within
+/// [`limits::MQTT_STORED_BYTES`]. That is 1 MB of a router's flash.
+const MQTT_STORED_SHARE: usize = 4;
 
 /// Identifies the session file and the version of its format.
 const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
@@ -97,7 +105,7 @@ impl SessionFile {
             .as_ref()
             .map(|kept| kept.named(name))
             .or_else(|| Some(config.history.as_ref()?.join(name)));
-        let budget = (config.keep.bytes / limits::MQTT_STORED_SHARE)
+        let budget = (config.keep.bytes / MQTT_STORED_SHARE)
             .clamp(limits::MQTT_STORED_BYTES[0], limits::MQTT_STORED_BYTES[1]);
         SessionFile {
             path,
@@ -172,7 +180,7 @@ impl SessionFile {
                 let files = on_thread::run(read.clone()).await.unwrap_or_else(|_| read.clone()());
                 let Some(file) = files.unreadable(syncs) else { return files };
                 while file.take_returned().is_none() {
-                    async_io::Timer::after(limits::MQTT_UNREADABLE_LOOK).await;
+                    async_io::Timer::after(MQTT_UNREADABLE_LOOK).await;
                 }
             }
         }));

@@ -1,6 +1,9 @@
 //! What a user types or pastes, or a program writes into a pipe, as parsed lines.
 
-use std::{io, time::Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use async_channel::Receiver;
 
@@ -18,6 +21,12 @@ use crate::{
     },
     engine::api::Command,
 };
+
+/// Lines that arrive less than this far apart count as one paste. Each typed line is delayed by this much.
+const PASTE_PAUSE: Duration = Duration::from_millis(50);
+
+/// Maximum time spent collecting one paste. A program at a terminal may write without ever pausing.
+const PASTE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) enum Source {
     /// A paste of several lines is one text here, if the terminal marks pastes.
@@ -120,8 +129,8 @@ impl Input {
         let is_direct = text.starts_with("/msg ");
         let may_go_on = self.is_typed && (is_direct || !text.starts_with('/') || text.contains("warren:"));
         let began = Instant::now();
-        while may_go_on && text.len() < TEXT_BYTES && began.elapsed() < limits::PASTE_TIME {
-            match timeout(limits::PASTE_PAUSE, self.line()).await.transpose()? {
+        while may_go_on && text.len() < TEXT_BYTES && began.elapsed() < PASTE_TIME {
+            match timeout(PASTE_PAUSE, self.line()).await.transpose()? {
                 Some(Some(Line::Text(line))) if !line.starts_with('/') => {
                     text.push('\n');
                     text += &line;

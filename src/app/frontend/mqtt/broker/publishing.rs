@@ -22,6 +22,10 @@ use crate::{
     engine::rooms::series::Value,
 };
 
+/// How long a large packet waits for memory before it is refused. The large packets of all connections share
+/// the size of the largest payload plus [`limits::MQTT_INPUT_BYTES`].
+const MQTT_UPLOAD_WAIT: Duration = Duration::from_secs(10);
+
 // Reason codes of a receipt (3.4.2.1). None of them means that a packet is too large.
 const SUCCESS: u8 = 0;
 const NOT_STORED: u8 = Reason::NotStored as u8;
@@ -103,7 +107,7 @@ impl Broker {
             let mut payload = Vec::new();
             let max = if self.allowance.is_tight { size } else { largest + limits::MQTT_INPUT_BYTES };
             if self.uploads.bytes + size > max {
-                let deadline = *from.waits_until.get_or_insert(self.now.after(limits::MQTT_UPLOAD_WAIT));
+                let deadline = *from.waits_until.get_or_insert(self.now.after(MQTT_UPLOAD_WAIT));
                 from.is_paused = self.now < deadline;
             } else if payload.try_reserve_exact(size).is_ok() {
                 payload.extend_from_slice(body.0);

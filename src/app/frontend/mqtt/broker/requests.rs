@@ -21,6 +21,10 @@ use crate::{
     engine::rooms::series::{BATCH, Value},
 };
 
+/// A session's subscriptions may use the budget for retained messages divided by this, if that is more than
+/// their fixed limit. All sessions together may use twice as much.
+const MQTT_SUBSCRIPTION_SHARE: usize = 8;
+
 // Reason codes that do not end a connection (2.4).
 const NO_SUBSCRIPTION: u8 = 0x11;
 const FAILURE: u8 = 0x80;
@@ -167,7 +171,7 @@ impl Broker {
     /// Adds a subscription, and schedules the retained messages that match it. Returns the granted QoS.
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
-        let share = self.retained.budget / limits::MQTT_SUBSCRIPTION_SHARE;
+        let share = self.retained.budget / MQTT_SUBSCRIPTION_SHARE;
         let max = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
             limits::MQTT_SUBSCRIPTION_BYTES.max(share)
         } else {

@@ -9,18 +9,26 @@ use libp2p::PeerId;
 
 use super::Broker;
 use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            Uptime, packet,
-            publication::Publication,
-            session::{DeliveryOptions, Source},
-            subscriptions::{CONNECTIONS, SYSTEM, Subscription},
-        },
+    app::frontend::mqtt::{
+        Uptime, packet,
+        publication::Publication,
+        session::{DeliveryOptions, Source},
+        subscriptions::{CONNECTIONS, SYSTEM, Subscription},
     },
     base::model::{Nick, leaf::LinkState},
     engine::rooms::series::Value,
 };
+
+/// Interval at which the statistics under `$SYS` are published while a client subscribes to them. It is
+/// mosquitto's `sys_interval`.
+const MQTT_FIGURES: Duration = Duration::from_secs(10);
+
+/// Maximum number of other brokers of the room whose state is published under `$SYS`.
+const MQTT_HOMES: usize = 64;
+
+/// Number of values under `$SYS` beyond which the state of a further bridge is dropped. Each has at most 400
+/// bytes.
+const MQTT_SYSTEM_VALUES: usize = 256;
 
 /// The names of the statistics under `$SYS/broker/`: first those of `Counts` in their order, and then those
 /// that [`Broker::update_statistics`] computes.
@@ -56,7 +64,7 @@ impl SystemTopics {
         !topic.starts_with(SYSTEM)
             || name.is_some_and(|name| !name.contains('/') && find_link(&self.links, name).is_none())
                 && !self.is_broker_topic(topic)
-                && (self.values.len() < limits::MQTT_SYSTEM_VALUES
+                && (self.values.len() < MQTT_SYSTEM_VALUES
                     || self.values.iter().any(|value| value.topic == topic))
     }
 
@@ -111,7 +119,7 @@ impl Broker {
                 self.set_system(&former, b"", 1);
             }
         }
-        if self.system.brokers.len() < limits::MQTT_HOMES && packet::is_topic(&topic) {
+        if self.system.brokers.len() < MQTT_HOMES && packet::is_topic(&topic) {
             self.system.brokers.push((peer, topic));
             self.on_presence(&peer, is_online);
         }
@@ -153,7 +161,7 @@ impl Broker {
 
     /// Publishes the statistics that have changed.
     pub(super) fn update_statistics(&mut self) {
-        self.system.due = self.now.after(limits::MQTT_FIGURES);
+        self.system.due = self.now.after(MQTT_FIGURES);
         let mut connected = 0;
         let mut away = 0;
         let mut subscriptions = 0;

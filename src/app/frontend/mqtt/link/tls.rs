@@ -13,6 +13,10 @@ use rustls::{ServerConfig, ServerConnection};
 
 use crate::{app::frontend::limits, net::transport::Unsecured};
 
+/// Maximum bytes of TLS without plaintext that a client can make the server hold: a handshake, and a whole
+/// record after it.
+const MQTT_TLS_BYTES: usize = 28 * 1024;
+
 struct Tls {
     io: Unsecured,
     session: ServerConnection,
@@ -54,9 +58,7 @@ impl AsyncRead for Tls {
             let _ = this.poll_send(cx);
             let why = match opened {
                 Err(e) => format!("TLS 1.3 is required here, and fails: {e}"),
-                Ok(_) if this.pending_bytes > limits::MQTT_TLS_BYTES => {
-                    "it sends too much TLS without data".into()
-                }
+                Ok(_) if this.pending_bytes > MQTT_TLS_BYTES => "it sends too much TLS without data".into(),
                 Ok(_) => continue,
             };
             return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidData, why)));

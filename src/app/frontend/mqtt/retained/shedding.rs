@@ -11,6 +11,13 @@ use crate::{
     base::hash::sha256,
 };
 
+/// Retained payloads up to this size stay in the broker even when memory is short. Device states and
+/// references to large payloads are smaller.
+const MQTT_SHED_BYTES: usize = 2 * limits::MQTT_REFERENCE_BYTES;
+
+/// Maximum number of shed payloads that are fetched from the room at once: 256 KiB at most.
+const MQTT_RESTORED: usize = 16;
+
 /// The state of a retained message whose payload is replaced by its hash.
 #[derive(Clone, Copy)]
 pub(super) struct Shed {
@@ -47,7 +54,7 @@ impl Retained {
     pub(in crate::app::frontend::mqtt) fn shed(&mut self) {
         for entry in &mut self.entries {
             let payload = &entry.message.payload;
-            if payload.len() > limits::MQTT_SHED_BYTES
+            if payload.len() > MQTT_SHED_BYTES
                 && matches!(entry.version, Version::Stored(..))
                 && Arc::strong_count(&entry.message) == 1
             {
@@ -76,7 +83,7 @@ impl Retained {
     pub(in crate::app::frontend::mqtt) fn wanted(&self, topic: &str) -> Option<Vec<Arc<Publication>>> {
         let first = self.find(topic).ok().filter(|at| self.entries[*at].is_fetchable())?;
         let shed = self.entries[first..].iter().filter(|entry| entry.is_fetchable());
-        Some(shed.take(limits::MQTT_RESTORED).map(|entry| entry.message.clone()).collect())
+        Some(shed.take(MQTT_RESTORED).map(|entry| entry.message.clone()).collect())
     }
 
     /// Puts back the payload that the room has returned for a [wanted](Self::wanted) message. Returns the

@@ -17,15 +17,16 @@ use super::{
     Deferred, Delivery, DeliveryOptions, Queue, Session, put,
     record::{put_queued, put_value},
 };
-use crate::app::frontend::{
-    limits,
-    mqtt::{
-        Uptime,
-        packet::{Reader, Reason},
-        publication::Publication,
-        subscriptions::Subscription,
-    },
+use crate::app::frontend::mqtt::{
+    Uptime,
+    packet::{Reader, Reason},
+    publication::Publication,
+    subscriptions::Subscription,
 };
+
+/// Maximum number of changed subscriptions that are tracked for a commit: two full packets. With more, the
+/// commit contains the whole session.
+const MQTT_CHANGED_FILTERS: usize = 1024;
 
 /// How a session differs from what the journal has.
 #[derive(Default)]
@@ -46,7 +47,7 @@ impl JournalState {
     /// Notes that the subscription for a filter has changed. After too many changes, the whole session is
     /// written instead.
     pub(in crate::app::frontend::mqtt) fn on_filter(&mut self, filter: &str) {
-        self.is_known &= self.filters.len() < limits::MQTT_CHANGED_FILTERS;
+        self.is_known &= self.filters.len() < MQTT_CHANGED_FILTERS;
         if self.is_known {
             self.filters.push(filter.into());
         }

@@ -22,6 +22,20 @@ use crate::{
     engine::api::{Body, Refusal},
 };
 
+/// Delay before the body of a retained message is requested again.
+const MQTT_REFETCH: Duration = Duration::from_secs(5);
+
+/// Maximum number of topics of one connection that wait for a body while other topics proceed.
+const MQTT_FETCHES: usize = 64;
+
+/// Maximum number of queued messages that may be overtaken while their topics wait for a body. Each is
+/// examined for every message that is sent.
+const MQTT_OVERTAKEN: usize = 1024;
+
+/// A client is sent more retained messages only up to this many unacknowledged bytes, so that publishers
+/// never wait for retained messages.
+const MQTT_REPLAY_BYTES: usize = limits::MQTT_CONGESTED_BYTES / 2;
+
 /// The parts of the broker that a queue needs for sending.
 pub(in crate::app::frontend::mqtt) struct SendContext<'a> {
     pub(in crate::app::frontend::mqtt) retained: &'a Retained,
@@ -53,14 +67,12 @@ impl Queue {
     ) -> Option<(usize, Payload)> {
         let is_full = self.in_flight.len() >= to.max_in_flight;
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
-        for at in 0..limits::MQTT_OVERTAKEN {
+        for at in 0..MQTT_OVERTAKEN {
             if !self.replays.is_empty()
                 && !self.deferred.holds_replays()
                 && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.options.is_ahead)
             {
-                if is_full
-                    || self.in_flight.iter().map(Delivery::size).sum::<usize>() > limits::MQTT_REPLAY_BYTES
-                {
+                if is_full || self.in_flight.iter().map(Delivery::size).sum::<usize>() > MQTT_REPLAY_BYTES {
                     return None;
                 }
                 match self.replays.next(context.retained, &self.permissions, context.work) {
@@ -81,14 +93,14 @@ impl Queue {
             }
             if is_full && next.options.qos > 0 {
                 // The node cannot drop a body while it is held here, and the client may never accept it.
-                for delivery in self.waiting.iter_mut().take(limits::MQTT_OVERTAKEN) {
+                for delivery in self.waiting.iter_mut().take(MQTT_OVERTAKEN) {
                     delivery.release_body(context.bodies);
                 }
                 return None;
             }
-            match next.poll_payload(to, context, blocked.len() < limits::MQTT_FETCHES / 2) {
+            match next.poll_payload(to, context, blocked.len() < MQTT_FETCHES / 2) {
                 Poll::Ready(payload) => return Some((at, payload)),
-                Poll::Pending if blocked.len() < limits::MQTT_FETCHES => blocked.push(next.message.clone()),
+                Poll::Pending if blocked.len() < MQTT_FETCHES => blocked.push(next.message.clone()),
                 Poll::Pending => return None,
             }
         }
@@ -127,7 +139,7 @@ impl Delivery {
                 Err(Refusal::TooLarge { .. }) => return Poll::Ready(Err(Loss::TooLarge)),
                 Err(Refusal::NoBody(_)) => {
                     options.is_overdue = true;
-                    pause = limits::MQTT_REFETCH;
+                    pause = MQTT_REFETCH;
                 }
                 Err(_) => break,
             }

@@ -1,7 +1,9 @@
 //! A terminal that has attached to a running node. It edits lines and shows texts; `host` does the rest inside the node, and
 //! describes what the two exchange. While the node is stopped, typed lines wait here.
 
-use std::{collections::VecDeque, env, io, net::Shutdown, os::unix::net::UnixStream, path::PathBuf};
+use std::{
+    collections::VecDeque, env, io, net::Shutdown, os::unix::net::UnixStream, path::PathBuf, time::Duration,
+};
 
 use libp2p::PeerId;
 use smol::future;
@@ -24,6 +26,16 @@ use crate::{
     base::{delay::Delay, files::os_text, model::limits::TEXT_BYTES, signals::Signals, timeout::timeout},
     engine::api::{Command, Refusal},
 };
+
+/// Interval between attempts to reconnect to a stopped node. It is short, so that a restart seems immediate.
+const ATTACH_RETRY: Duration = Duration::from_millis(250);
+
+/// Maximum number of typed lines in flight to the node. A pasted email with an invitation fits, and a socket
+/// holds twice as many.
+const ATTACH_LINES: usize = 128;
+
+/// How long to wait for an answer of the node. A node that is starting opens its history first.
+const ATTACH_PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Attached {
     /// Where the node may listen, and its peer ID.
@@ -187,7 +199,7 @@ impl Attached {
             hello().text("room", self.state.text("room")).flag_if("private", self.state.has("private"));
         let back = Box::pin(async move {
             loop {
-                Delay::new(limits::ATTACH_RETRY).await;
+                Delay::new(ATTACH_RETRY).await;
                 if let Some(link) = Link::open(&sockets, peer, &hello).await? {
                     return Ok(link);
                 }
@@ -211,7 +223,7 @@ impl Attached {
         let Connection::Linked(link) = &mut self.node else { return };
         while let Some(line) = self.lines.get(link.sent) {
             let bytes: usize = self.lines.range(..link.sent).map(String::len).sum();
-            if link.sent >= limits::ATTACH_LINES
+            if link.sent >= ATTACH_LINES
                 || bytes >= TEXT_BYTES
                 || !link.send(Object::new().text("line", line)).await
             {
@@ -262,7 +274,7 @@ impl Link {
                 }
             }
         };
-        timeout(limits::ATTACH_PATIENCE, answer).await?
+        timeout(ATTACH_PATIENCE, answer).await?
     }
 
     /// Returns `false` if the node has ended, which [`Self::receive`] then notices.
