@@ -1,5 +1,8 @@
-//! Frontends: the interfaces of a node for humans and programs. They convert between their formats and the commands and
-//! events of [`api`](crate::engine::api).
+//! The frontends: the interfaces through which people and programs use a node. They include the terminal
+//! chat, JSON lines, the control socket, the web page, metrics and MQTT. Each converts between its own format
+//! and the commands and events of [`api`](crate::engine::api).
+//!
+//! In a build without the feature for a server, the stubs in `inert` replace that server's module.
 
 pub(crate) mod backup;
 pub(crate) mod commands;

@@ -1,15 +1,18 @@
-//! What a backup holds, for people and for programs. `dir` is where it was restored, and `replaced` has the folders with the
-//! earlier files.
+//! Describes the contents of a backup, as text or as JSON, for the commands that handle backups.
+//!
+//! After a restore, `dir` is the directory that the backup was restored into, and `replaced` lists the
+//! folders that hold the files which were there before.
 
 use std::path::{Path, PathBuf};
 
 use super::json::Object;
 use crate::{base::logs, engine::backup::Contents};
 
-/// The warning for whoever handles a backup.
+/// Warning that a backup contains secrets. The caller supplies the subject of the sentence.
 pub(crate) const SECRET: &str =
     "is not encrypted: whoever has it can act as this node and read its private rooms";
 
+/// Returns the description for people, with one property on each line.
 pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
     let minutes = contents.time_ms / 60_000;
     let (year, month, day) = logs::date(minutes / 1440);
@@ -42,6 +45,7 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
     text
 }
 
+/// Returns the description as one line of JSON.
 pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
     let room = |(room, is_private)| Object::new().text("room", room).flag("private", is_private);
     // Programs learn from this list which keys a backup has.
@@ -66,7 +70,7 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
     object.line() + "\n"
 }
 
-/// Each with whether it is private.
+/// Returns the name of each room in the backup, and whether the room is private.
 fn rooms(contents: &Contents) -> impl Iterator<Item = (&str, bool)> {
     let private = contents.private_rooms.iter().map(|room| (room.as_str(), true));
     private.chain(contents.public_rooms.iter().map(|room| (room.as_str(), false)))

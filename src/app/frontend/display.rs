@@ -1,4 +1,8 @@
-//! The one renderer: answers and events of a node, from their JSON, as text for people. Pure.
+//! Renders a node's answers and events as text for people.
+//!
+//! The input is always their JSON form, so the chat and the command-line clients share this code. The table
+//! of commands gives each command a template and a function that builds its lines, and [`View::fill`]
+//! combines the two.
 
 mod status;
 
@@ -17,31 +21,33 @@ use crate::{
     net::nat::report::{Reachability, quic_addr},
 };
 
-/// The answer to a successful command, and who reads it.
+/// The answer to a successful command, with the context that is needed to render it.
 pub(super) struct View<'a> {
     /// The fields of the command.
     pub(super) asked: &'a JsonValue,
     pub(super) answer: &'a JsonValue,
-    /// No script reads it.
+    /// Whether a person reads the output, rather than a script.
     pub(super) is_terminal: bool,
-    /// Whether the room of the answer is private, if its name is to say so.
+    /// Whether the answer's room is private. `None` shows the room's name without that information.
     pub(super) is_private: Option<bool>,
 }
 
 impl View<'_> {
-    /// Fills a template. It has forms with `|` between them, of which the first is taken whose gaps all have a value.
+    /// Fills in a template. A template has alternative forms separated by `|`, and the first form whose
+    /// placeholders all have a value is used.
     ///
-    /// | Gap | Value |
+    /// | Placeholder | Value |
     /// |---|---|
     /// | `{nick}` | a string or strings of the answer, or else of the command |
-    /// | `{@lines}`, `{@count}` | the `lines`, each indented as the gap is, and their number |
-    /// | `{@peer}`, `{@label}` | the peer of the answer, as [`peer`] and [`label`] have it |
-    /// | `{@room}`, `{@kind}` | the room of the answer, at a terminal with its kind; that word alone |
+    /// | `{@lines}`, `{@count}` | the `lines`, each indented like the placeholder, and their number |
+    /// | `{@peer}`, `{@label}` | the peer of the answer, as formatted by [`peer`] and [`label`] |
+    /// | `{@room}`, `{@kind}` | the answer's room, at a terminal with its kind; `private` or `public` alone |
     pub(super) fn fill(&self, template: &str, lines: fn(&View<'_>) -> Vec<String>) -> String {
         let lines = lines(self);
         template.split('|').find_map(|form| self.fill_form(form, &lines)).unwrap_or_default()
     }
 
+    /// Fills in one form of a template. Returns `None` if a placeholder has no value.
     fn fill_form(&self, mut form: &str, lines: &[String]) -> Option<String> {
         let mut text = String::new();
         let answer = self.answer;
@@ -67,7 +73,7 @@ impl View<'_> {
         Some(text + form)
     }
 
-    /// A line for each object in a list of the answer.
+    /// Formats each element of the answer's array `list` as a line.
     pub(super) fn each(&self, list: &str, line: &dyn Fn(&JsonValue) -> String) -> Vec<String> {
         self.answer.list(list).iter().map(line).collect()
     }
@@ -78,14 +84,14 @@ pub(super) fn message(message: &JsonValue, is_terminal: bool) -> String {
     message_in(message, is_terminal.then(|| message.has("private")))
 }
 
-/// What stands before the text of a message.
+/// Returns the part of a formatted message that precedes its text.
 pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
     let mut all = self::message(message, is_terminal);
     all.truncate(all.len() - text::printable(words(message)).len());
     all
 }
 
-/// Formats a gap.
+/// Formats a `gap` event, which reports missing messages.
 pub(super) fn gap(gap: &JsonValue) -> String {
     let author =
         gap.has("peerId").then(|| if gap.has("device") { via(gap.text("device"), gap) } else { label(gap) });
@@ -109,8 +115,10 @@ fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
     )
 }
 
-/// Labels the author of a message. A message that has crossed between a leaf and its hub is signed by the receiving end, so
-/// that end's peer ID stays visible.
+/// Labels the author of a message.
+///
+/// A leaf is a small device that takes part in a room through one member, its hub. A message that has crossed
+/// the link between the two is signed by the receiving end, so the label includes that end's peer ID.
 fn author(message: &JsonValue) -> String {
     if !may_show(features::LEAVES) || !message.has("takenMs") || !message.has("subject") {
         return label(message);
@@ -123,17 +131,19 @@ fn via(name: &str, event: &JsonValue) -> String {
     format!("{} (via {})", text::one_line(&text::name(name)), text::short(&event.text("peerId")))
 }
 
-/// The text of a message. Of data that is none, its base64.
+/// Returns the text of a message, or its base64 form if the payload is not text.
 pub(super) fn words(message: &JsonValue) -> &str {
     if message.has("bytes") { message.text("bytes") } else { message.text("text") }
 }
 
-/// Whether an answer can have the fields of a feature. The control socket brings the answers of other builds, too.
+/// Whether an answer may contain the fields of a feature. With the control socket, the answer may come from a
+/// node that was built with other features.
 #[inline(always)]
 fn may_show(feature: Feature) -> bool {
     feature.is_built || features::CONTROL.is_built
 }
 
+/// Returns the reachability that the answer's `verdict` field names.
 fn verdict(answer: &JsonValue) -> Reachability {
     let is_given = |verdict: &Reachability| verdict.word() == answer.text("verdict");
     Reachability::ALL.into_iter().find(is_given).unwrap_or_default()
@@ -152,7 +162,7 @@ pub(super) fn muted(view: &View<'_>) -> Vec<String> {
     view.each("muted", &peer)
 }
 
-/// The node's own addresses, as each option takes them.
+/// Lists the node's own addresses with its peer ID, in the form that options accept.
 pub(super) fn addresses(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for name in ["listening", "external"] {
@@ -163,7 +173,7 @@ pub(super) fn addresses(view: &View<'_>) -> Vec<String> {
     lines
 }
 
-/// An invitation below its QR code, and above a warning, if it needs one.
+/// Formats an invitation, with its QR code above it and any notes and warnings below.
 pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
     let mut text =
         qr_code(view.answer).map(|code| code + "\n").unwrap_or_default() + view.answer.text("invitation");
@@ -182,7 +192,8 @@ pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
     vec![text]
 }
 
-/// Draws the QR code of an invitation's link, or else of the invitation. It has to pass [`qr::fitted`] before it is shown.
+/// Draws the QR code of an invitation's link, or else of the invitation. The result must pass through
+/// [`qr::fitted`] before it is shown.
 pub(super) fn qr_code(answer: &JsonValue) -> Option<String> {
     match answer.text("link") {
         "" => qr::code(answer.text("invitation")),
@@ -190,7 +201,8 @@ pub(super) fn qr_code(answer: &JsonValue) -> Option<String> {
     }
 }
 
-/// Removes the node's addresses from a link, of which they are the larger part. The page that it opens has them already.
+/// Removes the node's addresses from a link, where they take up most of the length. The page that the link
+/// opens contains them already.
 fn without_addresses(link: &str) -> String {
     let Some((start, rest)) = link.split_once('?') else { return link.into() };
     let (parameters, secret) = rest.split_at(rest.find('#').unwrap_or(rest.len()));
@@ -200,7 +212,7 @@ fn without_addresses(link: &str) -> String {
     [start, separator, &kept.join("&"), secret].concat()
 }
 
-/// What a person should know about an invitation.
+/// Returns notes for the user on how an invitation can be used, by whom, and until when.
 pub(super) fn terms(answer: &JsonValue) -> Vec<String> {
     let mut notes = Vec::new();
     if answer.has("link") {
@@ -214,24 +226,24 @@ pub(super) fn terms(answer: &JsonValue) -> Vec<String> {
     notes
 }
 
-/// For a user who may have meant to found a room.
+/// Returns the warning for a user who may have meant to create a room that exists already.
 pub(super) fn not_new(room: &str) -> String {
     format!(
         "'{room}' is not a new room: it exists already, and keeps its members; a new room needs another name"
     )
 }
 
-/// A nickname with the end of the peer ID.
+/// Formats a peer as its nickname and the end of its peer ID.
 pub(super) fn label(peer: &JsonValue) -> String {
     text::label(&peer.text("peerId"), peer.text("nick"), peer.has("nickTaken"))
 }
 
-/// A peer ID with the nickname.
+/// Formats a peer as its full peer ID and its nickname.
 pub(super) fn peer(peer: &JsonValue) -> String {
     format!("{} {}", peer.text("peerId"), text::name(peer.text("nick")))
 }
 
-/// Each room with its other members. Scripts expect the bare name of a public room.
+/// Lists each room with its other members. Scripts expect the bare name of a public room.
 pub(super) fn rooms(view: &View<'_>) -> Vec<String> {
     view.each("rooms", &|room| {
         let is_private = room.has("private");
@@ -247,7 +259,7 @@ pub(super) fn rooms(view: &View<'_>) -> Vec<String> {
     })
 }
 
-/// The leaves that `rooms` names in a room's line. A hub can have thousands.
+/// Maximum number of leaves that are named in a room's line. A hub can have thousands.
 const NAMED_LEAVES: usize = 10;
 
 fn online_leaves(leaves: &[JsonValue]) -> String {
@@ -259,7 +271,7 @@ fn online_leaves(leaves: &[JsonValue]) -> String {
     }
 }
 
-/// The same of the room that the command names, or else of the first one.
+/// Like [`rooms`], but only for the room that the command names, or else for the first room.
 pub(super) fn current_room(view: &View<'_>) -> Vec<String> {
     let is_current =
         |room: &JsonValue| !view.asked.has("room") || room.text("room") == view.asked.text("room");
@@ -267,6 +279,7 @@ pub(super) fn current_room(view: &View<'_>) -> Vec<String> {
     at.map(|at| vec![rooms(view).swap_remove(at)]).unwrap_or_default()
 }
 
+/// Lists the messages of a history, with each attachment inserted at its original position.
 pub(super) fn history(view: &View<'_>) -> Vec<String> {
     let mut lines =
         view.each("messages", &|one| date(one) + &message_in(one, view.is_private) + &links(one, view));
@@ -283,7 +296,8 @@ pub(super) fn history(view: &View<'_>) -> Vec<String> {
     lines
 }
 
-/// The handle and the links of a line, for people. Scripts get the line alone.
+/// Returns the suffix of a message at a terminal: the short ID by which commands refer to it, and whether it
+/// was edited or is a reply. Scripts get no suffix.
 fn links(line: &JsonValue, view: &View<'_>) -> String {
     if !features::HAS_EDITING || !view.is_terminal {
         return String::new();
@@ -329,7 +343,7 @@ pub(super) fn transfers(view: &View<'_>) -> Vec<String> {
     view.each("files", &transfer)
 }
 
-/// As `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
+/// Formats a transfer, as in `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
 pub(super) fn transfer(transfer: &JsonValue) -> String {
     let way = if transfer.text("direction") == "inbound" { "from" } else { "to" };
     let number = count(transfer, "transfer");
@@ -356,6 +370,7 @@ pub(super) fn transfer_state(transfer: &JsonValue) -> String {
     })
 }
 
+/// Returns a numeric field as an integer, or 0 if it is missing.
 pub(super) fn count(object: &JsonValue, name: &str) -> u64 {
     object.number(name).unwrap_or_default() as u64
 }

@@ -1,4 +1,8 @@
-//! Serves the peers that `--operator` names: the JSON lines of the control socket, and the metrics.
+//! Lets operators control and monitor this node remotely. An operator is a peer with the operator permission,
+//! such as one named by `--operator`, and the nodes that it manages are its fleet.
+//!
+//! Operators connect through tunnels. This module passes each connection to the JSON lines of the control
+//! socket, or to the metrics.
 
 use std::{os::fd::OwnedFd, sync::Arc};
 
@@ -13,12 +17,12 @@ use crate::{
     },
 };
 
-/// Runs until the node ends.
+/// Registers the control and metrics services, and serves operators until the node stops.
 pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
     let (calls, queue) = async_channel::bounded(limits::FLEET_CLIENTS);
     for service in [Service::Control, Service::Metrics] {
         let serve = TunnelCommand::Serve { service, from: Vec::new(), calls: calls.clone() };
-        // The node may have ended.
+        // The node may have stopped.
         let _ = handle.enqueue(Command::Tunnel(serve)).await;
     }
     let mut clients: Vec<Task<()>> = Vec::new();
@@ -46,7 +50,10 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
     }
 }
 
-/// In 0.2, `--operator` gave no access to files. Contacts and `warren allow` came later, together with that access.
+/// Returns whether an operator may download files from this node.
+///
+/// In version 0.2, `--operator` gave no access to files, so that option alone still gives none. Contacts and
+/// `warren allow` were introduced later, together with that access.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
     use crate::engine::settings::{Grantee, contacts::Right};
 

@@ -1,4 +1,7 @@
-//! Replaces the servers of metrics, of MQTT and of the web page in a build without them, which refuses the options for them.
+//! Stubs for the metrics, MQTT and web servers in builds without those features.
+//!
+//! They have the signatures of the real types, so that callers need no `#[cfg]`. Such a build rejects the
+//! options that would start a server.
 
 use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
@@ -14,7 +17,7 @@ use crate::{
     net::transport::handshakes::Handshakes,
 };
 
-/// No value has this type.
+/// Stands in for each server. It has no values, so binding always fails.
 pub enum NoServer {}
 
 pub use NoServer as MetricsServer;
@@ -45,10 +48,11 @@ impl NoServer {
     pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
 }
 
-/// An operator gets no metrics.
+/// Closes an operator's connection without sending metrics.
 pub async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
 
-/// Unlike [`NoServer`] it has a value, so that the compiler does not warn of the code behind it.
+/// Stands in for a configured MQTT server. Unlike [`NoServer`] it has a value, so that the compiler does not
+/// warn about unreachable code in the caller.
 pub(crate) struct Guarded;
 
 impl Guarded {
@@ -67,6 +71,7 @@ impl Guarded {
     pub(crate) async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
 }
 
+/// Stands in for the file of stored MQTT sessions.
 pub(crate) struct SessionFile;
 
 impl SessionFile {

@@ -1,8 +1,10 @@
-//! The JSON schema. This module writes answers and events, and reads the fields that the table of commands asks
-//! for; docs/reference/json.md has the schema.
+//! The JSON schema of commands, answers and events, as documented in docs/reference/json.md. This module
+//! encodes answers and events, and reads the fields that the table of commands asks for.
 //!
-//! A command is one object on one line, `{"cmd":"send","text":"hi","id":1}`, or one of the bare words
-//! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
+//! A command is one object on one line, such as `{"cmd":"send","text":"hi","id":1}`, or one of the plain
+//! forms `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
+//!
+//! Match arms that test a feature keep the encoders of absent features out of the binary.
 
 mod contacts;
 mod devices;
@@ -43,21 +45,21 @@ use crate::{
     },
 };
 
-/// Why a line is not a command.
+/// The error for a line that is not a valid command.
 #[derive(Debug)]
 pub struct BadLine {
     /// A code for programs: `bad_json`, `bad_command` or `bad_value`.
     pub code: &'static str,
     /// A message for humans, which quotes what is wrong.
     pub message: String,
-    /// The command's name, if it is one.
+    /// The command's name, if the line names a known command.
     pub name: Option<&'static str>,
     /// The line's `id`, if it could be read.
     pub id: Option<String>,
 }
 
 impl BadLine {
-    /// An error without the name and the `id` of a command.
+    /// Creates an error without a command's name and `id`.
     pub fn new(code: &'static str, message: String) -> Self {
         Self { code, message, name: None, id: None }
     }
@@ -117,7 +119,7 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::At(event, position) => {
             let line = Object::continued(event_line(event));
-            // One of the two fields tells it from an event that was queued before the client followed.
+            // Either field distinguishes this event from one that was queued before the client's `follow`.
             match position {
                 Some(position) => line.show("position", position),
                 None => line.flag("unordered", true),
@@ -231,7 +233,7 @@ fn history(ok: Object, messages: &[Message]) -> Object {
     ok.array("messages", messages.iter().map(|message| self::message(Object::new(), message).line()))
 }
 
-/// Encodes an error as one line, without the keys of private rooms.
+/// Encodes an error as one line. Secrets of invitations in the message are hidden.
 pub fn error(name: Option<&str>, id: Option<&str>, code: &str, message: &str) -> String {
     let error = Object::event("error");
     let error = match name {
@@ -286,7 +288,7 @@ fn router(report: &RouterReport) -> String {
         .line()
 }
 
-/// Bytes in lower-case hexadecimal.
+/// Encodes bytes as lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
@@ -297,6 +299,8 @@ fn message(object: Object, message: &Message) -> Object {
     lines::body(lines::head(object, message), message)
 }
 
+/// Adds the fields for the content of a message: `kind` and `text` for chat, or `subject` and the payload for
+/// data.
 pub(crate) fn content(object: Object, content: &Content) -> Object {
     let data = match content {
         Content::Text(text) => return object.text("kind", "text").text("text", text),
@@ -311,7 +315,7 @@ pub(crate) fn content(object: Object, content: &Content) -> Object {
     object.flag_if("retain", data.is_retained)
 }
 
-/// Bytes are text if they can be read as that, and base64 otherwise.
+/// Adds a payload: as `text` if it is valid UTF-8, and otherwise as `bytes` in base64.
 pub(crate) fn payload(object: Object, bytes: &[u8]) -> Object {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.text("text", text),
@@ -343,7 +347,7 @@ fn addresses(addrs: &[Multiaddr]) -> impl Iterator<Item = String> {
     addrs.iter().map(|addr| string(&addr.to_string()))
 }
 
-/// What the client for browsers starts with.
+/// Encodes the configuration that is embedded in the member page, the client for browsers.
 pub(super) fn page_config(addrs: &[&str], invitation: Option<&str>) -> String {
     Object::new()
         .array("addrs", addrs.iter().map(|addr| string(addr)))
@@ -377,6 +381,7 @@ fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object
     object
 }
 
+/// Adds the numbers of bytes received and sent, in builds with the web page.
 fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
     match bytes {
         Some([from, to]) if features::WEB.is_built => object.number("bytesIn", *from).number("bytesOut", *to),
@@ -400,6 +405,7 @@ fn named_peer((peer, nick): &(PeerId, Option<Nick>)) -> String {
     nicknamed(Object::new().show("peerId", peer), nick.as_ref()).line()
 }
 
+/// Adds `nick`, and `nickTaken` if another member used the name first.
 fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
     object.maybe("nick", nick).flag_if("nickTaken", nick.is_some_and(Nick::is_taken))
 }
@@ -465,6 +471,7 @@ fn path(is_relayed: bool) -> &'static str {
     if is_relayed { "relayed" } else { "direct" }
 }
 
+/// Adds where a client's messages are queued, or why they cannot be queued.
 fn queue(object: Object, queue: Result<Storage, &str>) -> Object {
     match queue {
         Ok(Storage::Memory) => object.text("queue", "memory"),
@@ -483,7 +490,7 @@ fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
         .flag_if("opening", features::PRIVATE.is_built && matches!(why, Refusal::Closed(_)))
 }
 
-/// The error code for programs.
+/// Returns the error code by which programs recognise a refusal.
 fn code(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::NoPeers(_) => "no_peers",

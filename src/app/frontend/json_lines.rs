@@ -1,4 +1,8 @@
-//! JSON lines: commands in, answers and events out, over any connection.
+//! Serves the JSON lines protocol on one connection: reads commands, and writes answers and events. Standard
+//! input and output, the control socket and the web page all use it.
+//!
+//! A reader passes each command to the node and queues a slot for its answer. A writer, which runs
+//! concurrently, writes the answers in that order, interleaved with the node's events.
 
 mod parts;
 
@@ -27,26 +31,28 @@ use crate::{
 
 /// An answer to write, in the order of the commands.
 enum QueuedAnswer {
-    /// The node has not answered yet.
+    /// An answer that the node will send through `answer`.
     Awaited {
         name: &'static str,
         id: Option<String>,
+        /// The command, if it was given as a typed line. The answer then gets its text for people, too.
         typed: Option<Box<Asked>>,
         warning: Option<String>,
         answer: Receiver<Result<Answer, Refusal>>,
     },
-    /// The line was not a command for the node.
+    /// An answer that is encoded already, such as the error for an invalid line.
     Ready(String),
 }
 
-/// What the writer of a connection has to know of its commands.
+/// State that the reader of a connection shares with the writer.
 #[derive(Default)]
 struct ClientState {
     /// How many `follow` commands were read.
     follows: AtomicUsize,
-    /// The client reads a large value, and wants no events meanwhile. An answer ends that, and so wakes the writer.
+    /// Whether events are paused while the client reads a large payload. The pause ends with an answer, which
+    /// wakes the writer.
     is_paused: AtomicBool,
-    /// Its latest `follow` takes the lines of an envelope as one event.
+    /// Whether the latest `follow` asked for each batch of lines as one event.
     is_joined: AtomicBool,
 }
 
@@ -56,23 +62,24 @@ impl ClientState {
     }
 }
 
-/// What becomes of a line.
+/// How a parsed line is handled.
 #[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
 enum Step {
-    /// The node gets its command.
+    /// The command is passed to the node.
     Submit(Parsed),
-    /// It is answered with this line.
+    /// The command is answered with this line.
     Answer(String),
-    /// It is answered out of turn.
+    /// The answer is queued later, out of order.
     Later,
 }
 
 /// A source of commands.
 pub trait LineSource {
-    /// The next line; `None` at the end.
+    /// Returns the next line, or `None` at the end of the input.
     fn next(&mut self) -> impl Future<Output = io::Result<Option<Line>>> + Send;
 
-    /// The node has taken a message, and will slow its sender down itself.
+    /// Called when a line sends a message. The source need not throttle such lines, since the node slows
+    /// their sender down itself.
     #[doc(hidden)]
     fn on_message(&mut self) {}
 }
@@ -98,11 +105,12 @@ impl Sink for Output {
 /// The type of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carrier {
-    /// Standard input and output: the node ends with the input.
+    /// Standard input and output. The node stops at the end of the input.
     Stdio,
     /// One of several sockets: when its input ends, earlier commands are answered, and then the connection is closed.
     Socket,
-    /// The same for the web page and for operators, which do not have the rights of the node's user on this machine.
+    /// Like `Socket`, for the web page and for remote operators, which lack the permissions of the node's
+    /// local user.
     Remote,
 }
 
@@ -116,8 +124,8 @@ impl Carrier {
     }
 }
 
-/// Serves JSON lines until the node ends, or the input of a socket. `events` must have been subscribed before the node
-/// runs, or when the client connected.
+/// Serves JSON lines until the node stops or the input of a socket ends. `events` must have been subscribed
+/// before the node started to run, or when the client connected.
 pub async fn run(
     handle: &Handle,
     events: EventReader,
@@ -147,6 +155,7 @@ pub async fn run(
     future::or(write, read).await
 }
 
+/// Reads and submits commands. `space` is signalled whenever the writer has taken an answer from `answers`.
 async fn read(
     handle: &Handle,
     mut input: impl LineSource,
@@ -174,7 +183,7 @@ async fn read(
     future::pending().await
 }
 
-/// The command of a line that is not blank, and whether it is a short message.
+/// Parses a line, and returns whether it sends a short message as well. Returns `None` for a blank line.
 fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
     let is_short = matches!(&line, Line::Text(line) if line.len() <= SEND_BYTES);
     let parsed = match line {
@@ -190,7 +199,7 @@ fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
     Some((parsed, is_small))
 }
 
-/// Gives a command to the node, and queues its answer. Returns whether answers are still written.
+/// Passes a command to the node, and queues its answer. Returns `false` if the writer has stopped.
 async fn submit<'a>(
     handle: &Handle,
     (parsed, is_small): (Result<Parsed, BadLine>, bool),
@@ -216,7 +225,7 @@ async fn submit<'a>(
     let answer = match step {
         Step::Submit(Parsed { command, name, id, typed, warning }) => {
             let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
-            // Only a node that ends takes no commands, and a closed channel stands for that.
+            // Only a stopping node refuses commands. A closed channel makes the writer report that.
             QueuedAnswer::Awaited {
                 name,
                 id,
@@ -232,8 +241,8 @@ async fn submit<'a>(
     answers.send(answer).await.is_ok()
 }
 
-/// Writes the answers, and the events of the reader's queue, as JSON lines. `sub` handles each event in `on_event` of
-/// `ctl/subscriber.rs`.
+/// Writes the answers and the events as JSON lines. On the client's side, `warren sub` handles each event in
+/// `on_event` of `ctl/subscriber.rs`.
 async fn write(
     handle: &Handle,
     events: EventReader,
@@ -244,8 +253,8 @@ async fn write(
 ) -> io::Result<()> {
     let mut answers = QueuedAnswers { handle, incoming, taken, first: None, follows: 0 };
     let mut lines = String::new();
-    // An event with a position waits here for the answers to so many `follow` commands: one of them has the cursor
-    // from which it goes on.
+    // An event with a position is held here until the given number of `follow` commands are answered, because
+    // one of those answers has the cursor from which the event continues.
     let mut held: Option<(Item, usize)> = None;
     loop {
         let event = async {
@@ -258,7 +267,7 @@ async fn write(
             match (answers.next().await, carrier) {
                 (Some(line), _) => Some(Next::Answer(line)),
                 (None, Carrier::Socket | Carrier::Remote) => None,
-                // The node is about to end.
+                // The node is about to stop.
                 (None, Carrier::Stdio) => future::pending().await,
             }
         };
@@ -291,7 +300,7 @@ async fn write(
     }
 }
 
-/// Bytes after which a write starts, even if more are ready.
+/// Number of collected bytes at which they are written, even if more lines are ready.
 const WRITE_TOGETHER: usize = 32 * 1024;
 
 /// What to write next.
@@ -304,7 +313,7 @@ enum Next {
 struct QueuedAnswers<'a> {
     handle: &'a Handle,
     incoming: Receiver<QueuedAnswer>,
-    /// Tells the reader that there are fewer.
+    /// Wakes the reader when an answer has been taken from the queue.
     taken: Sender<()>,
     /// The next answer, if it has been taken from `incoming`.
     first: Option<QueuedAnswer>,
@@ -313,8 +322,7 @@ struct QueuedAnswers<'a> {
 }
 
 impl QueuedAnswers<'_> {
-    /// Returns the next line; `None` when no more commands are read. It can be dropped while it waits, and called
-    /// again.
+    /// Returns the next answer as a line, or `None` when no more commands are read. It is cancel safe.
     async fn next(&mut self) -> Option<String> {
         if self.first.is_none() {
             self.first = Some(self.incoming.recv().await.ok()?);
@@ -341,9 +349,10 @@ impl QueuedAnswers<'_> {
         self.take(result)
     }
 
-    /// The line of the first answer. `result`: what the node has answered, unless it has ended.
+    /// Removes the first answer and encodes it. `result` is the node's answer, or `None` if the node has
+    /// stopped.
     fn take(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
-        // A full channel has told it.
+        // If the channel is full, a wake-up is pending already.
         let _ = self.taken.try_send(());
         Some(match self.first.take()? {
             QueuedAnswer::Awaited { name, id, typed, warning, .. } => {
@@ -371,6 +380,7 @@ fn push_line(lines: &mut String, line: &str) {
     lines.push('\n');
 }
 
+/// Appends the JSON for an event, or for the number of dropped events.
 fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
     let line = match item {
         Item::Event(event) => {

@@ -1,4 +1,5 @@
-//! The time of day before a message at a terminal.
+//! Formats the local time and date that are shown before messages. The program supplies the time zone with
+//! [`set_offset`].
 
 use std::{
     sync::OnceLock,
@@ -7,22 +8,23 @@ use std::{
 
 use crate::base::features;
 
-/// By how many seconds the local time is ahead of UTC, at a time in seconds since 1970.
+/// A function that returns how many seconds local time is ahead of UTC, given a time in seconds since 1970.
 pub type Offset = fn(i64) -> i64;
 
-/// Days for which month and day alone are unambiguous.
+/// Number of days within which month and day identify a date without the year.
 const YEARLESS_DAYS: i64 = 364;
 
 static OFFSET: OnceLock<Offset> = OnceLock::new();
 
-/// Sets where the time zone comes from. Only the C library knows it, and this crate has no unsafe code to ask it. Without this
-/// call, times are in UTC.
+/// Sets the source of the time zone. Without this call, times are in UTC.
+///
+/// Only the C library knows the time zone, and asking it needs unsafe code, which this crate does not have.
 pub fn set_offset(offset: Offset) {
-    // One is as good as another.
+    // If a function is set already, it is as good as this one.
     let _ = OFFSET.set(offset);
 }
 
-/// Hours and minutes, as `21:57 `. Empty in a build without the line editor.
+/// Formats the time of day, as in `21:57 `. Returns an empty string in a build without the line editor.
 pub(super) fn stamp(now: SystemTime) -> String {
     if !features::EDITOR.is_built {
         return String::new();
@@ -32,8 +34,8 @@ pub(super) fn stamp(now: SystemTime) -> String {
     clock(seconds + OFFSET.get().map_or(0, |offset| offset(seconds)))
 }
 
-/// The same for a time in milliseconds since 1970, with the date if that is another day, as `12-23 21:57 `. Beyond
-/// [`YEARLESS_DAYS`] from today, the date has its year.
+/// Formats a time in milliseconds since 1970. Includes the date unless it is today, as in `12-23 21:57 `, and
+/// the year if it is more than [`YEARLESS_DAYS`] from today.
 pub(super) fn date(time_ms: u64) -> String {
     let local = |seconds: i64| seconds + OFFSET.get().map_or(0, |offset| offset(seconds));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
@@ -50,7 +52,8 @@ pub(super) fn date(time_ms: u64) -> String {
     }
 }
 
-/// The date of a day, counted from 1970-01-01 (H. Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+/// Formats a day, counted from 1970-01-01, as `MM-DD` (H. Hinnant, "chrono-Compatible Low-Level Date
+/// Algorithms").
 fn month_and_day(day: i64) -> String {
     let of_era = (day + 719_468).rem_euclid(146_097);
     let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
@@ -63,7 +66,8 @@ fn month_and_day(day: i64) -> String {
     )
 }
 
-/// The year of a day. Until 2100, every fourth year is a leap year.
+/// Returns the year of a day counted from 1970-01-01. Valid until 2100, while every fourth year is a leap
+/// year.
 fn year(day: i64) -> i64 {
     1970 + (4 * day + 2).div_euclid(1461)
 }

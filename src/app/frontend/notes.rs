@@ -1,4 +1,7 @@
-//! The `notes` of an answer: sentences on the side effects and limits of a command, which all frontends show alike. Pure.
+//! Builds the `notes` of a JSON answer: sentences about the side effects and limits of a command that changes
+//! a private room's roster (its list of devices and invitations). All frontends show them unchanged.
+//!
+//! A leaf is a small device that takes part in a room through one member, its hub.
 
 use super::text;
 use crate::{
@@ -10,7 +13,7 @@ use crate::{
 
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
 
-/// Who cannot honour the terms of a new invitation.
+/// Returns the notes for a new invitation, mainly on older versions that cannot honour its terms.
 pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<String> {
     let mut notes = Vec::new();
     for (applies, effect) in [
@@ -41,7 +44,8 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
     notes
 }
 
-/// Describes what the removal of leaves has ended, and what remains. `closed`: the invitation that it has closed.
+/// Describes what removing leaves has revoked, and what remains. `closed` is the invitation that the removal
+/// has closed, if any.
 pub(super) fn of_leaves(closed: Option<InvitationId>, access: &LeafAccess) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(id) = closed {
@@ -75,7 +79,7 @@ pub(super) fn of_renaming(former: &Nick, access: &LeafAccess) -> Vec<String> {
     notes
 }
 
-/// Describes the permissions that a leaf has lost, and those that remain. `change`: what has happened to the leaf.
+/// Describes the permissions that a leaf has lost, and those that remain. `change` is "removed" or "renamed".
 fn of_leaf_access(change: &str, access: &LeafAccess) -> Vec<String> {
     let mut notes = Vec::new();
     if !access.revoked.is_empty() {
@@ -101,7 +105,7 @@ fn of_leaf_access(change: &str, access: &LeafAccess) -> Vec<String> {
     notes
 }
 
-/// What a removal has ended, and what remains. `roster`: the one after the removal.
+/// Describes what removing a member has revoked, and what remains. `roster` is the roster after the removal.
 pub(super) fn of_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<String> {
     let room = &roster.room;
     let mut notes = Vec::new();
@@ -143,7 +147,8 @@ fn of_other_room(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String 
     )
 }
 
-/// As `3fa2c01b for bob, 77d0e5a9 for anybody`. That of a keeper lets nobody read, and is left out.
+/// Lists invitations, as in `3fa2c01b for bob, 77d0e5a9 for anybody`. Invitations for keepers, which store
+/// messages but cannot read them, are left out.
 fn invitations(all: &[OpenInvitation]) -> String {
     let label = |open: &OpenInvitation| {
         format!(

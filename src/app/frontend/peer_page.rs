@@ -1,5 +1,7 @@
-//! The client with which a browser is a peer: one HTML file beside the program or inside it, into which a node writes its
-//! addresses.
+//! The member page: a single HTML file with which a browser joins rooms as a peer of its own.
+//!
+//! The file is installed beside the program or built into it. This module loads it, inserts the node's
+//! addresses, and builds the links that open it.
 
 use std::{
     env,
@@ -18,14 +20,15 @@ use crate::{
     net::transport,
 };
 
-/// What the configuration replaces.
+/// Placeholder in the HTML that is replaced by the configuration.
 const MARK: &str = "<!--config-->";
 
-/// Where the file is, from the directory of the program: in its prefix, in a package, in a checkout.
+/// Paths at which the file is looked for, relative to the program's directory: in its installation prefix, in
+/// a distribution's package, and in a source checkout.
 const SEARCH_PATHS: [&str; 3] =
     ["../share/warren/peer.html", "/usr/share/warren/peer.html", "../../browser/peer.html"];
 
-/// The file as `build.rs` has made it.
+/// The page as prepared by `build.rs`.
 #[cfg(feature = "member-page")]
 const BUILT_IN: Option<&str> = Some(include_str!(concat!(env!("OUT_DIR"), "/peer.html")));
 #[cfg(not(feature = "member-page"))]
@@ -33,22 +36,23 @@ const BUILT_IN: Option<&str> = None;
 
 pub(super) struct PeerPage {
     html: String,
-    /// Where [`MARK`] begins.
+    /// Byte offset of [`MARK`] in `html`.
     mark: usize,
 }
 
 impl PeerPage {
-    /// Reads the file at `$WARREN_PAGE`, or else takes [`BUILT_IN`], or else reads the first one of [`SEARCH_PATHS`].
+    /// Loads the page from `$WARREN_PAGE`, or else from [`BUILT_IN`], or else from the first of
+    /// [`SEARCH_PATHS`] that exists.
     pub(super) fn load() -> Result<Self, String> {
         let named = env::var_os("WARREN_PAGE").filter(|path| !path.is_empty()).map(PathBuf::from);
-        // Before the places, where the file of an older version may lie.
+        // The built-in page takes precedence, since an installed file may be from an older version.
         if named.is_none()
             && let Some(html) = BUILT_IN
         {
             return Self::new(html.into())
                 .map_err(|e| format!("the built-in client for browsers is unusable: {e}"));
         }
-        // Without /proc, only the absolute place is left.
+        // Without /proc the program's path is unknown, so assume that it is installed from a package.
         let program = env::current_exe().unwrap_or_else(|_| "/usr/bin/warren".into());
         let mut places = SEARCH_PATHS.iter().map(|place| program.with_file_name(place));
         let path =
@@ -76,6 +80,7 @@ impl PeerPage {
         Ok(PeerPage { html, mark })
     }
 
+    /// Returns the HTML with the node's addresses, and optionally an invitation, embedded as JSON.
     pub(super) fn configured(&self, addrs: &[&str], invitation: Option<&str>) -> String {
         let config = json::page_config(addrs, invitation).replace('<', "\\u003c");
         let before = &self.html[..self.mark];
@@ -84,27 +89,29 @@ impl PeerPage {
     }
 }
 
-/// The link by which a phone follows an invitation, if the node serves the member page to other machines.
+/// Returns a link with which a browser accepts an invitation. Returns `None` if the node does not serve the
+/// member page to other machines, or if the invitation is for a leaf or a keeper.
 pub(super) fn link(invitation: &Invitation, node: &Handle) -> Option<String> {
     let (addr, origin) = node.pages.get()?;
     if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf || secret.role == Role::Keeper) {
         return None;
     }
     PeerPage::load().ok()?;
-    // A browser keeps its key for one origin, and a name outlasts an IP address.
+    // Prefer a host name: a browser stores its key per origin, and a name outlasts an IP address.
     let by_ip =
         || Some(format!("http://{}", external_addrs(*addr).first().filter(|addr| !addr.ip().is_loopback())?));
     Some(format!("{}/peer#{invitation}", origin.clone().or_else(by_ip)?))
 }
 
-/// The addresses at which other machines can open the page that listens at `addr`: those of this machine if it listens
-/// at all interfaces. A machine without any gets its loopback address, since browsers may refuse to open 0.0.0.0.
+/// Returns the addresses at which other machines can open a page that listens at `addr`. For an unspecified
+/// address, these are the addresses of this machine. If it has none, returns the loopback address, since
+/// browsers may refuse to open 0.0.0.0.
 pub(super) fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
     if !addr.ip().is_unspecified() {
         return vec![addr];
     }
     let is_usable = |ip: &IpAddr| !ip.is_loopback() && (ip.is_ipv4() || addr.is_ipv6());
-    // If the kernel does not list them, the operator knows the address.
+    // If listing the interfaces fails, the user has to know the address.
     let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_usable);
     let own: Vec<_> = own.take(limits::WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
     let loopback = if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };

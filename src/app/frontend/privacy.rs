@@ -1,5 +1,5 @@
-//! Adds to JSON lines what [`json`](super::json) cannot tell from an event or an answer alone: which rooms are private, and the link
-//! of an invitation.
+//! Adds the JSON fields that depend on the node's state: which rooms are private, and the link for an
+//! invitation. [`json`](super::json) cannot write them, since it sees only the event or the answer.
 
 use tinyjson::JsonValue;
 
@@ -9,7 +9,7 @@ use crate::{
     engine::api::{Answer, Event, Handle, Refusal},
 };
 
-/// `lines`: the event in JSON.
+/// Adds the fields for `event` to `lines`, which are its JSON encoding.
 pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
     match event {
         Event::Started(me) => with_list(&lines, &me.rooms, node),
@@ -26,7 +26,7 @@ pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
     }
 }
 
-/// `line`: the answer in JSON.
+/// Adds the fields for `answer` to `line`, which is its JSON encoding.
 pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &Handle) -> String {
     let answer = match answer {
         Ok(Answer::Revised { answer, .. }) => Ok(&**answer),
@@ -51,10 +51,12 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
     }
 }
 
+/// Adds `"private":true` to each line if the room is private.
 fn with_flag(lines: String, room: &Room, node: &Handle) -> String {
     if node.is_private(room) { with_field(&lines, "\"private\":true") } else { lines }
 }
 
+/// Adds the list `privateRooms`, and `needsRoom` if the node has no default room for commands.
 fn with_list(line: &str, rooms: &[Room], node: &Handle) -> String {
     let mut names = Vec::new();
     for room in rooms {
@@ -68,7 +70,8 @@ fn with_list(line: &str, rooms: &[Room], node: &Handle) -> String {
     with_field(line, &format!("\"privateRooms\":{names}{needs_room}"))
 }
 
-/// Each line is an object, and a line break within a string is escaped.
+/// Appends an encoded field to the object on each line. Splitting at line breaks is safe, since those within
+/// strings are escaped.
 fn with_field(lines: &str, field: &str) -> String {
     let mut all = String::with_capacity(lines.len() + field.len() + 2);
     for line in lines.split('\n') {

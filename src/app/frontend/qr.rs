@@ -1,4 +1,5 @@
-//! A QR code for a terminal: two rows of modules on one line.
+//! Draws QR codes for invitations. At a terminal, each line of text shows two rows of modules (the squares of
+//! a code) with half-block characters. The web page gets the plain rows instead.
 
 use std::{borrow::Cow, io};
 
@@ -11,10 +12,11 @@ const LINE_END: &str = "\x1b[0m";
 /// The columns and lines that are assumed for a terminal that does not report its size, such as a serial console.
 const USUAL_SIZE: (usize, usize) = (80, 24);
 
-/// Draws a code for [`fitted`]. `None` if no code holds the text.
+/// Draws a QR code, which must pass through [`fitted`] before it is shown. Returns `None` if the text is too
+/// long.
 pub(super) fn code(text: &str) -> Option<String> {
     let code = QrCode::encode_text(text, QrCodeEcc::Low).ok()?;
-    // Two light modules around it are enough for phones, and fit on more screens than the standard's four.
+    // A quiet zone of two modules is enough for phones, and fits on more screens than the standard's four.
     let range = -2..code.size() + 2;
     let mut lines = String::new();
     for y in range.clone().step_by(2) {
@@ -34,7 +36,8 @@ pub(super) fn code(text: &str) -> Option<String> {
     Some(lines)
 }
 
-/// Replaces the code in a text by a note if the terminal at standard output cannot show it whole.
+/// Replaces the QR code in a text by a note if the terminal at standard output is too small to show all of
+/// it.
 ///
 /// This is a step of its own, since a node draws the code for an attached terminal without knowing its size.
 pub(super) fn fitted(text: &str) -> Cow<'_, str> {
@@ -68,7 +71,8 @@ fn fitted_to(text: &str, (columns, lines): (usize, usize)) -> Cow<'_, str> {
     .into()
 }
 
-/// The modules of a code for a page, without the light ones around it. `None` if no code holds the text.
+/// Returns the rows of a QR code as strings of `1` (dark) and `0`, without a quiet zone. Returns `None` if
+/// the text is too long.
 pub(super) fn rows(text: &str) -> Option<Vec<String>> {
     let code = QrCode::encode_text(text, QrCodeEcc::Low).ok()?;
     let row = |y| (0..code.size()).map(|x| if code.get_module(x, y) { '1' } else { '0' }).collect();

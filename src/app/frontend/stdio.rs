@@ -1,4 +1,4 @@
-//! Standard input and output that do not block the node's loop.
+//! Asynchronous line input and output, for the standard streams and for the sockets of clients.
 //!
 //! The reactor waits for terminals and pipes. They are not made non-blocking, because that flag belongs to the open file, which
 //! the shell and other programs share. Standard output is opened a second time instead, where the system allows that. Regular
@@ -32,34 +32,34 @@ use crate::{
 /// Bytes of an overlong line that unthrottled input skips between two pauses: some milliseconds of work.
 const LINE_SKIP_BURST_BYTES: usize = 8 * 1024 * 1024;
 
-/// Lines of an input, such as standard input.
+/// Reads lines from a file, such as standard input or a socket.
 pub struct Lines {
     file: File,
     splitter: Splitter,
-    /// Bytes that count towards the next pause. Less than 0 after a message.
+    /// Bytes that count towards the next pause. Negative after [`Self::excuse`].
     since_pause: isize,
-    /// Whether every input is throttled, for one of several clients. Otherwise only input that contains no command is:
-    /// blank lines, and the rest of a line that is too long.
+    /// Whether all input is throttled, as for one of several clients. Otherwise only input without a command
+    /// is: blank lines, and the rest of a line that is too long.
     is_throttled: bool,
 }
 
-/// One line.
+/// A line of input.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
-    /// Its text, without the newline.
+    /// The text of the line, without the newline.
     Text(String),
-    /// It had more than [`limits::LINE_BYTES`] bytes and was skipped.
+    /// The line had more than [`limits::LINE_BYTES`] bytes and was skipped.
     TooLong,
-    /// It was neither UTF-8 nor UTF-16.
+    /// The line was neither UTF-8 nor UTF-16.
     NotText,
 }
 
-/// Standard output.
+/// Writes to a file, such as standard output or a socket.
 pub struct Output {
     file: File,
-    /// Bytes that it takes without blocking, once it is ready.
+    /// Maximum size of a write that does not block once the file is ready.
     most: usize,
-    /// Writes standard output if that is a regular file, whose disk may hang.
+    /// Does the writing in the background if standard output is a regular file, whose disk may hang.
     errands: Option<Arc<Errands>>,
 }
 
@@ -79,12 +79,12 @@ const TERMINAL_ALIASES: u32 = 5;
 const READ_BYTES: usize = 16 * 1024;
 
 impl Lines {
-    /// Lines of this process's standard input.
+    /// Reads from this process's standard input.
     pub fn stdin() -> io::Result<Self> {
         Ok(Self::new(io::stdin().as_fd().try_clone_to_owned()?))
     }
 
-    /// Lines of any open file.
+    /// Reads from any open file.
     pub fn new(fd: OwnedFd) -> Self {
         Self {
             file: File::new(fd),
@@ -94,17 +94,18 @@ impl Lines {
         }
     }
 
-    /// Lines of one of several clients: one that writes without end is slowed down by pauses.
+    /// Reads from one of several clients. Pauses slow down a client that writes without end.
     pub fn throttled(fd: OwnedFd) -> Self {
         Self { is_throttled: true, ..Self::new(fd) }
     }
 
-    /// Neither what was read so far nor one more line brings a pause nearer.
+    /// Exempts the input so far, and one more line, from throttling. It is called after a message, whose
+    /// sender the node slows down itself.
     pub(super) fn excuse(&mut self) {
         self.since_pause = -limits::LINE_BYTES.cast_signed();
     }
 
-    /// Whether the next line has been read already.
+    /// Whether the next line is buffered already.
     pub(super) fn has_line(&self) -> bool {
         self.splitter.has_line()
     }
@@ -114,7 +115,8 @@ impl Lines {
         rustix::termios::isatty(self.file.fd())
     }
 
-    /// Returns what can be read now, whole lines or not; nothing at the end.
+    /// Waits for input and returns the available bytes, without regard to lines. The result is empty at the
+    /// end of the input.
     pub async fn bytes(&mut self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; WRITE_BYTES];
         let read = self.file.read(&mut bytes).await?;
@@ -122,7 +124,8 @@ impl Lines {
         Ok(bytes)
     }
 
-    /// Returns the next line; `None` at the end. It can be dropped while it waits for a terminal, and called again.
+    /// Returns the next line, or `None` at the end of the input. The future can be dropped while it waits for
+    /// a terminal, without losing input.
     pub async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
             if let Some(line) = self.splitter.next() {
@@ -140,8 +143,8 @@ impl Lines {
             let most = if is_fast_skipping { LINES_READ_BYTES } else { READ_BYTES };
             let burst = if is_fast_skipping { LINE_SKIP_BURST_BYTES } else { READ_BYTES };
             let (read, is_blank) = self.splitter.read(self.file.fd(), most)?;
-            // No answer slows a client down whose input contains no command. Yielding is not enough: the executor runs a
-            // task that is always ready many times before the node runs again.
+            // Input without commands gets no answers, so there is no backpressure on it. Yielding is not
+            // enough: the executor runs a task that is always ready many times before the node runs again.
             if self.is_throttled || is_fast_skipping || is_blank {
                 self.since_pause += read.cast_signed();
             }
@@ -154,12 +157,13 @@ impl Lines {
 }
 
 impl Output {
-    /// This process's standard output.
+    /// Writes to this process's standard output.
     pub fn stdout() -> io::Result<Self> {
         let mut fd = io::stdout().as_fd().try_clone_to_owned()?;
         let stat = rustix::fs::fstat(&fd)?;
         let kind = FileType::from_raw_mode(stat.st_mode);
-        // A terminal that is ready may have room for one byte only, and the log may fill a pipe that was ready.
+        // Reopen the file as non-blocking, since readiness is not enough: a terminal may have room for only
+        // one byte, and the log may fill a pipe after it was polled.
         if kind == FileType::Fifo
             || rustix::termios::isatty(&fd) && rustix::fs::major(stat.st_rdev as _) != TERMINAL_ALIASES
         {
@@ -170,7 +174,7 @@ impl Output {
         Ok(Self { errands, ..Self::new(fd) })
     }
 
-    /// Any open file.
+    /// Writes to any open file.
     pub fn new(fd: OwnedFd) -> Self {
         let file = File::new(fd);
         Self {
@@ -180,7 +184,7 @@ impl Output {
         }
     }
 
-    /// One whose writes never block.
+    /// Writes to a file that is in non-blocking mode, so that writes need not be split.
     pub(super) fn non_blocking(fd: OwnedFd) -> Self {
         Self { most: usize::MAX, ..Self::new(fd) }
     }
@@ -205,7 +209,7 @@ impl Output {
     }
 }
 
-/// Sends standard output to `/dev/null` from now on, for a service manager that cannot.
+/// Redirects standard output to `/dev/null`, for service managers that cannot do so themselves.
 pub(crate) fn discard_output() -> io::Result<()> {
     Ok(rustix::stdio::dup2_stdout(rustix::fs::open(c"/dev/null", OFlags::WRONLY, Mode::empty())?)?)
 }

@@ -1,7 +1,9 @@
-//! The chat at a terminal: each typed line is sent to the current room, and received messages are printed.
+//! The terminal chat: each typed line is a command or a message to the current room, and received messages
+//! are printed.
 //!
-//! At a terminal the line that is being typed stays below the messages: see `interactive`. From a pipe, and in builds
-//! without the line editor, each line is read as it comes.
+//! [`read`] parses and executes the input, and sends a [`ScreenUpdate`] for each result to the output side.
+//! At a terminal, that side is `interactive`, which keeps the line being typed below the messages. With a
+//! pipe, and in builds without the line editor, it is a plain writer.
 
 mod input;
 #[cfg_attr(not(feature = "terminal"), path = "terminal/inert.rs")]
@@ -45,20 +47,20 @@ use crate::{
     },
 };
 
-/// What a command changes on the screen.
+/// An update that the input side sends to the output side.
 enum ScreenUpdate {
     Text(String),
     /// Typed lines go to this room from now on.
     Room(Option<Room>),
     /// Whether the next line may answer a question.
     Asking(bool),
-    /// A typed line that the editor may keep in its file.
+    /// A typed line that may be saved in the editor's history file.
     Keep(String),
-    /// The node has dealt with so many typed lines since the chat began.
+    /// The number of typed lines that the node has handled since the chat began.
     Done(u32),
 }
 
-/// What differs in the chat of a terminal that has attached to a running node.
+/// The context of a terminal that has attached to a running node from another process.
 struct AttachedTerminal {
     /// The room that typed lines go to at first.
     room: Option<Room>,
@@ -67,7 +69,7 @@ struct AttachedTerminal {
 }
 
 impl AttachedTerminal {
-    /// Makes a relative path mean what it means at the terminal.
+    /// Resolves a relative path in a command against the terminal's working directory.
     fn resolve_path(&self, command: &mut Command) {
         if let Command::Chore(Chore::Attach { path, .. } | Chore::Save { dir: path, .. })
         | Command::File(FileCommand::Send { path, .. }, _) = command
@@ -81,28 +83,29 @@ impl AttachedTerminal {
 /// The format of the output.
 #[derive(Clone, Copy)]
 struct Style<'a> {
-    /// It knows which rooms are private.
+    /// The node, which knows which rooms are private.
     node: &'a Handle,
-    /// The output is a terminal: clear its line before writing.
+    /// Whether the output is a terminal, whose current line is cleared before writing.
     terminal: bool,
-    /// Names are coloured.
+    /// Whether names are coloured.
     colour: bool,
-    /// The output is probably a log that others read, so it has no texts of direct messages.
+    /// Whether the output is probably a log that others read. It then omits the texts of direct messages.
     is_log: bool,
-    /// Addresses and connections are not shown.
+    /// Whether events about addresses and connections are hidden.
     is_quiet: bool,
-    /// The user has dialled an address, so the next connection is shown even then.
+    /// Set when the user dials an address, so that the next outbound connection is shown despite `is_quiet`.
     is_dialling: &'a AtomicBool,
 }
 
 impl Style<'_> {
-    /// The name of a room. At a terminal it says whether the room is private; a pipe gets what scripts expect.
+    /// Formats the name of a room. A terminal also shows whether the room is private; scripts get the bare
+    /// name.
     fn room(self, room: &Room) -> String {
         let joined = if self.terminal { self.node.room(Some(room)) } else { None };
         text::room_name(room.as_str(), joined.map(|(_, is_private)| is_private))
     }
 
-    /// The answer to a command; empty if it is not shown.
+    /// Formats the answer to a command. The result is empty if there is nothing to show.
     fn answer(self, asked: &Asked, answer: Answer) -> String {
         let text = asked.in_chat(answer, self.node, self.terminal);
         if text.is_empty() { text } else { format!("* {text}") }
@@ -124,7 +127,8 @@ impl Style<'_> {
     }
 }
 
-/// The same. `is_quiet`: a terminal shows no addresses and connections.
+/// Runs the chat until the node stops. `history` is the file of typed lines. If `is_quiet`, a terminal shows
+/// no events about addresses and connections.
 pub(crate) async fn serve(
     handle: Handle,
     events: EventReader,
@@ -160,7 +164,8 @@ fn wants_colour() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Carries out the lines of an input. Its end stops the node, unless the terminal is a `guest` there.
+/// Reads and executes the input. At its end the node stops, unless the terminal is a `guest`: one that has
+/// attached from another process.
 async fn read(
     style: Style<'_>,
     source: Source,
@@ -207,7 +212,7 @@ async fn read(
                 let parsed =
                     refuse_if_misdirected(question.close(parsed, &line), &input, handle, current.as_ref());
                 if may_save_line(&parsed, handle.room(current.as_ref())) && style.terminal {
-                    // The terminal may have ended.
+                    // The terminal may have closed.
                     let _ = replies.send(ScreenUpdate::Keep(line)).await;
                 }
                 parsed
@@ -269,7 +274,8 @@ async fn execute(
     }
 }
 
-/// The input has ended. That stops the node, or only closes the `replies` of a guest.
+/// Handles the end of the input: closes the `replies` of an attached terminal, or else stops the node. It
+/// never returns, so that the output side can finish.
 async fn end(handle: &Handle, replies: Option<&Sender<ScreenUpdate>>) -> io::Result<()> {
     match replies {
         Some(replies) => _ = replies.close(),
@@ -279,12 +285,12 @@ async fn end(handle: &Handle, replies: Option<&Sender<ScreenUpdate>>) -> io::Res
     future::pending().await
 }
 
-/// What a command means for the room that typed lines go to.
+/// How a command affects the room that typed lines go to.
 enum RoomChange {
     Stay,
     Join(Room),
     Accept(Room),
-    /// An invitation to a private room, which may be new.
+    /// An invitation to a private room, which creates the room if it is new.
     Found(Option<Room>),
     Leave(Room),
 }
@@ -301,12 +307,13 @@ impl RoomChange {
     }
 }
 
-/// Makes the recovery code of a room that a command has founded, if a person reads it. Returns the lines to add to the answer.
+/// Creates the recovery code for a private room that a command has just created, if the output is a terminal.
+/// Returns the lines to append to the answer.
 async fn first_recovery_code(step: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
     let room = match (step, answer) {
         _ if !style.terminal => return None,
         (RoomChange::Found(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
-        // The user might read it out in place of the pairing code.
+        // Do not show the code yet: the user might read it out instead of the pairing code.
         (_, Answer::Pairing { founded: Some(room), .. }) => {
             return Some(format!("\n* the room is new; after the pairing, type /recovery-code {room}"));
         }
@@ -333,7 +340,7 @@ fn refuse_if_misdirected(
     }
 }
 
-/// Waits for the answers to lines that were sent one behind the other, and shows the refusals.
+/// Waits for the answers to pipelined messages, and adds any refusals to `shown`.
 async fn await_sent(
     sent: &mut Vec<Receiver<Result<Answer, Refusal>>>,
     handle: &Handle,
@@ -347,8 +354,9 @@ async fn await_sent(
     }
 }
 
-/// Whether a line may be written to a file: nothing that is typed in a private room, and no direct message. An invalid line
-/// may be a direct message with a slip in its command.
+/// Whether a line may be saved in the history file. That excludes pairing commands, direct messages, and all
+/// that is typed in a private room. It also excludes invalid lines, which may be mistyped direct messages.
+/// `room` is the current room and whether it is private.
 fn may_save_line(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
     if let ParsedLine::Order(Order { command: Command::Pair(_), .. }) = parsed {
         return false;
@@ -361,12 +369,13 @@ fn may_save_line(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
         )
 }
 
-/// Says that the node waits for members, and why none is there, if that is so after a while.
+/// Tells the user if no other member has appeared some time after the start: first briefly, and later with
+/// advice.
 async fn report_no_members(style: Style<'_>, replies: Sender<ScreenUpdate>) -> io::Result<()> {
     let late = Delay::new(limits::SOLITUDE);
     Delay::new(SILENT_WAIT).await;
     if style.is_quiet() && advice(style.node).await.is_some() {
-        // The terminal may have ended, here and below.
+        // Either send may fail, if the terminal has closed.
         let _ = replies
             .send(ScreenUpdate::Text(
                 "* waiting for others; /invite lets them in, /status says what works".into(),
@@ -380,13 +389,13 @@ async fn report_no_members(style: Style<'_>, replies: Sender<ScreenUpdate>) -> i
     future::pending().await
 }
 
-/// What to do, if no peer is in the node's rooms.
+/// Returns the node's advice if no other member is in its rooms.
 async fn advice(handle: &Handle) -> Option<String> {
     let diagnosis = handle.diagnosis().await.ok()?;
     (diagnosis.members == 0).then_some(diagnosis.advice)
 }
 
-/// Shows an answer. After a command that enters or leaves a room, typed lines go to another one.
+/// Formats an answer, and updates `current` if the command has entered or left a room.
 fn answered(
     step: &RoomChange,
     asked: &Asked,
@@ -415,8 +424,8 @@ fn answered(
     }
 }
 
-/// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
-/// and must not go to the room before.
+/// Formats a refusal. If a room that may be private could not be stored or joined, it still becomes
+/// `current`: the next lines are meant for it, and must not go to the previous room.
 fn refused(step: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) -> String {
     if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
         && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::Found(Some(room)) = step
@@ -426,6 +435,7 @@ fn refused(step: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) -> 
     format!("! {refusal}")
 }
 
+/// Writes replies and events as plain lines, without the line editor.
 async fn write(
     style: Style<'_>,
     events: EventReader,
@@ -450,7 +460,7 @@ async fn write(
     Ok(())
 }
 
-/// The next reply, or the next event as text. `None` when the node has ended.
+/// Returns the next reply, or the next event as text. Returns `None` when the node has stopped.
 async fn next(
     events: &EventReader,
     replies: &Receiver<ScreenUpdate>,
@@ -466,7 +476,7 @@ async fn next(
     future::or(reply, event).await
 }
 
-/// An event as text; empty if it is not shown.
+/// Formats an event. The result is empty if the event is not shown.
 fn shown(item: &Item, style: Style<'_>) -> String {
     match item {
         Item::Event(event) => render(event, style).unwrap_or_default(),

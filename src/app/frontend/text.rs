@@ -1,12 +1,16 @@
-//! Peers, rooms and messages as text for people. The functions take strings, since the terminal has events as
-//! values of [`api`](crate::engine::api), and all else is JSON. An unknown nickname is empty. Pure.
+//! Formats peers, rooms and messages as text for people.
+//!
+//! The functions take plain strings, because the terminal has events as values of
+//! [`api`](crate::engine::api), while the other callers have JSON. An unknown nickname is passed as an empty
+//! string.
 
 use std::fmt::Display;
 
 pub(super) use crate::base::model::label::{name, short};
 use crate::base::{model::unprintable, scan};
 
-/// The name of a room, with whether it is private if that is given. No name can pass for this, since it has a space.
+/// Formats a room's name, followed by whether the room is private if that is given. No name can imitate the
+/// suffix, since it contains a space.
 pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
     room.to_owned()
         + match is_private {
@@ -16,30 +20,31 @@ pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
         }
 }
 
-/// A message. `author`: a [`label`]; none if the message is unsigned.
+/// Formats a message. `author` is a [`label`], or `None` if the message is unsigned.
 pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text: &str) -> String {
     let author = author.unwrap_or_else(|| "unsigned".into());
     let text = printable(text);
     if is_action { format!("[{room}] * {author} {text}") } else { format!("[{room}] {author}: {text}") }
 }
 
-/// What follows the text of an edited line or a reply. `quote`: the [`label`] of the answered line's author, and an excerpt.
+/// Returns the suffix that marks a message as edited or as a reply. `quote` has the [`label`] of the author
+/// who is replied to, and an excerpt of that message.
 pub(super) fn links(is_edited: bool, is_reply: bool, quote: Option<(String, &str)>) -> String {
     let edited = if is_edited { " (edited)" } else { "" };
     match quote {
-        // Continued lines of a text are indented further, so none can pass for a quote.
+        // Continuation lines of a message are indented further, so they cannot imitate a quote.
         Some((author, text)) => format!("{edited}\n  in reply to {author}: {}", one_line(text)),
         None if is_reply => format!("{edited}\n  in reply to an earlier message"),
         None => edited.into(),
     }
 }
 
-/// What the author of an attachment did. `handle`: what tells it from others of its name.
+/// Describes an attachment, as an action of its author. `handle` identifies it for `/save`.
 pub(super) fn attachment(name: &str, size: u64, handle: &str) -> String {
     format!("attached '{}', {size} bytes; /save {handle}", crate::base::files::name::safe(name))
 }
 
-/// Says that messages are missing. A `count` of 0 is unknown.
+/// Reports missing messages. A `count` of 0 means that their number is unknown.
 pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
     let from = author.map(|author| format!(" from {author}")).unwrap_or_default();
     if count == 0 {
@@ -50,12 +55,13 @@ pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
     format!("[{room}] {count} message{}{from} did not arrive", if count == 1 { "" } else { "s" })
 }
 
-/// What leaving a room costs.
+/// Describes the messages that would be lost by leaving a room.
 pub(super) fn only_copies(count: u64) -> String {
     format!("{count} message{} that no other member has", if count == 1 { "" } else { "s" })
 }
 
-/// A message from or to one peer, which is a [`label`]. No room can pass for its beginning, which has a space.
+/// Formats a direct message. `peer` is the [`label`] of the other side. No room's name can imitate the
+/// prefix, since it contains a space.
 pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
     let text = printable(text);
     match state {
@@ -65,26 +71,27 @@ pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
     }
 }
 
-/// How far a transfer is: `[####......] 43 %`.
+/// Formats the progress of a transfer, as in `[####......] 43 %`.
 pub(super) fn bar(offset: u64, size: u64) -> String {
     let percent = (offset.saturating_mul(100) / size.max(1)).min(100) as usize;
     format!("[{}] {percent} %", &"##########.........."[10 - percent / 10..][..10])
 }
 
-/// A nickname with the end of the peer ID. `is_taken`: another member used it first.
+/// Formats a nickname with the end of the peer ID. `is_taken` means that another member used the name first.
 pub(super) fn label(peer: &dyn Display, nick: &str, is_taken: bool) -> String {
     format!("{}{} ({})", if is_taken { "another " } else { "" }, name(nick), short(peer))
 }
 
-/// An address of a node with its peer ID, as each option takes it. That of a reservation has it already.
+/// Appends the peer ID to an address, which is the form that options accept. The address of a relay
+/// reservation ends with it already.
 pub(super) fn with_peer(addr: &dyn Display, peer: &dyn Display) -> String {
     let addr = addr.to_string();
     let end = format!("/p2p/{peer}");
     if addr.ends_with(&end) { addr } else { addr + &end }
 }
 
-/// Makes received text safe for a terminal: continued lines are indented, so that none can pass for a message of
-/// another author, and characters that move the cursor or hide text are replaced.
+/// Makes received text safe for a terminal. Indents continuation lines, so that they cannot imitate a message
+/// of another author, and replaces characters that move the cursor or hide text.
 pub(super) fn printable(text: &str) -> String {
     if text.is_ascii() && scan::plain_length(text.as_bytes(), [0x7f; 3], false) == text.len() {
         return text.into();
@@ -93,9 +100,9 @@ pub(super) fn printable(text: &str) -> String {
     lines.join("\n    ")
 }
 
-/// The same on one line: line breaks are replaced, too.
+/// Like [`printable`], but replaces line breaks as well.
 pub(super) fn one_line(text: &str) -> String {
-    // Persian, Hindi and emoji need the two joiners, which move nothing. The Arabic letter mark does.
+    // Persian, Hindi and emoji need the two joiners, which do not reorder text. The Arabic letter mark does.
     let is_shown = |c: char| match c {
         '\t' | '\u{200c}' | '\u{200d}' => true,
         c => !unprintable(c) && c != '\u{61c}',

@@ -1,4 +1,4 @@
-//! A web page that shows and controls a node: `--web`.
+//! The server behind `--web`: a web page that shows and controls a node.
 //!
 //! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries the JSON
 //! lines of the other frontends, one object per text frame. `Command::is_open` in `engine/api/command.rs` lists what a
@@ -6,8 +6,9 @@
 //! the page's own `Origin` and no foreign `Host` (DNS rebinding). A program that sends `Authorization`, which no page can,
 //! need not.
 //!
-//! Under a name of `--web-host`, the member page connects to this server as well, by a WebSocket at `/`. So a proxy has
-//! only one port to pass on.
+//! The server also serves the member page at `/peer`, with which a browser joins rooms as a peer of its own.
+//! Under a name from `--web-host`, that page connects through a WebSocket at `/`, so a reverse proxy has to
+//! forward only one port.
 
 mod compact;
 mod sites;
@@ -45,7 +46,7 @@ use crate::{
     net::transport::{handover::BEHIND_PROXY, handshakes::Handshakes},
 };
 
-/// What a phone needs to put a page on its home screen.
+/// Expands to a web app manifest, with which a phone can put a page on its home screen.
 macro_rules! manifest {
     ($path:literal, $name:literal) => {
         concat!(
@@ -62,7 +63,7 @@ macro_rules! manifest {
     };
 }
 
-/// The rows of [`FILES`], with one for each of these modules of the page.
+/// Expands to the entries of [`FILES`]: the fixed files, and one script for each given name.
 macro_rules! with_scripts {
     ($($name:literal)*) => {
         &[
@@ -92,25 +93,25 @@ const FILES: &[(&str, &str, &[u8])] = with_scripts!(
 /// the handshake.
 const PROTOCOL: &str = "warren";
 
-/// The content security policy of a refusal.
+/// The content security policy of an error response.
 const DENY_ALL_POLICY: &str = "default-src 'none'; frame-ancestors 'none'";
 
 /// The listening server.
 pub struct WebServer {
     server: HttpServer,
     site: Site,
-    /// The faults of the token's file, if the server was opened without the list of its node.
+    /// Faults of the token file, if the server was opened without its node's fault list.
     own_faults: Option<FaultList>,
 }
 
-/// What the responses depend on.
+/// The state that all request handlers share.
 struct Site {
     /// Where the server listens. The `Host` of a request must have this port.
     addr: SocketAddr,
     /// The token that clients must have.
     token: Token,
     sites: Sites,
-    /// Takes the connections of member pages.
+    /// Passes the connections of member pages to the node's transport.
     peers: Handshakes,
 }
 
@@ -121,11 +122,13 @@ enum Reply {
     PeerPage(Handle, Arc<Site>),
 }
 
-/// Each WebSocket holds a copy, and the server one, so their number is that of the clients. Nothing is sent over it.
+/// Counts the open WebSockets. The server and each WebSocket hold a clone of this sender. Nothing is ever
+/// sent.
 type Slots = Sender<Infallible>;
 
 impl WebServer {
-    /// Listens at this address, and logs the URL of the page. `token`: the file that keeps the token over restarts.
+    /// Listens at `addr`, and logs the URL of the page. `token` is the file that keeps the access token
+    /// across restarts.
     ///
     /// # Errors
     /// The address is in use or not of this machine, or there are no random numbers for a token.
@@ -134,7 +137,7 @@ impl WebServer {
         Self::open_for(addr, token, &faults).map(|server| Self { own_faults: Some(faults), ..server })
     }
 
-    /// The same for the node that has these faults.
+    /// Like [`Self::open`], but reports problems with the token file to `faults`.
     pub(crate) fn open_for(addr: SocketAddr, token: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
         let server = HttpServer::bind(addr)?;
         let addr = server.local_addr()?;
@@ -152,7 +155,7 @@ impl WebServer {
         })
     }
 
-    /// Serves requests until the node has ended and all pages have received the last events.
+    /// Serves requests until the node has stopped and all pages have received the last events.
     pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
         if let Some(faults) = &self.own_faults {
             handle.faults.include(faults);
@@ -160,7 +163,8 @@ impl WebServer {
         self.run_as(Vec::new(), Handshakes::default(), executor, handle).await;
     }
 
-    /// The same under the names of `--web-host`, too.
+    /// Like [`Self::run`], but also serves under the names of `--web-host`. `peers` gets the connections of
+    /// member pages.
     pub(crate) async fn run_as(
         self,
         hosts: Vec<WebHost>,
@@ -178,7 +182,7 @@ impl WebServer {
             );
         }
         let (slots, closed) = async_channel::bounded(1);
-        // One copy for the server, however many connections it has.
+        // The `Arc` makes the server count as one sender, however many connections it has.
         let slots: Arc<Slots> = Arc::new(slots);
         let site = Arc::new(site);
         let spawner = executor.clone();
@@ -204,7 +208,8 @@ impl WebServer {
 }
 
 impl Site {
-    /// That page needs no token: it has only addresses, as each peer learns them by identify.
+    /// Whether this is a valid request for the member page. That page needs no token, since it contains only
+    /// addresses that any peer can learn through libp2p's identify protocol.
     fn wants_peer_page(&self, request: &Request) -> bool {
         features::HAS_BROWSERS
             && request.path() == "/peer"
@@ -212,6 +217,7 @@ impl Site {
             && (authority(request, self.addr.port()).is_some() || self.sites.has_host(request))
     }
 
+    /// Handles any other request: serves a file, or checks and accepts a WebSocket handshake.
     fn answer(
         &self,
         request: &Request,
@@ -275,11 +281,12 @@ impl Site {
         }
     }
 
-    /// `host`: the IP address and port by which the page was opened.
+    /// Serves a static file, or a list of the server's addresses. `host` is the IP address and port by which
+    /// the page was opened.
     fn file(&self, path: &str, host: Option<&str>, is_program: bool) -> Outcome {
         let mut list = String::new();
         let response = match path {
-            // For the links that the page gives to phones, also when it was opened as localhost.
+            // The page needs these for its links for phones, even if it was opened as localhost.
             "/hosts" if is_program => {
                 for addr in external_addrs(self.addr) {
                     list += &format!("{addr} ");
@@ -300,7 +307,8 @@ impl Site {
         Outcome::Response(with_policy(response, self.policy(host)))
     }
 
-    /// The page may load only its own files and connect only to its own node, and no other page may embed it.
+    /// Returns the content security policy. The page may load only its own files and connect only to its own
+    /// node, and no other page may embed it.
     fn policy(&self, host: Option<&str>) -> String {
         // Older browsers do not count WebSockets as 'self'.
         let mut sockets = host.map_or_else(String::new, |host| format!(" ws://{host}"));
@@ -323,7 +331,7 @@ impl Site {
         let is_proxied = self.sites.may_be_proxied(request);
         // A client sends nothing before the response (RFC 6455, section 4.1).
         let upgrade: Upgrade = Box::new(move |stream, _| {
-            // Otherwise the client is gone.
+            // If either call fails, the client is gone.
             if let (Ok(from), Ok(socket)) = (stream.get_ref().peer_addr(), stream.into_inner()) {
                 let ip = from.ip().to_canonical();
                 let ip = if is_proxied || ip.is_loopback() { BEHIND_PROXY.into() } else { ip };
@@ -344,7 +352,7 @@ impl Site {
     }
 }
 
-/// The client with which a browser is a peer itself. The file has its own content security policy.
+/// Serves the member page with the node's addresses. The file has its own content security policy.
 fn peer_page(me: Option<WhoAmI>, sites: &Sites) -> Outcome {
     let Some(me) = me else { return refuse(503, "the node has ended\n") };
     let mut addrs: Vec<String> = me.browsers.iter().map(ToString::to_string).collect();
@@ -355,7 +363,8 @@ fn peer_page(me: Option<WhoAmI>, sites: &Sites) -> Outcome {
     match PeerPage::load() {
         Ok(page) => {
             let response = Response::new(200, "text/html; charset=utf-8", page.configured(&addrs, None));
-            // For a year, so that a phone can open the page while this node is off. The page renews its copy at each start.
+            // Cache for a year, so that a phone can open the page while this node is off. The page refreshes
+            // its copy at each start.
             let response = response.with("cache-control", "private, max-age=31536000");
             Outcome::Response(cacheable_with_policy(response, "frame-ancestors 'none'".into()))
         }
@@ -363,8 +372,8 @@ fn peer_page(me: Option<WhoAmI>, sites: &Sites) -> Outcome {
     }
 }
 
-/// The response that completes the handshake (RFC 6455, section 4.2), or the reason for a refusal. The page repeats a
-/// refused request without an upgrade to learn the reason, because browsers do not report it.
+/// Returns the response that completes a WebSocket handshake (RFC 6455, section 4.2), or the status and
+/// reason of a refusal. Browsers hide that reason, so the page repeats a refused request without an upgrade.
 fn accept(request: &Request) -> Result<Response, (u16, &'static str)> {
     let has_word = |name, word: &str| elements(request, name).any(|other| other.eq_ignore_ascii_case(word));
     let key = request.header("sec-websocket-key").and_then(base64::decode);
@@ -389,13 +398,13 @@ fn accept(request: &Request) -> Result<Response, (u16, &'static str)> {
     }
 }
 
-/// The elements of a header field that is a list.
+/// Returns the elements of a comma-separated header field.
 fn elements<'a>(request: &'a Request, name: &str) -> impl Iterator<Item = &'a str> {
     request.header(name).unwrap_or_default().split(',').map(str::trim)
 }
 
-/// The `Host` of a request, if it is an IP address or `localhost` with this port. A foreign name that was made to
-/// resolve to this machine (DNS rebinding) is refused.
+/// Returns the `Host` of a request if it is an IP address or `localhost` with this port. That excludes a
+/// foreign name which was made to resolve to this machine (DNS rebinding).
 fn authority(request: &Request, port: u16) -> Option<&str> {
     let host = request.header("host")?;
     let (name, named) = match host.rsplit_once(':') {
@@ -413,7 +422,7 @@ fn refuse(status: u16, why: &str) -> Outcome {
     Outcome::Response(with_policy(Response::text(status, why), DENY_ALL_POLICY.into()))
 }
 
-/// Adds a content security policy and the other security headers.
+/// Adds a content security policy and the other security headers, and forbids caching.
 fn with_policy(response: Response, policy: String) -> Response {
     cacheable_with_policy(response, policy).with("cache-control", "no-store")
 }
@@ -426,7 +435,7 @@ fn cacheable_with_policy(response: Response, policy: String) -> Response {
         .with("cross-origin-resource-policy", "same-origin")
 }
 
-/// The `Sec-WebSocket-Accept` for a decoded key (RFC 6455, section 4.2.2).
+/// Computes the `Sec-WebSocket-Accept` for a decoded key (RFC 6455, section 4.2.2).
 fn accept_key(key: &[u8]) -> String {
     const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
     base64::encode(&Sha1::new().chain_update(base64::encode(key)).chain_update(GUID).finalize())

@@ -1,4 +1,5 @@
-//! The answer to `status`. A script gets all rows. A terminal gets a verdict, and then as many as fit a screen.
+//! Renders the answer to `status` as rows of a name and a value. A script gets all rows. A terminal gets a
+//! verdict, followed by as many of the most important rows as fit on a screen.
 
 use std::fmt::Write as _;
 
@@ -14,16 +15,17 @@ use crate::{
     engine::api::advice::NOTHING_TO_DO,
 };
 
-/// The columns and the lines that a terminal has for the rows. Two more lines are for the last hint and the next prompt.
+/// Assumed width of the screen, for counting the lines that a row takes.
 const SCREEN_COLUMNS: usize = 80;
 
 /// Number of lines available for rows. The screen has two more, for the final hint and the next prompt.
 const SCREEN_LINES: usize = 22;
 
-/// Rows of one name at a terminal. So many faults leave room for the advice.
+/// Maximum number of rows with the same name at a terminal, so that many faults still leave room for the
+/// advice.
 const ROWS_OF_KIND: usize = 3;
 
-/// The rows of a terminal, the most important first.
+/// Names of the rows that a terminal shows, the most important first.
 const TERMINAL_ROWS: &str = "verdict,fault,advice,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
 mainline,relay,bootstrap,up,messages,external,listening";
 
@@ -67,7 +69,7 @@ fn summary(status: &JsonValue) -> String {
     }
 }
 
-/// The names and values of all rows. Scripts expect the advice last.
+/// Returns the name and value of each row. Scripts expect the advice last.
 fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     let count = |name| status.number(name).unwrap_or_default();
     let up = count("uptimeMs") as u64 / 1000;
@@ -95,7 +97,7 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
         row("mainline", dht(status));
     }
     row("rooms", or_none(status.texts("rooms").join(", ")));
-    // A node of 0.2 does not say it.
+    // A node of version 0.2 does not send this field.
     if status.has("privateRooms") {
         let private = status.texts("privateRooms");
         let mut public = status.texts("rooms");
@@ -147,7 +149,7 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     rows
 }
 
-/// The mainline DHT: `on, 31 nodes answer; they see this node at 203.0.113.7:4001`.
+/// Describes the state of the mainline DHT: `on, 31 nodes answer; they see this node at 203.0.113.7:4001`.
 fn dht(status: &JsonValue) -> String {
     match status.text("mainline") {
         "on" => {}
@@ -162,6 +164,7 @@ fn dht(status: &JsonValue) -> String {
     if status.has("mainlineRandomPorts") { text + ", each at another port" } else { text }
 }
 
+/// Lists how many received messages were discarded, by reason.
 fn not_shown(status: &JsonValue) -> String {
     let bad = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"];
     let bad: Vec<String> = bad
@@ -182,7 +185,8 @@ fn memory_usage(status: &JsonValue) -> String {
     )
 }
 
-/// How far back a room reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did not fit`.
+/// Describes how far back a room's history reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did
+/// not fit`.
 fn reach(room: &JsonValue) -> String {
     let mut text = format!("{}: {} messages", room.text("room"), room.number("messages").unwrap_or_default());
     for (name, before, after) in
@@ -202,7 +206,8 @@ fn reach(room: &JsonValue) -> String {
     text
 }
 
-/// A host that the operator named: `/ip4/192.0.2.1/tcp/4001 down for 12 s, next try in 3 s: Connection refused`.
+/// Describes a configured host, such as a relay: `/ip4/192.0.2.1/tcp/4001 down for 12 s, next try in 3 s:
+/// Connection refused`.
 fn named_host(host: &JsonValue) -> String {
     let seconds = |name| host.number(name).map(|ms| (ms / 1000.0).round());
     let mut text = format!("{} {}", host.text("addr"), host.text("state"));

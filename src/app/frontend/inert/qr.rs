@@ -1,4 +1,4 @@
-//! Replaces QR codes in a build without them.
+//! Stubs for the QR codes in a build without the `terminal` feature. They never produce a code.
 
 use std::borrow::Cow;
 

@@ -1,8 +1,9 @@
-//! The part of the schema that is about contacts and rights.
+//! Encodes contacts and their permissions as JSON. The schema calls permissions `rights`.
 
 use super::{object::Object, value::string};
 use crate::engine::{api::Holder, settings::Grantee};
 
+/// Encodes a peer or a room with the permissions that it has at this node.
 pub(super) fn holder(holder: &Holder) -> String {
     let object = match &holder.grantee {
         Grantee::Peer(peer) => Object::new().show("peerId", peer),

@@ -1,4 +1,5 @@
-//! The state of members and leaves in JSON.
+//! Encodes the state of a room's devices as JSON. A device is a member or a leaf: a small device that takes
+//! part in the room through one member, its hub.
 
 use super::{Object, path, string};
 use crate::{
@@ -47,7 +48,7 @@ pub(super) fn alerts(mut object: Object, alerts: &LeafAlerts) -> Object {
     object
 }
 
-/// Adds to the answer to `visit` that no leaf gets the client's subject.
+/// Adds `noLeaf` to the answer to `visit` if no leaf would receive messages with the client's subject.
 pub(super) fn no_leaf(ok: Object, why: Option<&NoLeaf>) -> Object {
     match why {
         _ if !features::LEAVES.is_built => ok,

@@ -1,4 +1,8 @@
-//! Reads the fields of a command.
+//! Reads and validates the fields of a command.
+//!
+//! A command is either a JSON line from a program, or a typed line whose words were converted into the same
+//! fields. The table of commands builds a [`Command`] with the accessors here. Each reports an invalid field
+//! as a [`BadLine`].
 
 use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
@@ -26,12 +30,13 @@ use crate::{
 /// The fields of a command.
 pub(in crate::app::frontend) struct Fields {
     pub(in crate::app::frontend) value: JsonValue,
-    /// They are the words of a person, who does not know the names of the fields.
+    /// Whether a person typed the command. Errors about values then avoid field names, which that person does
+    /// not know.
     is_typed: bool,
 }
 
 impl Fields {
-    /// Parses the line of a program.
+    /// Parses a JSON line from a program.
     pub(in crate::app::frontend) fn parse(line: &str) -> Result<Self, BadLine> {
         match parse_command(line) {
             Ok(value) => Ok(Fields { value, is_typed: false }),
@@ -39,11 +44,13 @@ impl Fields {
         }
     }
 
+    /// Wraps the fields of a command that a person typed.
     pub(in crate::app::frontend) fn typed(value: JsonValue) -> Self {
         Fields { value, is_typed: true }
     }
 
-    /// The `id` in JSON, if it is a string or a number. `line` is what the fields were parsed from.
+    /// Returns the `id`, encoded as JSON, if it is a string or a number. `line` is the text that the fields
+    /// were parsed from.
     pub(in crate::app::frontend) fn id(&self, line: &str) -> Option<String> {
         match field(&self.value, "id")? {
             JsonValue::String(id) => Some(string(id)),
@@ -52,7 +59,7 @@ impl Fields {
         }
     }
 
-    /// A string that stands for a value of this type.
+    /// Parses a required string field as a `T`.
     pub(in crate::app::frontend) fn parsed<T: FromWord>(&self, name: &str) -> Result<T, BadLine> {
         read(name, self.text(name)?, self.is_typed)
     }
@@ -61,7 +68,7 @@ impl Fields {
         self.optional("room")?.map(|_| self.parsed("room")).transpose()
     }
 
-    /// A room's name, or an invitation, which may have a secret.
+    /// Builds the command for `join`, whose field `room` is a room's name or an invitation.
     pub(in crate::app::frontend) fn join(&self) -> Result<Command, BadLine> {
         let word = self.text("room")?;
         if !Invitation::is_meant(word) {
@@ -72,7 +79,7 @@ impl Fields {
             .map_err(|e: InvitationError| BadLine::new("bad_value", e.to_string()))
     }
 
-    /// Without a state, the command asks for it.
+    /// Builds the command that turns the mainline DHT on or off. Without `state`, it queries the setting.
     pub(in crate::app::frontend) fn mainline(&self) -> Result<Command, BadLine> {
         match self.optional("state")? {
             None => Ok(Command::MainlineChoice),
@@ -82,7 +89,7 @@ impl Fields {
         }
     }
 
-    /// The path of a file. No shell has read a typed one.
+    /// Returns the field `path`. A typed path is unquoted and expanded here, since no shell has done that.
     pub(in crate::app::frontend) fn path(&self) -> Result<String, BadLine> {
         let path = self.text("path")?;
         if !self.is_typed {
@@ -91,7 +98,8 @@ impl Fields {
         Ok(files::expanded(&self.unquoted(path)))
     }
 
-    /// The name of a file. A terminal quotes one that is dropped on it, or puts a backslash before its blanks.
+    /// Removes the quoting from a typed file name. When a file is dropped on a terminal, the terminal quotes
+    /// its name or escapes the spaces with backslashes.
     pub(in crate::app::frontend) fn unquoted(&self, name: &str) -> String {
         match name.strip_prefix(spelling::is_quote).and_then(|name| name.strip_suffix(spelling::is_quote)) {
             _ if !self.is_typed => name.into(),
@@ -101,21 +109,22 @@ impl Fields {
         }
     }
 
-    /// A cursor outranks a time, so that a client can resume by adding it to its first command.
+    /// Returns where to start reading messages. `cursor` takes precedence over `since`, so that a client can
+    /// resume by adding a cursor to its original command.
     pub(in crate::app::frontend) fn start(&self) -> Result<Start, BadLine> {
         let since = self.number("since")?.map_or(Start::Now, Start::Since);
         let Some(cursor) = self.optional("cursor")? else { return Ok(since) };
         Cursor::of_client(cursor).map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
     }
 
-    /// What an invitation makes of its holder.
+    /// Returns the role that an invitation is to give its holder.
     pub(in crate::app::frontend) fn role(&self) -> Result<Option<Role>, BadLine> {
         let Some(word) = self.optional("role")? else { return Ok(None) };
         let role = Role::ALL.into_iter().find(|role| role.word() == word);
         role.map(Some).ok_or_else(|| bad_value("role", word, "use member, owner or keeper"))
     }
 
-    /// A peer by its peer ID or by its name.
+    /// Returns the peer that `nick` or else `peerId` names.
     pub(in crate::app::frontend) fn peer(&self) -> Result<PeerName, BadLine> {
         match self.optional("nick")? {
             Some(_) => self.parsed("nick"),
@@ -132,7 +141,7 @@ impl Fields {
         base64::decode(word).ok_or_else(|| bad_value("bytes", word, "it must be base64"))
     }
 
-    /// What a user says, or data.
+    /// Returns the content of a message: data if the command has a subject, and otherwise chat.
     pub(in crate::app::frontend) fn content(&self) -> Result<Content, BadLine> {
         let Some(subject) = self.subject()? else {
             let text = self.text("text")?.into();
@@ -145,7 +154,7 @@ impl Fields {
         Ok(Content::Data(Data::new(subject, self.payload()?, self.flag("retain")?)))
     }
 
-    /// Each line of the text as a message, under the subject if there is one.
+    /// Returns one message for each line of `text`, under the subject if there is one.
     pub(in crate::app::frontend) fn lines(&self) -> Result<Vec<Content>, BadLine> {
         let subject: Option<Subject> =
             self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
@@ -163,7 +172,7 @@ impl Fields {
         Ok(lines)
     }
 
-    /// The bytes of data, or else its text.
+    /// Returns the payload of a data message: the decoded `bytes`, or else `text`.
     pub(in crate::app::frontend) fn payload(&self) -> Result<Vec<u8>, BadLine> {
         match self.optional("bytes")? {
             Some(_) => self.bytes(),
@@ -171,10 +180,10 @@ impl Fields {
         }
     }
 
-    /// The subject, if the command sends data.
+    /// Returns the subject if the command sends data.
     ///
-    /// For programs of 0.1, `subject`, `bytes` and `retain` were fields of their own. So a text without a valid subject
-    /// is chat, unless the command shows by `retain` that the subject was meant.
+    /// Programs written for version 0.1 may use `subject`, `bytes` and `retain` as custom fields. So a text
+    /// without a valid subject is sent as chat, unless `retain` shows that the subject was intended.
     fn subject(&self) -> Result<Option<Subject>, BadLine> {
         let word = self.text("subject");
         let is_retained = word.is_ok() && matches!(self.flag("retain"), Ok(true));
@@ -197,7 +206,7 @@ impl Fields {
         Some(Invitation::hide_secrets(&format!("the text was sent as chat, because {reason}")))
     }
 
-    /// Which messages from before are wanted.
+    /// Returns which earlier messages are requested: chat, data, or retained data.
     pub(in crate::app::frontend) fn earlier(&self) -> Result<Earlier, BadLine> {
         let pattern = self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
         Ok(match (pattern, self.flag("retained")?) {
@@ -208,18 +217,21 @@ impl Fields {
         })
     }
 
-    /// People get attachments, and exactly as many messages as they ask for. To a program of 0.2, both fields are its own.
+    /// Returns the options for a page of history. A typed command always gets attachments, and exactly the
+    /// requested number of messages. Programs written for version 0.2 may use both names as custom fields.
     pub(in crate::app::frontend) fn paging(&self) -> Paging {
         let is_set = |name| self.is_typed || self.flag_if_any(name) == Some(true);
         Paging { has_attachments: is_set("attachments"), is_exact: is_set("exact") }
     }
 
+    /// Returns a required string field.
     pub(in crate::app::frontend) fn text(&self, name: &str) -> Result<&str, BadLine> {
         self.optional(name)?.ok_or_else(|| {
             BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a string"))
         })
     }
 
+    /// Returns a boolean field, which is `false` if it is missing.
     pub(in crate::app::frontend) fn flag(&self, name: &str) -> Result<bool, BadLine> {
         match field(&self.value, name) {
             None | Some(JsonValue::Null) => Ok(false),
@@ -228,7 +240,8 @@ impl Fields {
         }
     }
 
-    /// For a flag that was a field of the program's own in 0.2, so that another value is no error.
+    /// Returns a boolean field, and ignores a value of another type. Programs written for version 0.2 may use
+    /// the name as a custom field.
     pub(in crate::app::frontend) fn flag_if_any(&self, name: &str) -> Option<bool> {
         field(&self.value, name)?.get().copied()
     }
@@ -244,14 +257,14 @@ impl Fields {
         }
     }
 
-    /// A [`Self::number`] that has to be there.
+    /// Like [`Self::number`], but the field is required.
     pub(in crate::app::frontend) fn whole(&self, name: &str) -> Result<u64, BadLine> {
         self.number(name)?.ok_or_else(|| {
             BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a number"))
         })
     }
 
-    /// A whole number that is not negative.
+    /// Returns an optional field that must be a non-negative integer.
     pub(in crate::app::frontend) fn number(&self, name: &str) -> Result<Option<u64>, BadLine> {
         match field(&self.value, name) {
             None | Some(JsonValue::Null) => Ok(None),
@@ -264,6 +277,7 @@ impl Fields {
         }
     }
 
+    /// Returns an optional string field.
     pub(in crate::app::frontend) fn optional(&self, name: &str) -> Result<Option<&str>, BadLine> {
         match field(&self.value, name) {
             None | Some(JsonValue::Null) => Ok(None),
@@ -273,9 +287,9 @@ impl Fields {
     }
 }
 
-/// A type that a string in a command can stand for.
+/// A type that can be parsed from a string field of a command.
 pub(in crate::app::frontend) trait FromWord: Sized {
-    /// `is_typed`: the error stands alone, so it quotes the word.
+    /// Parses `word`. If `is_typed`, the error is shown without a prefix, so it has to quote the word itself.
     fn parse(word: &str, is_typed: bool) -> Result<Self, String>;
 }
 
@@ -315,7 +329,7 @@ impl FromWord for PeerId {
     }
 }
 
-/// The value of a program's field.
+/// Parses `word`, the value of the field `name` in a program's command.
 pub(in crate::app::frontend) fn value<T: FromWord>(name: &str, word: &str) -> Result<T, BadLine> {
     read(name, word, false)
 }
@@ -326,7 +340,7 @@ fn read<T: FromWord>(name: &str, word: &str, is_typed: bool) -> Result<T, BadLin
         .map_err(|why| if is_typed { BadLine::new("bad_value", why) } else { bad_value(name, word, &why) })
 }
 
-/// The time to decode base58 grows with the square of the length.
+/// Rejects overlong words, because the time to decode base58 grows with the square of the length.
 fn check_length(name: &str, word: &str) -> Result<(), BadLine> {
     if word.len() > COMMAND_WORD_BYTES {
         return Err(bad_value(name, word, &format!("it has more than {} bytes", COMMAND_WORD_BYTES)));
@@ -338,7 +352,7 @@ fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
     BadLine::new("bad_value", format!("'{}' is no good as '{name}': {why}", quote(word)))
 }
 
-/// Shortens a quoted text so that it can still be recognised. Messages of tinyjson fit, unless they quote a value.
+/// Truncates a text for quoting in an error. The messages of tinyjson fit, unless they quote a value.
 pub(in crate::app::frontend) fn quote(word: &str) -> String {
     const MOST: usize = 120;
     let mut short: String = word.chars().take(MOST).collect();

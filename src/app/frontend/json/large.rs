@@ -1,4 +1,5 @@
-//! Large values in JSON. They have an event and a list of their own, so that no program takes one for data without bytes.
+//! Encodes messages with a large payload, which carry only a reference to their bytes. They have their own
+//! event and their own list in answers, so that no program mistakes one for a data message without bytes.
 
 use super::{Object, message};
 use crate::{
@@ -9,12 +10,12 @@ use crate::{
     engine::api::search::Search,
 };
 
-/// The event of a message that is no chat.
+/// Returns the name of the event for a message that is not chat.
 pub(super) fn event_name(message: &Message) -> &'static str {
     if message.content.data().is_some_and(Data::is_large) { "large" } else { "data" }
 }
 
-/// The fields that stand in place of the bytes.
+/// Adds the fields that describe a large payload in place of its bytes.
 pub(super) fn reference(object: Object, large: &Large) -> Object {
     object
         .number("size", large.size)
@@ -23,7 +24,8 @@ pub(super) fn reference(object: Object, large: &Large) -> Object {
         .text("reference", &base64::encode(&large.encode()))
 }
 
-/// The lists of an answer to `history`. The `index` of a large value is its place among those of both.
+/// Adds the lists `messages` and `large` to an answer to `history`. The `index` of a large message is its
+/// position in the two lists combined.
 pub(super) fn history(ok: Object, messages: &[Message]) -> Object {
     let mut small = Vec::new();
     let mut large = Vec::new();
@@ -38,7 +40,7 @@ pub(super) fn history(ok: Object, messages: &[Message]) -> Object {
     if large.is_empty() { ok } else { ok.array("large", large.into_iter()) }
 }
 
-/// An answer to `search` has the same lists.
+/// Adds the results of `search`, in the same lists as for `history`.
 pub(super) fn hits(ok: Object, search: &Search) -> Object {
     let cursor = search.next.map(|next| next.encode());
     history(ok.maybe("room", search.room.as_ref()), &search.hits).maybe("cursor", cursor.as_ref())

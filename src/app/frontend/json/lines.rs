@@ -1,4 +1,7 @@
-//! The events of messages. What the lines of an envelope have in common is written once, and copied.
+//! Encodes the events for messages.
+//!
+//! A message can be a batch of several lines that were sent in one envelope. Each line normally becomes an
+//! event of its own. The fields that they share are encoded once, and copied.
 
 use std::cell::RefCell;
 
@@ -17,7 +20,8 @@ use crate::{
     engine::api::Event,
 };
 
-/// The event of a follower that takes the lines of an envelope together. `None`: it has no message.
+/// Encodes an event for a client whose `follow` asked to get each batch as one event. Returns `None` unless
+/// the event has messages and a position.
 pub(in crate::app::frontend) fn joined(event: &Event) -> Option<String> {
     match event {
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
@@ -27,7 +31,8 @@ pub(in crate::app::frontend) fn joined(event: &Event) -> Option<String> {
     }
 }
 
-/// A line for each message of an event. `end`: the position behind the last one.
+/// Encodes one line for each message of an event. `end` is the position after the last message. If
+/// `is_joined`, a batch becomes a single line where possible.
 pub(super) fn of(event: &Event, end: Option<&Step>, is_joined: bool) -> String {
     let (name, messages) = match event {
         Event::Message(message) | Event::Data(message) => ("message", std::slice::from_ref(message)),
@@ -64,9 +69,10 @@ pub(super) fn of(event: &Event, end: Option<&Step>, is_joined: bool) -> String {
     lines
 }
 
+/// Adds the fields that all lines of a batch share: the room and the author.
 pub(super) fn head(object: Object, message: &Message) -> Object {
     thread_local! {
-        /// The last author in base 58, which takes longer to write than the rest of a line.
+        /// Caches the latest author in base 58, which takes longer to encode than the rest of a line.
         static LATEST: RefCell<(Option<PeerId>, String)> = const { RefCell::new((None, String::new())) };
     }
     let mut object = object.text("room", message.room.as_str());
@@ -81,6 +87,7 @@ pub(super) fn head(object: Object, message: &Message) -> Object {
     nicknamed(object, message.nick.as_ref())
 }
 
+/// Adds the fields of a single line: its content, time and ID, and its links to other messages.
 pub(super) fn body(head: Object, message: &Message) -> Object {
     let line = content(head, &message.content)
         .number("timeMs", message.time_ms)
@@ -97,7 +104,7 @@ pub(super) fn body(head: Object, message: &Message) -> Object {
     }
 }
 
-/// Adds which lines of a command were sent, or only how many.
+/// Adds the IDs of the lines that a command has sent, or only their number if `is_brief`.
 pub(super) fn sent(answer: Object, ids: &[MessageId], is_brief: bool) -> Object {
     if is_brief {
         return answer.number("sent", ids.len());
@@ -106,7 +113,7 @@ pub(super) fn sent(answer: Object, ids: &[MessageId], is_brief: bool) -> Object 
     answer.text("messageIds", &ids.join(" "))
 }
 
-/// The fields of a reply.
+/// Adds the fields that name the message which is replied to, if any.
 pub(super) fn reply(object: Object, line: Option<LineRef>) -> Object {
     let Some(line) = line else { return object };
     object
@@ -114,6 +121,7 @@ pub(super) fn reply(object: Object, line: Option<LineRef>) -> Object {
         .maybe_number("replyTimeMs", (line.time_ms > 0).then_some(line.time_ms as f64))
 }
 
+/// Adds the fields of a correction, or else those of a message that is a reply or was edited or deleted.
 fn linked(object: Object, message: &Message, links: &Links) -> Object {
     if let Some(line) = links.corrects {
         return object
@@ -129,7 +137,8 @@ fn linked(object: Object, message: &Message, links: &Links) -> Object {
     object.raw("quote", &author.text("text", quote.content.text().0).line())
 }
 
-/// The lines of a batch as one text, if they have one subject, and are texts without line breaks.
+/// Joins the lines of a batch into one text. Returns `None` unless they all have the same subject and are
+/// UTF-8 without line breaks.
 fn join(content: &Content) -> Option<Content> {
     let batch = content.batch()?;
     let mut bytes = Vec::with_capacity(batch.bytes.len());

@@ -1,4 +1,4 @@
-//! Messages to one peer in JSON.
+//! Encodes direct messages, which go to one peer instead of a room, and their events as JSON.
 
 use super::{Object, hex, nicknamed};
 use crate::engine::api::{Direct, MailEvent};

@@ -1,4 +1,4 @@
-//! Writes JSON objects.
+//! A builder that writes a JSON object straight into a string. The frontends encode their JSON lines with it.
 
 use super::value::push_string;
 
@@ -11,15 +11,17 @@ impl Object {
         Self("{".into())
     }
 
+    /// Starts an object with the field `event`.
     pub(crate) fn event(name: &str) -> Self {
         Self::new().text("event", name)
     }
 
+    /// Starts an object with the field `cmd`.
     pub(crate) fn command(name: &str) -> Self {
         Self::new().text("cmd", name)
     }
 
-    /// Opens a line of this module again, for more fields.
+    /// Reopens the result of [`Self::line`], to add more fields.
     pub(crate) fn continued(mut line: String) -> Self {
         line.pop();
         Self(line)
@@ -31,10 +33,12 @@ impl Object {
         object
     }
 
+    /// Adds the string form of a value.
     pub(crate) fn show(self, name: &str, value: &impl ToString) -> Self {
         self.text(name, &value.to_string())
     }
 
+    /// Adds the string form of a value, if there is one.
     pub(crate) fn maybe(self, name: &str, value: Option<&impl ToString>) -> Self {
         match value {
             Some(value) => self.show(name, value),
@@ -50,7 +54,7 @@ impl Object {
         self.raw(name, if value { "true" } else { "false" })
     }
 
-    /// A flag that is left out unless it is true.
+    /// Adds a flag only if it is true.
     pub(crate) fn flag_if(self, name: &str, value: bool) -> Self {
         if value { self.flag(name, true) } else { self }
     }
@@ -58,6 +62,7 @@ impl Object {
     pub(crate) fn maybe_number(self, name: &str, value: Option<f64>) -> Self {
         match value {
             Some(value) => self.number(name, value),
+            /// Adds an array of values that are encoded as JSON already.
             None => self,
         }
     }
@@ -74,13 +79,14 @@ impl Object {
         }
     }
 
-    /// Field names are constants and need no escaping.
+    /// Adds a value that is encoded as JSON already. Field names are constants and need no escaping.
     pub(super) fn raw(mut self, name: &str, value: &str) -> Self {
         if self.0.len() > 1 {
             self.0.push(',');
         }
         for part in ["\"", name, "\":", value] {
             self.0 += part;
+        /// Closes the object, and returns it without a line break.
         }
         self
     }
@@ -91,6 +97,7 @@ impl Object {
     }
 }
 
+/// Encodes an array. It is not generic, so that it is compiled only once.
 fn array(next: &mut dyn FnMut() -> Option<String>) -> String {
     format!("[{}]", Vec::from_iter(std::iter::from_fn(next)).join(","))
 }

@@ -1,4 +1,5 @@
-//! The lines of the outbox in JSON.
+//! Encodes the outbox as JSON. The outbox holds the user's own messages ("lines") until they are delivered or
+//! dropped.
 
 use super::{Object, content, hex};
 use crate::{
@@ -6,6 +7,7 @@ use crate::{
     engine::api::{Answer, LineState, OutboxLine},
 };
 
+/// Adds the content and the delivery state of one message in the outbox.
 pub(super) fn line(object: Object, line: &OutboxLine) -> Object {
     if !features::OUTBOX.is_built {
         return object;

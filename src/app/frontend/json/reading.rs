@@ -1,29 +1,29 @@
-//! Reads the lines of a node, for `warren ctl`.
+//! Reads the JSON lines that a node writes. The command-line clients and the text renderer use it.
 
 use tinyjson::JsonValue;
 
 use super::value::{self, field};
 
-/// Parses one line of a node. `None` if it is not a JSON object.
+/// Parses one line from a node. Returns `None` if it is not a JSON object.
 pub fn read(line: &str) -> Option<JsonValue> {
     value::parse(line).ok().filter(|value| matches!(value, JsonValue::Object(_)))
 }
 
-/// Access to the fields of an object that a node wrote. A missing field is empty.
+/// Lenient access to the fields of a JSON object. A field that is missing or has another type reads as empty.
 pub trait Reading {
-    /// A string.
+    /// Returns a string field.
     fn text(&self, name: &str) -> &str;
 
     /// Whether there is such a field.
     fn has(&self, name: &str) -> bool;
 
-    /// A number. Whole ones are exact up to 2^53.
+    /// Returns a numeric field. Integers are exact up to 2^53.
     fn number(&self, name: &str) -> Option<f64>;
 
-    /// Strings.
+    /// Returns the strings in an array field.
     fn texts(&self, name: &str) -> Vec<&str>;
 
-    /// Values of any kind.
+    /// Returns the elements of an array field.
     fn list(&self, name: &str) -> &[JsonValue];
 }
 

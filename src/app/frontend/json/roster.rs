@@ -1,4 +1,5 @@
-//! The roster of a private room in JSON.
+//! Encodes the roster of a private room as JSON: its devices and its open invitations. The devices include
+//! leaves, which are small devices that take part in the room through one member, their hub.
 
 use libp2p::PeerId;
 
@@ -13,6 +14,8 @@ use crate::{
     },
 };
 
+/// Adds the answer to a roster command. A removal or a change to leaves returns only what it affected; any
+/// other command returns the whole roster.
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
     let Some(RosterAnswer { roster, fleet, change }) = answer.get().map(AsRef::as_ref) else { return ok };
     let leaves = |is_meant: &dyn Fn(&LeafDevice) -> bool| -> Vec<String> {
@@ -88,6 +91,7 @@ pub(super) fn owners_changed(changed: &IfPrivate<OwnersChanged>) -> String {
         .line()
 }
 
+/// Adds the ID of a newly issued invitation, and the notes on it.
 pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<Issue>>) -> Object {
     let Some(issue) = issue.and_then(|issue| issue.get()) else { return ok };
     with_notes(
@@ -100,6 +104,7 @@ pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
     object.array(name, peers.iter().map(|peer| string(&peer.to_base58())))
 }
 
+/// Adds the permissions that a leaf has lost, and whether it keeps any from the configuration.
 fn leaf_access(ok: Object, access: &LeafAccess) -> Object {
     ok.array("endedRights", access.revoked.iter().map(|right| string(right)))
         .flag_if("hasRights", access.holders.iter().any(|holder| !holder.configured.is_empty()))
@@ -156,6 +161,8 @@ fn invitation_as(role: &str, invitation: &OpenInvitation) -> String {
         .line()
 }
 
+/// Starts an object with the fields that devices and invitations share. `time` names the field for `seconds`,
+/// which is written in milliseconds.
 fn entry(name: Option<&RosterName>, role: &str, time: &str, seconds: Option<u32>) -> Object {
     Object::new()
         .maybe("name", name.map(RosterName::whole))

@@ -1,4 +1,5 @@
-//! The answer to `status` in JSON.
+//! Encodes the answer to `status` as JSON: the node's identity, statistics, memory use, connectivity and
+//! faults.
 
 use super::{Object, string, uplinks, who_am_i};
 use crate::{
@@ -42,6 +43,7 @@ fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
     object.number("todayBytesIn", *from).number("todayBytesOut", *to)
 }
 
+/// Encodes how much of a room's history the node has.
 fn reach((room, reach): &(Room, Reach)) -> String {
     Object::new()
         .show("room", room)
@@ -75,7 +77,7 @@ fn memory_usage(object: Object) -> Object {
         .text("memoryPressure", usage.pressure().word())
 }
 
-/// The bytes of the heap, in all and by subsystem.
+/// Adds the heap usage, in total and by subsystem.
 pub(super) fn heap(object: Object) -> Object {
     let mut parts = Object::new();
     let mut all = 0;

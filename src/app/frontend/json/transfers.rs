@@ -1,4 +1,5 @@
-//! The part of the schema that is about files.
+//! The JSON of file transfers: reads the details of an upload from a command, and encodes the state of
+//! transfers.
 
 use super::{BadLine, Fields, direction, nicknamed, object::Object};
 use crate::{

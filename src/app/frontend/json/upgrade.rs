@@ -1,4 +1,6 @@
-//! Upgrades: lines after whose answer a connection with the control socket carries something else than JSON lines.
+//! Upgrade requests on the control socket, and their answers. As in HTTP, an upgrade changes what the
+//! connection carries: after the answer, it no longer carries ordinary JSON commands. Tunnels and the
+//! commands for a fleet of nodes use upgrades.
 
 use super::{
     BadLine, Reading,
@@ -14,30 +16,31 @@ use crate::{
     },
 };
 
-/// `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.
+/// An upgrade request, such as `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.
 pub enum Upgrade {
     /// The connection becomes a channel to a service of a peer.
     Open(PeerName, Service),
-    /// While the connection lasts, the node listens at a port and opens a channel for each client. It writes their errors.
+    /// While the connection lasts, the node listens at a port and opens a channel for each client. The node
+    /// reports their errors on the connection.
     Forward(PeerName, Service, Port),
-    /// For each byte that the client writes, the node passes it one call: a socket (`SCM_RIGHTS`) with the caller's peer ID.
+    /// Offers a service. For each byte that the client writes, the node passes it one incoming call: a socket
+    /// (`SCM_RIGHTS`) with the caller's peer ID.
     Serve(Service, Vec<Grantee>),
-    /// The connection ends after the answer, here and below.
+    /// Resolves a peer's name. The connection closes after the answer.
     Resolve(PeerName),
-    Fleet {
-        or_members: bool,
-    },
+    /// Lists the nodes of the fleet. The connection closes after the answer.
+    Fleet { or_members: bool },
 }
 
 impl Upgrade {
-    /// `None`: the line is something else.
+    /// Parses an upgrade request. Returns `None` if the line is not one.
     pub fn parse(line: &str) -> Option<Result<Self, BadLine>> {
-        // Most commands begin with their name, which spares a search of their long text.
+        // Most commands begin with their name, which saves searching their long text.
         if line.starts_with("{\"cmd\":") || !line.contains("\"upgrade\"") {
             return None;
         }
         let object = parse_command(line).ok()?;
-        // In a command it is a field of the program's own.
+        // In a command, `upgrade` is a custom field of the program.
         if !object.has("upgrade") || object.has("cmd") {
             return None;
         }
@@ -63,13 +66,14 @@ impl Upgrade {
         Some(upgrade())
     }
 
-    /// Whether the client of `open` or `forward` brings the sockets. A node that takes them says so in its answer, and then the
-    /// client sends them with one byte. After `open`, the node answers twice more: when the channel is open, and at its end.
+    /// Whether the client of `open` or `forward` offers to pass its own sockets. If the node's answer accepts
+    /// them, the client sends them with one byte. After `open`, the node then answers twice more: when the
+    /// channel opens, and when it closes.
     pub(crate) fn offers_sockets(line: &str) -> bool {
         parse_command(line).is_ok_and(|object| object.has("sockets"))
     }
 
-    /// The `namings` of `serve`, which its client has from the answer to `allow`.
+    /// Parses the field `namings` of `serve`, which the client copies from the answer to `allow`.
     pub(crate) fn namings(line: &str) -> Result<Vec<Naming>, BadLine> {
         let Ok(object) = parse_command(line) else { return Ok(Vec::new()) };
         let bad = |text| {
@@ -81,7 +85,7 @@ impl Upgrade {
         object.texts("namings").into_iter().map(|text| Naming::parse(text).ok_or_else(|| bad(text))).collect()
     }
 
-    /// The inverse of [`Self::parse`].
+    /// Encodes the request. This is the inverse of [`Self::parse`].
     pub fn line(&self) -> String {
         self.object().line()
     }
@@ -102,7 +106,7 @@ impl Upgrade {
     }
 }
 
-/// The answer to an upgrade that leads to a peer.
+/// Encodes the answer to an upgrade that leads to a peer.
 pub fn upgraded(peer: &libp2p::PeerId, listen: Option<&Port>) -> String {
     upgrade_answer(peer, listen).line()
 }
@@ -111,12 +115,13 @@ pub(crate) fn upgrade_answer(peer: &libp2p::PeerId, listen: Option<&Port>) -> Ob
     Object::event("ok").text("cmd", "upgrade").number("id", 0).show("peerId", peer).maybe("listen", listen)
 }
 
-/// What one node of a fleet has answered, or an error in its place.
+/// Wraps the answer of one node of a fleet, or an error in its place, with that node's peer ID.
 pub fn fleet_answer(peer: &str, line: &str) -> String {
     Object::new().text("peerId", peer).raw("answer", line).line()
 }
 
-/// A node of the fleet for the HTTP service discovery of Prometheus, which scrapes it at `host`.
+/// Encodes a node of the fleet as a target for the HTTP service discovery of Prometheus, which scrapes it at
+/// `host`.
 pub fn scrape_target(host: &str, peer: &str, nick: &str) -> String {
     let labels = Object::new().text("__metrics_path__", &format!("/fleet/{peer}")).text("instance", peer);
     let labels = labels.text("__meta_warren_nick", nick).line();

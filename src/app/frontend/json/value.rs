@@ -1,4 +1,7 @@
-//! JSON values (RFC 8259): tinyjson parses them after a check of their shape; strings are encoded here. Pure.
+//! Parses JSON values and encodes JSON strings (RFC 8259).
+//!
+//! Simple flat objects take a fast path. tinyjson parses all other input, after a scan has checked that its
+//! nesting and size are safe.
 
 use std::{collections::HashMap, fmt::Write as _};
 
@@ -6,13 +9,14 @@ use tinyjson::{JsonParseError, JsonValue};
 
 use crate::{app::frontend::limits, base::scan};
 
-/// Parses a text that is one value. The error is a sentence whose subject is the text, and may quote much of it.
+/// Parses one JSON value. The error completes a sentence about the text ("is not JSON: ..."), and may quote
+/// much of it.
 pub(super) fn parse(text: &str) -> Result<JsonValue, String> {
     flat(text).map_or_else(|| Shape::of(text).parse(text), Ok)
 }
 
-/// Parses a command within bounds on time and memory. An array or an object in it may come out empty, if they have more
-/// values than any command reads.
+/// Parses a command in bounded time and memory. If its arrays and objects have more values than any command
+/// reads, they are returned empty.
 pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
     if let Some(value) = flat(text) {
         return Ok(value);
@@ -25,13 +29,13 @@ pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
     if shape.inner_values <= most || shape.depth > limits::JSON_DEPTH {
         return shape.parse(text);
     }
-    // The position in an error of tinyjson would not be that in the text.
+    // tinyjson's error is dropped, since its position would refer to the emptied text.
     emptied(text).and_then(|text| text.parse().ok()).ok_or_else(|| "is not JSON".into())
 }
 
-/// The number in a field of an object, as it is written there: an `f64` would lose digits. The text must be valid JSON.
+/// Returns the source text of a numeric field, since an `f64` would lose digits. `object` must be valid JSON.
 pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
-    // Clients put it last, behind a long text.
+    // Fast path: clients put the `id` last, after a long text.
     let rest = object.strip_suffix('}').unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit());
     if name == "id" && rest.ends_with(",\"id\":") {
         return &object[rest.len()..object.len() - 1];
@@ -60,7 +64,8 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
     number
 }
 
-/// An object whose inner arrays and objects are empty; `None` if one of them is not JSON.
+/// Returns the text of an object with its inner arrays and objects emptied, or `None` if one of them is not
+/// JSON.
 ///
 /// tinyjson checks them one element at a time, so that it never holds more than a few values.
 fn emptied(text: &str) -> Option<String> {
@@ -78,14 +83,15 @@ fn emptied(text: &str) -> Option<String> {
         if is_opening {
             open.push(kept.len());
         } else if byte.is_ascii_digit() {
-            // Two digits of 0 or 1 are as valid as the whole run, and are parsed quickly.
+            // Shorten a run of digits to two of 0 or 1, which are equally valid and are parsed quickly.
             if !matches!(kept.as_bytes(), [.., b'0' | b'1', b'0' | b'1']) {
                 kept.push(char::from(byte.min(b'1')));
             }
             continue;
         } else {
             let start = *open.last()?;
-            // After a comma, a made-up element stands in for those that follow, and then for those before.
+            // Validate the element that ends here, and drop it. At a comma, a dummy element stands in for the
+            // elements that follow, and afterwards for those that were dropped.
             let (filler, end) = match (byte, kept.as_bytes()[start]) {
                 (b',', b'[') => ("0", "]"),
                 (b',', _) => ("\"\":0", "}"),
@@ -100,7 +106,7 @@ fn emptied(text: &str) -> Option<String> {
     Some(kept + &text[copied..])
 }
 
-/// The bytes of a text that are outside of its strings, with their positions.
+/// Iterates over the bytes of a JSON text that are outside of strings, with their positions.
 struct Syntax<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -137,9 +143,9 @@ impl Iterator for Syntax<'_> {
 struct Shape {
     /// The greatest number of nested arrays and objects. tinyjson recurses for each, and could overflow the stack.
     depth: usize,
-    /// Commas between the fields of the outermost object.
+    /// The number of commas between the fields of the outermost object.
     commas: usize,
-    /// Values in the arrays and objects inside of it; an empty one counts, too.
+    /// The number of values in inner arrays and objects. An empty array or object counts as one.
     inner_values: usize,
 }
 
@@ -168,12 +174,12 @@ impl Shape {
     }
 }
 
-/// A field of an object; the last one if several have this name.
+/// Returns a field of an object. Of several fields with this name, returns the last.
 pub(in crate::app::frontend) fn field<'a>(value: &'a JsonValue, name: &str) -> Option<&'a JsonValue> {
     if let JsonValue::Object(fields) = value { fields.get(name) } else { None }
 }
 
-/// A value as JSON; an array or an object only as its brackets.
+/// Formats a value for an error message. The contents of an array or object are elided.
 pub(super) fn brief(value: &JsonValue) -> String {
     match value {
         JsonValue::Null => "null".into(),
@@ -185,7 +191,7 @@ pub(super) fn brief(value: &JsonValue) -> String {
     }
 }
 
-/// A string as JSON, on one line.
+/// Encodes a string as JSON, on one line.
 pub(in crate::app::frontend) fn string(text: &str) -> String {
     let mut json = String::new();
     push_string(&mut json, text);
@@ -193,7 +199,7 @@ pub(in crate::app::frontend) fn string(text: &str) -> String {
 }
 
 pub(super) fn push_string(json: &mut String, mut text: &str) {
-    // A long text leaves space for some escapes and the fields behind it, so that it is not copied again.
+    // Reserve space for some escapes and the following fields, so that a long text is not copied again.
     json.reserve(text.len() + text.len() / 16 + 2);
     json.push('"');
     loop {
@@ -213,13 +219,13 @@ pub(super) fn push_string(json: &mut String, mut text: &str) {
     }
 }
 
-/// Bytes up to the first one that a string escapes.
+/// Returns the length of the prefix that needs no escaping.
 fn plain_length(text: &str) -> usize {
     scan::plain_length(text.as_bytes(), *b"\"\\\x7f", false)
 }
 
-/// Parses what nearly all lines are, several times as fast as tinyjson: an object of strings, flags and small numbers, without
-/// white space or rare escapes. `None` says nothing about the text.
+/// Parses the common case several times as fast as tinyjson: an object of strings, booleans and small
+/// numbers, without white space or rare escapes. After `None`, the text may still be valid JSON.
 fn flat(text: &str) -> Option<JsonValue> {
     let mut rest = text.strip_prefix('{')?;
     let mut fields = HashMap::with_capacity(14);
@@ -246,6 +252,7 @@ fn flat(text: &str) -> Option<JsonValue> {
     None
 }
 
+/// Parses a string at the start of `text`, and advances `text` past it. Supports only the common escapes.
 fn take_string(text: &mut &str) -> Option<String> {
     let mut rest = text.strip_prefix('"')?;
     let mut string = String::new();

@@ -1,7 +1,7 @@
-//! The large values of one client, which it sends and reads in parts.
+//! Handles the large payloads of one JSON lines client, which uploads and reads them in parts.
 //!
-//! A `read` is answered when the node has the body, and not in the order of the commands. So nothing else of the client
-//! waits for a slow one. The same holds for a `search`.
+//! A `read` is answered when the node has the payload, and not in the order of the commands, so that a slow
+//! `read` does not hold up the client's other commands. The same applies to a `search`.
 
 use std::{
     io,
@@ -30,15 +30,18 @@ use crate::{
 /// commands wait behind them.
 const READS: usize = 8;
 
+/// A client's unfinished upload, and its pending reads and searches.
 #[derive(Default)]
 pub(super) struct Parts<'a> {
-    /// Its bytes are the only copy in the node, and become the body.
+    /// The upload in progress. Its buffer is the node's only copy, and becomes the body of the message.
     upload: Option<Upload>,
-    /// Each queues its own answer.
+    /// The pending reads and searches. Each queues its own answer.
     reads: Vec<BoxFuture<'a, ()>>,
 }
 
 impl<'a> Parts<'a> {
+    /// Handles a command if it is a search or concerns a part, and passes any other on. A complete upload
+    /// becomes a command that sends it.
     pub(super) fn take(
         &mut self,
         parsed: Parsed,
@@ -86,7 +89,8 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// The next line of the client. Its reads go on meanwhile, and the end of its input waits for them.
+    /// Returns the client's next line, and drives the pending reads meanwhile. At the end of the input, waits
+    /// for them to finish.
     pub(super) async fn next_line(&mut self, input: &mut impl LineSource) -> io::Result<Option<Line>> {
         self.answer_reads(Some(READS - 1)).await;
         let line = future::or(input.next(), self.answer_reads(None).map(|()| Ok(None))).await?;
@@ -96,7 +100,7 @@ impl<'a> Parts<'a> {
         Ok(line)
     }
 
-    /// Answers reads until at most so many are left; with `None` for ever.
+    /// Drives the pending reads until at most `most` are left. With `None`, it never completes.
     fn answer_reads(&mut self, most: Option<usize>) -> impl Future<Output = ()> {
         future::poll_fn(move |cx| {
             if features::HAS_LARGE {
@@ -106,6 +110,7 @@ impl<'a> Parts<'a> {
         })
     }
 
+    /// Starts an upload of at most `most` bytes, and discards an unfinished one.
     fn begin(&mut self, mut upload: Upload, most: usize) -> Result<Answer, Refusal> {
         self.upload = None;
         if upload.size > most {
@@ -116,6 +121,7 @@ impl<'a> Parts<'a> {
         Ok(Answer::Done)
     }
 
+    /// Appends to the upload. Exceeding the announced size discards the upload.
     fn append(&mut self, bytes: &[u8]) -> Result<Answer, Refusal> {
         if self.upload.as_ref().is_some_and(|upload| upload.data.bytes.len() + bytes.len() > upload.size) {
             self.upload = None;
@@ -126,10 +132,10 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Queues the answer when the search is done.
+/// Submits a search, and queues its answer.
 async fn search(parsed: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
     let Parsed { command, name, id, typed, warning } = parsed;
-    // Only a node that ends takes no commands, and a closed channel stands for that.
+    // Only a stopping node refuses commands. A closed channel makes the writer report that.
     let answer = handle.enqueue(command).await.unwrap_or_else(|_| async_channel::bounded(1).1);
     // The client may be gone.
     let _ =
@@ -138,7 +144,7 @@ async fn search(parsed: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
 
 async fn part_of(body: Result<Body, Refusal>, offset: u64) -> Result<Vec<u8>, Refusal> {
     let body = body?;
-    // Its file is damaged, or its disk is silent.
+    // Reading fails if the file is damaged or the disk does not respond.
     body.read(offset.try_into().unwrap_or(usize::MAX), PART_BYTES)
         .await
         .map_err(|_| Refusal::NoBody(body.len()))

@@ -1,4 +1,5 @@
-//! Replaces the line editor in a build without it: the terminal edits lines itself.
+//! Stubs for the line editor in a build without the `terminal` feature. The chat then reads whole lines,
+//! which the terminal edits itself.
 
 use std::{io, os::unix::net::UnixStream, path::PathBuf};
 
@@ -11,12 +12,12 @@ use crate::{
     engine::api::{EventReader, Handle},
 };
 
-/// This build keeps no typed lines, so a file of 0.2 stays where it is.
+/// Returns the path unchanged. This build saves no typed lines, so it does not rename a file of version 0.2.
 pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     former
 }
 
-/// No value has this type.
+/// Has no values: opening the editor always fails.
 pub(super) enum Interactive {}
 
 impl Interactive {
@@ -35,12 +36,12 @@ impl Interactive {
     }
 }
 
-/// No typed lines are kept.
+/// Does nothing, since no typed lines are saved.
 pub(crate) fn forget_withdrawn(_: Option<PathBuf>, _: &Handle) -> impl Future<Output = ()> + use<> {
     std::future::ready(())
 }
 
-/// No value has this type either: without the editor, no terminal attaches to a node.
+/// Has no values: without the editor, a terminal cannot attach to a node.
 pub(crate) enum Attached {}
 
 impl Attached {

@@ -1,4 +1,7 @@
-//! What a user types or pastes, or a program writes into a pipe, as parsed lines.
+//! Reads the chat's input from the line editor or from standard input, and returns parsed lines.
+//!
+//! Lines that are pasted together are examined as a whole first, so that an invitation among them is
+//! recognised before any of them is sent to a room.
 
 use std::{
     io,
@@ -29,23 +32,26 @@ const PASTE_PAUSE: Duration = Duration::from_millis(50);
 const PASTE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) enum Source {
-    /// A paste of several lines is one text here, if the terminal marks pastes.
+    /// Lines from the editor. A paste of several lines is one string, if the terminal supports bracketed
+    /// paste.
     Editor(Receiver<String>),
     Stdin(Lines),
 }
 
 pub(super) struct Input {
     source: Source,
-    /// The input is a terminal. Otherwise it is the data of a program.
+    /// Whether the input is a terminal, rather than the output of a program.
     is_typed: bool,
-    /// A program has asked for another room, and has not got there. Its next lines are not meant for the present one.
+    /// Whether a program has asked to join a room, and the join has not succeeded. Its next lines are not
+    /// meant for the current room.
     pub(super) is_join_pending: bool,
+    /// Recognises invitations, which may be spread over several lines.
     invitations: Collector,
-    /// Lines that arrived together and have no invitation, the next one last.
+    /// Lines that arrived together and contain no invitation, in reverse order.
     waiting: Vec<String>,
-    /// What was read behind those lines. The inner `None` is the end of the input.
+    /// The line that was read after those in `waiting`. `Some(None)` is the end of the input.
     ahead: Option<Option<Line>>,
-    /// How many lines the editor has passed on.
+    /// The number of lines received from the editor.
     taken: u32,
 }
 
@@ -66,12 +72,14 @@ impl Input {
         }
     }
 
-    /// How many lines of the editor have been returned, unless some wait here.
+    /// Returns the number of lines received from the editor, or `None` while some of them are still buffered
+    /// here.
     pub(super) fn finished(&self) -> Option<u32> {
         (self.waiting.is_empty() && self.ahead.is_none()).then_some(self.taken)
     }
 
-    /// What a person types waits in the outbox. A program is told at once that nobody is there.
+    /// Lets a message from the line editor wait in the outbox until it can be delivered. A program gets an
+    /// error at once instead, if nobody is there.
     pub(super) fn with_send_mode(&self, command: Command) -> Command {
         if features::OUTBOX.is_built && matches!(self.source, Source::Editor(_)) {
             command.kept()
@@ -85,8 +93,8 @@ impl Input {
         !self.is_typed && matches!(&self.source, Source::Stdin(lines) if lines.has_line())
     }
 
-    /// The next line, with its text unless that is of an invitation; `None` at the end. `current`: the room that typed
-    /// lines go to.
+    /// Returns the next parsed line and its text, or `None` at the end of the input. The text is empty for an
+    /// invitation or an unreadable line. `current` is the room that typed lines go to.
     pub(super) async fn next(&mut self, current: Option<&Room>) -> io::Result<Option<(ParsedLine, String)>> {
         loop {
             if let Some(line) = self.waiting.pop() {
@@ -121,9 +129,11 @@ impl Input {
         }
     }
 
-    /// Queues a line and those that were pasted with it, and returns them as one text. A terminal that does not mark pastes
-    /// delivers a mail line by line, and its greeting must not be sent before the invitation in it is seen. Lines that
-    /// were pasted behind `/msg` are one message: none of them is for the room.
+    /// Queues a line and those that were pasted with it, and returns them as one text.
+    ///
+    /// A terminal without bracketed paste delivers an email line by line, and its greeting must not be sent
+    /// before the invitation in it is seen. Lines that were pasted after `/msg` form one direct message, and
+    /// none of them goes to the room.
     async fn gather(&mut self, mut text: String) -> io::Result<String> {
         self.waiting.push(text.clone());
         let is_direct = text.starts_with("/msg ");

@@ -1,7 +1,9 @@
-//! The chat at a terminal: messages above, the typed line below them, behind the name of the room that it goes to.
+//! The chat with a line editor. Messages scroll above the line that is being typed, and the prompt shows the
+//! room that the line goes to.
 //!
-//! A `Screen` edits lines, and a `View` puts the node's events into words. Here both are in one process. When a terminal
-//! attaches to a running node, `attached` has the screen, and `host` has the view inside that node.
+//! A `Screen` edits lines, and a `View` formats the node's events. This module runs both in one process. When
+//! a terminal attaches to a running node, `attached` has the screen, and `host` has the view inside that
+//! node.
 
 mod attached;
 mod clusters;
@@ -44,20 +46,20 @@ pub(super) struct Interactive<'a> {
     view: View<'a>,
 }
 
-/// What happens next.
+/// An input of the editor's main loop.
 enum Input {
     Keys(Vec<u8>),
-    /// The node has taken a typed line.
+    /// The pending line has been passed on for execution.
     Taken,
     ScreenUpdate(ScreenUpdate),
     Event(Item),
     Log(String),
-    /// The node has ended.
+    /// The node has stopped.
     End,
 }
 
 impl<'a> Interactive<'a> {
-    /// Takes over the terminal. Returns the output if it or the input is something else.
+    /// Takes over the terminal. Gives `output` back if the input or the output is not a terminal.
     pub(super) fn open(
         input: &Lines,
         output: Output,
@@ -71,7 +73,8 @@ impl<'a> Interactive<'a> {
         Ok(Interactive { screen: Screen::new(terminal, output, history), view: View::new(style) })
     }
 
-    /// Serves the terminal until the node has ended. Complete lines go to `typed`, which closes with the input.
+    /// Serves the terminal until the node stops. Complete lines go to `typed`, which is closed at the end of
+    /// the input.
     pub(super) async fn run(
         mut self,
         mut input: Lines,
@@ -82,16 +85,17 @@ impl<'a> Interactive<'a> {
         let mut typed = Some(typed);
         // A clone counts as another client, so a typing notification does not wait behind a message.
         let handle = self.view.style.node.clone();
-        // A complete line that the node has not taken yet: until then the keys after it wait, however much was pasted.
+        // A complete line that `typed` has not accepted yet. Further keys wait until it has, however much was
+        // pasted.
         let mut line = None;
-        // A log line would be written into the one that is being typed.
+        // Redirect the log, whose lines would otherwise be written into the line that is being typed.
         let (log, logged) = async_channel::bounded(limits::COMMANDS);
         let _redirected = logs::redirect(log);
         loop {
             let keys = async {
                 match (&typed, &line) {
                     (Some(typed), Some(line)) => {
-                        // This fails when the node has ended.
+                        // This fails when the node has stopped.
                         let _ = typed.send(String::clone(line)).await;
                         Ok(Input::Taken)
                     }
@@ -103,7 +107,7 @@ impl<'a> Interactive<'a> {
             let log = async {
                 match logged.recv().await {
                     Ok(line) => Ok(Input::Log(line)),
-                    // Standard error is no terminal, and has the log itself.
+                    // Standard error is not a terminal, so the log still goes there.
                     Err(_) => future::pending().await,
                 }
             };
@@ -153,15 +157,15 @@ impl<'a> Interactive<'a> {
     }
 }
 
-/// Tells the peer of this name that a direct message is being typed.
+/// Notifies the named peer that a direct message is being typed.
 async fn mark_typing(node: &Handle, name: &str) {
     if let Ok(peer) = name.parse() {
-        // A mark is not worth a wait, or an error.
+        // The notification is not worth waiting for, or reporting an error.
         future::poll_once(node.enqueue(Command::Mail(MailCommand::Typing(peer)))).await;
     }
 }
 
-/// A text that the user has edited or deleted.
+/// Returns the former text if the event reports that the user has edited or deleted a message.
 fn withdrawn(item: &Item) -> Option<&str> {
     if let Item::Event(event) = item
         && let Event::Withdrawn(text) = &**event

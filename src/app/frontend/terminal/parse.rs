@@ -1,4 +1,6 @@
-//! Parses a typed line.
+//! Parses a line of the chat into a command: a slash command, an invitation to accept, or a message to the
+//! current room. It also keeps secrets, such as invitations and recovery codes, from being sent to a room by
+//! accident.
 
 use std::time::Instant;
 
@@ -18,7 +20,7 @@ use crate::{
 pub(in crate::app::frontend) enum ParsedLine {
     /// A command for the node.
     Order(Order),
-    /// Nothing.
+    /// A blank line.
     Nothing,
     /// An invalid line, with the error.
     Bad(String),
@@ -29,8 +31,9 @@ const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not
 
 const HAS_CODE: &str = "not sent: this looks like a pairing code. /pair CODE pairs; /msg passes it on";
 
-/// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
-/// `is_typed`: they come from a terminal.
+/// Handles lines that arrived together, if they contain an invitation or a part of one. The text around the
+/// invitation is dropped. Returns `None` if there is none. `is_typed` means that the lines come from a
+/// terminal.
 pub(in crate::app::frontend) fn invitation(
     text: &str,
     current: Option<&Room>,
@@ -40,7 +43,7 @@ pub(in crate::app::frontend) fn invitation(
     let is_passed_on = ["//", "/msg", "/revoke"].iter().any(|start| text.starts_with(start));
     let bare = text.strip_prefix("/join").unwrap_or(text).trim_start_matches(is_filler).trim_end();
     let is_in_sentence = bare.contains(' ') && !bare.contains('\n') && !Invitation::begins(bare);
-    // Anybody may read an invitation to a public room, so it can be said in a sentence, and a program may send one.
+    // An invitation to a public room is no secret, so it may be sent within a sentence, or by a program.
     let has_public = is_typed && !is_passed_on && !is_in_sentence;
     let found = collector.feed(text, has_public, Instant::now())?;
     Some(match found.parse() {
@@ -51,14 +54,16 @@ pub(in crate::app::frontend) fn invitation(
     })
 }
 
-/// Parses a line in which [`invitation`] has found nothing, or a paste of several. `current`: the room that typed lines go to.
+/// Parses a line, or a paste of several, in which [`invitation`] has found nothing. `current` is the room
+/// that typed lines go to.
 pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> ParsedLine {
-    // A slip of the finger must not make a direct message public.
+    // An accidental leading space must not send a direct message to the room.
     let line = if is_typed && line.trim_start().starts_with("/msg ") { line.trim() } else { line.trim_end() };
     if line.trim_start().is_empty() {
         return ParsedLine::Nothing;
     }
-    // The node checks messages. It does not know a mistyped code, nor one that a command takes for a name.
+    // The node checks messages for recovery codes, too. But it would miss a mistyped code, or one that a
+    // command takes for a name.
     if features::PRIVATE.is_built
         && if is_typed {
             RecoveryCode::is_in(line)

@@ -1,5 +1,7 @@
-//! Asks the user of a chat whether the node may use the mainline DHT. The question stops nothing: a line that is no
-//! answer has its usual effect, and withdraws it.
+//! Asks the user of a chat whether the node may use BitTorrent's "mainline" DHT to find other nodes.
+//!
+//! The question does not block the chat. A line other than yes or no has its usual effect, and withdraws the
+//! question.
 
 use super::{
     ScreenUpdate,
@@ -16,26 +18,26 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Question {
-    /// A person reads and types.
+    /// Whether a person is at the terminal to answer.
     has_user: bool,
-    /// The next line may answer it.
+    /// Whether the next line may answer the question.
     is_open: bool,
-    /// The prompt says so.
+    /// Whether the prompt shows that the question is open.
     is_shown: bool,
-    /// A line that was no answer has closed it, and the user does not know yet.
+    /// Whether another line has withdrawn the question, and the user has not been notified yet.
     is_withdrawn: bool,
-    /// The order that has raised it, if that is to be repeated after a yes.
+    /// The `/invite` command that raised the question. It is repeated after a yes.
     invite: Option<Order>,
-    /// That order, once the answer is yes.
+    /// The command to run next: `invite`, once the answer is yes.
     pub(super) repeated: Option<Order>,
 }
 
-/// What may need the DHT.
+/// An action that may need the DHT.
 pub(super) enum Occasion {
-    /// An invitation, with the order that makes another one after a yes.
+    /// Creating an invitation, with the command that creates another one after a yes.
     Invite(Option<Box<Order>>),
     Pair,
-    /// The start, or a join by an invitation with a mark.
+    /// Starting the node, or accepting an invitation whose room can be looked up in the DHT.
     Join,
 }
 
@@ -59,7 +61,8 @@ impl Question {
         Question { has_user, ..Question::default() }
     }
 
-    /// What to say at the start, or after an order that has succeeded.
+    /// Opens the question if the occasion needs the DHT and the user has not chosen yet. Returns the text to
+    /// show, which is only a hint if the user has chosen already.
     pub(super) async fn raise(&mut self, occasion: Occasion, node: &Handle) -> Option<ScreenUpdate> {
         if !(Self::IS_BUILT && self.has_user) {
             return None;
@@ -72,7 +75,7 @@ impl Question {
             Occasion::Invite(_) | Occasion::Join => return None,
         };
         if choice.is_some() {
-            // The node itself warns those that join.
+            // Only an inviting user needs a hint. The node itself warns users who join.
             return invite
                 .map(|_| ScreenUpdate::Text("* /mainline on, or --relay, lets other homes in".into()));
         }
@@ -81,7 +84,7 @@ impl Question {
         Some(ScreenUpdate::Text(format!("* {why}\n  {QUESTION}")))
     }
 
-    /// Adds what the terminal does not show yet.
+    /// Appends the updates for changes of the question's state since the last call.
     pub(super) fn push_updates(&mut self, shown: &mut Vec<ScreenUpdate>) {
         if std::mem::take(&mut self.is_withdrawn) && !self.is_open {
             shown.push(ScreenUpdate::Text(
@@ -94,7 +97,8 @@ impl Question {
         }
     }
 
-    /// What a typed line means, now that it may be an answer.
+    /// Closes an open question with a typed line. Returns the `/mainline` command if the line is yes or no,
+    /// and otherwise `parsed` unchanged.
     pub(super) fn close(&mut self, parsed: ParsedLine, line: &str) -> ParsedLine {
         if !Self::IS_BUILT || matches!(parsed, ParsedLine::Nothing) || !self.is_open {
             return parsed;

@@ -1,4 +1,5 @@
-//! Events as text for the terminal.
+//! Formats the node's events as lines of the terminal chat. Notices begin with `*`, problems with `!`, and
+//! messages with their room in brackets.
 
 use std::sync::atomic::Ordering;
 
@@ -18,7 +19,7 @@ use crate::{
     engine::api::{Answer, Event, MailEvent, Transfer, TransferState, limits::HISTORY_SHOWN_MOST},
 };
 
-/// Formats an event; `None` if it is not shown.
+/// Formats an event. Returns `None` if the event is not shown.
 pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     Some(match event {
         _ if style.is_quiet() && is_detail(event, style) => return None,
@@ -36,7 +37,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::PathChanged { peer, addr, is_relayed: true } => {
             format!("* connected to {} through a relay only, at {addr}", short(peer))
         }
-        // libp2p words even an orderly end as an error. The log has the cause.
+        // libp2p describes even an orderly close as an error, so the cause is left to the log.
         Event::PeerDisconnected { peer, .. } => format!("* disconnected from {}", short(peer)),
         Event::Transfer { transfer, is_progress: false } if features::TRANSFERS.is_built => {
             self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style)
@@ -102,7 +103,7 @@ fn paired(outcome: &crate::engine::api::PairOutcome) -> String {
     format!("{mark} {}{}", lines.join("\n  "), hint.unwrap_or_default())
 }
 
-/// A line for each text of a message.
+/// Formats a message, with one line for each text in a batch.
 fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
     let heading = text::message(&style.room(&message.room), author, message.content.text().1, "");
     let mut lines = String::new();
@@ -120,7 +121,8 @@ fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
     lines
 }
 
-/// The latest messages from before, since a terminal has few lines. No correction is left out: the screen may show its line.
+/// Formats the latest of a room's earlier messages, since a terminal has few lines. Corrections are exempt
+/// from that limit, since the screen may still show the messages that they correct.
 fn earlier(messages: &[Message], style: Style<'_>) -> Option<String> {
     let mut shown = messages.to_vec();
     shown.retain(|message| message.content.is_conversation() && !is_redundant(message, messages));
@@ -141,14 +143,15 @@ fn earlier(messages: &[Message], style: Style<'_>) -> Option<String> {
     Some(text)
 }
 
-/// Whether a message is a correction that adds nothing to the lines that are shown with it.
+/// Whether a message is a correction that adds nothing to the `lines` that are shown with it.
 fn is_redundant(message: &Message, lines: &[Message]) -> bool {
     message
         .corrects()
         .is_some_and(|line| message.is_deleted() || lines.iter().any(|other| other.id == line.id))
 }
 
-/// Whether an event is about the network, which `/status`, `/whoami` and `/peers` show when they are asked.
+/// Whether an event is a network detail, which `/status`, `/whoami` and `/peers` show on request. The first
+/// outbound connection after the user has dialled is not.
 fn is_detail(event: &Event, style: Style<'_>) -> bool {
     match event {
         Event::PeerConnected { inbound, .. } => *inbound || !style.is_dialling.swap(false, Ordering::Relaxed),
@@ -162,13 +165,13 @@ fn is_detail(event: &Event, style: Style<'_>) -> bool {
     }
 }
 
-/// A transfer in a new state, of which `line` tells.
+/// Formats a change of a transfer's state. `line` describes the transfer.
 fn transfer(transfer: &Transfer, line: &str, style: Style<'_>) -> String {
     let number = transfer.number;
     match transfer.state {
         TransferState::Offered if transfer.is_inbound => {
             let line = format!("* {line}; /accept {number} or /cancel {number}");
-            // Nobody can type there.
+            // Nobody can type commands into a log.
             if style.is_log { format!("{line}\n* in a shell: warren files --accept {number}") } else { line }
         }
         TransferState::Waiting if style.is_quiet() && transfer.cause.is_empty() => {
@@ -199,7 +202,7 @@ fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
     }
 }
 
-/// A nickname with the end of the peer ID, in a colour that depends on the peer.
+/// Formats a nickname with the end of the peer ID, in a colour that depends on the peer.
 fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
     let text = text::label(peer, nick.map_or("", Nick::as_str), nick.is_some_and(Nick::is_taken));
     if !style.colour {

@@ -1,9 +1,11 @@
-//! Leaves the comment lines, empty lines and indentation of the page's files out of the program, at compile time.
+//! Strips comment lines, empty lines and indentation from the web page's files at compile time, to keep the
+//! program small.
 //!
-//! Only the beginning of a line is looked at, and the rest of a line is never changed. So a comment that begins a line
-//! must also end one, and a string must end on its line. A minifier would save under 1 kB more after xz.
+//! Only the beginning of a line is examined, and the rest is never changed. So a comment that begins a line
+//! must also end a line, and a string must not span lines. A minifier would save less than 1 kB more after
+//! xz.
 
-/// The compacted bytes of a file, which is named as for `include_bytes!`.
+/// Like `include_bytes!`, but compacts the file.
 macro_rules! include_compact {
     ($path:expr) => {{
         const SOURCE: &[u8] = include_bytes!($path);
@@ -17,7 +19,8 @@ macro_rules! include_compact {
 }
 pub(super) use include_compact;
 
-/// Copies the lines that are kept, if `kept` has room for them, and returns their length.
+/// Copies the compacted `source` into `kept`, and returns its length. Call it with an empty `kept` to get
+/// only the length.
 pub(super) const fn copy(mut source: &[u8], kept: &mut [u8]) -> usize {
     let mut length = 0;
     let mut is_in_block = false;
@@ -36,7 +39,7 @@ pub(super) const fn copy(mut source: &[u8], kept: &mut [u8]) -> usize {
     length
 }
 
-/// The first line with its line break, and the rest.
+/// Splits off the first line, including its line break.
 const fn split_line(source: &[u8]) -> (&[u8], &[u8]) {
     let mut rest = source;
     while let [byte, after @ ..] = rest {

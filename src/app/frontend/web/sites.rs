@@ -1,4 +1,7 @@
-//! Under which names the pages are served, and whether a request may have passed a proxy. Pure.
+//! The host names under which the web server's pages are served (`--web-host`).
+//!
+//! The server uses them to check the `Host` and `Origin` of a request, and to decide whether a request may
+//! have passed through a reverse proxy.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,20 +17,22 @@ const PROXY_HEADERS: [&str; 6] =
 #[derive(Default)]
 pub(super) struct Sites {
     named: Vec<Named>,
-    /// One of the names can only be that of a proxy.
+    /// Whether a name must belong to a proxy: it has an explicit port, or the server listens only on
+    /// loopback.
     has_proxy: bool,
 }
 
+/// One value of `--web-host`.
 struct Named {
     name: String,
-    /// As browsers write it.
+    /// The origin as browsers send it, without a default port.
     origin: String,
     /// The multiaddr that the member page dials, without the peer ID.
     addr: String,
 }
 
 impl Sites {
-    /// `server`: the address of `--web`.
+    /// Creates the list for a server that listens at `server`, the address of `--web`.
     pub(super) fn new(hosts: &[WebHost], server: SocketAddr) -> Self {
         let mut sites = Sites::default();
         for WebHost { name, is_https, port } in hosts {
@@ -50,12 +55,13 @@ impl Sites {
         self.named.iter().map(|site| site.origin.as_str())
     }
 
-    /// The addresses at which the member page reaches the node under these names.
+    /// Returns the addresses at which the member page reaches the node under these names.
     pub(super) fn addrs(&self, node: PeerId) -> impl Iterator<Item = String> {
         self.named.iter().map(move |site| format!("{}/p2p/{node}", site.addr))
     }
 
-    /// Whether the `Host` has one of the names. Its port does not matter, since proxies drop or change it.
+    /// Whether the `Host` of a request is one of the names. The port is ignored, since proxies drop or change
+    /// it.
     pub(super) fn has_host(&self, request: &Request) -> bool {
         let host = request.header("host").unwrap_or_default();
         let name = host
@@ -65,7 +71,7 @@ impl Sites {
         self.named.iter().any(|site| site.name.eq_ignore_ascii_case(name))
     }
 
-    /// Whether a page that was opened under one of the names has sent the request.
+    /// Whether the request comes from a page that was opened under one of the names.
     pub(super) fn has_origin(&self, request: &Request) -> bool {
         let origin = request.header("origin").unwrap_or_default();
         self.origins().any(|own| own.eq_ignore_ascii_case(origin))
@@ -80,7 +86,7 @@ impl Sites {
             || !self.named.is_empty() && PROXY_HEADERS.iter().any(|name| request.header(name).is_some())
     }
 
-    /// Whether a request has the rights of the node's own machine if it comes from loopback.
+    /// Whether a request that comes from loopback gets the permissions of a local user.
     pub(super) fn trusts_loopback(&self, request: &Request) -> bool {
         !self.may_be_proxied(request) && !self.has_host(request) && !self.has_origin(request)
     }

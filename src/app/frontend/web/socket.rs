@@ -1,7 +1,8 @@
-//! A WebSocket (RFC 6455) that carries JSON lines: each text message is a line.
+//! The WebSocket (RFC 6455) between the web page and the node. Each text message is one JSON line.
 //!
-//! tungstenite encodes and decodes the frames. Its handshake, which brings most of its dependencies, is left out, since
-//! [`super`] has one. tungstenite uses a non-blocking socket, and this module waits for it.
+//! tungstenite encodes and decodes the frames on a non-blocking socket, and this module waits for the socket
+//! to be ready. [`super`] does the handshake, because tungstenite's own would bring in most of its
+//! dependencies.
 
 #[cfg(test)]
 mod tests;
@@ -31,7 +32,8 @@ use crate::{
     engine::api::Handle,
 };
 
-/// Serves one client until it disconnects or the node ends. Then `slot` is free again.
+/// Serves one client until it disconnects or the node stops, and then releases `slot`. `early` has the bytes
+/// that were read past the handshake.
 pub(super) async fn serve(
     stream: Async<TcpStream>,
     early: Vec<u8>,
@@ -40,7 +42,8 @@ pub(super) async fn serve(
 ) {
     let events = handle.subscribe_limited(limits::WEB_EVENT_BYTES);
     events.listen();
-    // Otherwise an answer waits until the last one is acknowledged. If this fails, answers are only slower.
+    // Otherwise an answer waits until the previous one is acknowledged. If this fails, answers are only
+    // slower.
     let _ = stream.get_ref().set_nodelay(true);
     let socket = match stream.get_ref().try_clone() {
         Ok(copy) => SharedSocket { stream, frames: Mutex::new(Frames::new(copy, early)) },
@@ -58,12 +61,13 @@ pub(super) async fn serve(
     drop(slot);
 }
 
-/// What is wrong with a frame of the client, as the client is told it.
+/// An invalid frame from the client, with the close code and reason that are sent back.
 #[derive(Debug, thiserror::Error)]
 #[error("{1}")]
 struct BadFrame(CloseCode, &'static str);
 
-/// The reason for closing, for the client. `None`: the client knows it, or is gone.
+/// Returns the close frame for the result of a connection, or `None` if the client knows the reason or is
+/// gone.
 fn close_frame(run: &io::Result<()>) -> Option<CloseFrame> {
     let (code, reason) = match run {
         Ok(()) => (CloseCode::Away, "the node ends"),
@@ -114,10 +118,10 @@ impl SharedSocket {
     }
 }
 
-/// Lines from the client.
+/// Reads lines from the client, and pings it when it is silent.
 struct LineReader<'a> {
     socket: &'a SharedSocket,
-    /// A ping was sent, and nothing has arrived since.
+    /// Whether a ping was sent, and nothing has arrived since.
     is_pinged: bool,
 }
 
@@ -141,7 +145,7 @@ impl LineSource for LineReader<'_> {
                     continue;
                 }
                 Next::WaitRead => wait(&self.socket.stream, true),
-                // A client that does not read is not read either, so that the pongs to it do not pile up.
+                // Stop reading from a client that does not read, so that pongs for it do not pile up.
                 Next::WaitWrite => wait(&self.socket.stream, false),
             };
             let limit = if self.is_pinged { limits::WEB_PONG } else { limits::WEB_PING };
@@ -160,7 +164,7 @@ async fn wait(stream: &Async<TcpStream>, is_reader: bool) -> io::Result<()> {
     if is_reader { stream.readable().await } else { stream.writable().await }
 }
 
-/// Lines to the client.
+/// Writes lines to the client.
 struct LineWriter<'a> {
     socket: &'a SharedSocket,
 }
@@ -179,7 +183,7 @@ async fn in_time(time: Duration, part: impl Future<Output = io::Result<()>>) -> 
     timeout(time, part).await.unwrap_or_else(late)
 }
 
-/// WebSocket frames on a non-blocking stream. It has no clock.
+/// Reads and writes WebSocket frames on a non-blocking stream. The caller does all waiting and timing.
 pub struct Frames<S> {
     ws: WebSocket<Throttled<S>>,
 }
@@ -201,7 +205,7 @@ pub enum Next {
 }
 
 impl<S: Read + Write> Frames<S> {
-    /// `early`: bytes that were read already.
+    /// Wraps a stream after the handshake. `early` has the bytes that were read from it already.
     pub fn new(stream: S, early: Vec<u8>) -> Self {
         let config = WebSocketConfig::default()
             .read_buffer_size(limits::WEB_READ_BYTES)
@@ -213,6 +217,7 @@ impl<S: Read + Write> Frames<S> {
         Self { ws: WebSocket::from_partially_read(stream, early, Role::Server, Some(config)) }
     }
 
+    /// Reads the next message, or returns what the caller has to wait for.
     pub fn read(&mut self) -> io::Result<Next> {
         match self.ws.read() {
             Ok(Message::Text(text)) if text.len() > limits::LINE_BYTES => Ok(Next::Line(Line::TooLong)),
@@ -232,7 +237,7 @@ impl<S: Read + Write> Frames<S> {
         }
     }
 
-    /// The pause is over.
+    /// Allows reading again after [`Next::Pause`].
     pub fn end_pause(&mut self) {
         self.ws.get_mut().left = limits::WEB_TURN_BYTES;
     }
@@ -246,7 +251,7 @@ impl<S: Read + Write> Frames<S> {
         unless_blocked(self.ws.send(Message::Ping(Default::default())))
     }
 
-    /// Returns whether everything is written.
+    /// Writes the queued frames, and returns whether all of them are written.
     pub fn flush(&mut self) -> io::Result<bool> {
         match self.ws.flush() {
             Ok(()) => Ok(true),
@@ -275,13 +280,15 @@ fn unless_blocked(result: Result<(), Error>) -> io::Result<()> {
     }
 }
 
+/// Converts an error of tungstenite. The result wraps a [`BadFrame`] if the client is at fault.
 fn failed(e: Error) -> io::Error {
     io::Error::other(match e {
         Error::Capacity(_) => BadFrame(CloseCode::Size, "a message is too long"),
         Error::Utf8(_) => BadFrame(CloseCode::Invalid, "a text is not UTF-8"),
         Error::Protocol(_) => BadFrame(CloseCode::Protocol, "the client violates the WebSocket protocol"),
         Error::Io(e) => return e,
-        // After the handshake, and with no bound on writes, the other errors say that the connection is closed.
+        // After the handshake, and without a limit on writes, all other errors mean that the connection is
+        // closed.
         _ => return io::Error::other("the connection is closed"),
     })
 }
@@ -289,9 +296,9 @@ fn failed(e: Error) -> io::Error {
 /// A stream that is read only up to a limit per turn, and not at all while it accepts no writes.
 struct Throttled<S> {
     stream: S,
-    /// Bytes until the next pause.
+    /// Bytes that may be read before the next pause.
     left: usize,
-    /// The last write would have blocked.
+    /// Whether the last write would have blocked.
     is_blocked: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The token that clients need.
+//! The secret token that gives a client access to the web page's WebSocket. It is random, and can be kept in
+//! a file so that the page's URL stays valid across restarts.
 
 use std::{
     fmt, fs, io,
@@ -18,17 +19,18 @@ use crate::{
 pub(super) struct Token {
     /// Random bytes in hexadecimal.
     word: String,
-    /// A write that has failed is tried again for as long as this lives.
+    /// The token file. It retries a failed write for as long as it exists.
     file: StateFile,
     path: Option<PathBuf>,
-    /// The token of a file that has become readable after the start. It is valid, too.
+    /// The token from a file that became readable only after the start. It is accepted as well.
     returned: OnceLock<String>,
 }
 
 impl Token {
-    /// The token in a file, which is created if it is missing. Without a file each start has a new token.
+    /// Loads the token from a file, which is created if it is missing. Without a path, each start has a new
+    /// token.
     pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
-        // A longer file is no token.
+        // A longer file cannot be a token file.
         let (file, bytes) = StateFile::open_cache(path, WEB_TOKEN_FILE_BYTES, faults);
         let stored = path.zip(bytes).and_then(|(path, bytes)| read(path, &bytes, &file));
         let mut token = Self { file, path: path.map(Into::into), ..Self::new()? };
@@ -45,7 +47,7 @@ impl Token {
         Ok(Self { word: hex(&bytes), file: StateFile::default(), path: None, returned: OnceLock::new() })
     }
 
-    /// Compares in constant time, so that the duration reveals only the length.
+    /// Whether `word` is the token. Compares in constant time, so that the duration reveals only the length.
     pub(super) fn is(&self, word: &str) -> bool {
         if let Some((path, bytes)) = self.path.as_deref().zip(self.file.take_returned()) {
             match bytes.and_then(|bytes| read(path, &bytes, &self.file)) {
@@ -61,7 +63,7 @@ impl Token {
     }
 }
 
-/// The token in a file, unless a new one has to replace it.
+/// Parses the token file. Returns `None` if the token is invalid or other users have access to the file.
 fn read(path: &Path, bytes: &[u8], file: &StateFile) -> Option<String> {
     let text = text_input::decode(bytes);
     let word = text_input::entries(&text).next().map_or("", |(_, line)| text_input::without_comment(line));

@@ -1,8 +1,9 @@
-//! The node's own sentences, as the page gets them: without a shell's commands for what the page has a button for. Pure.
+//! Adapts the node's messages for the web page. Where a message advises a shell command or an option, the
+//! page has a button, so the advice is reworded before the JSON line is sent.
 
 use std::borrow::Cow;
 
-/// The beginnings of the lines that have such sentences, and no texts of peers.
+/// Prefixes of the JSON lines that may contain such advice. These lines contain no messages of peers.
 const LINES: [&str; 6] = [
     r#"{"event":"error""#,
     r#"{"event":"file""#,
@@ -12,7 +13,7 @@ const LINES: [&str; 6] = [
     r#"{"event":"ok","cmd":"cancel_file""#,
 ];
 
-/// All from the first text to the end of the second one becomes the third.
+/// Replacements as `[first, last, new]`: the text from `first` to the end of `last` becomes `new`.
 const PHRASES: [[&str; 3]; 8] = [
     [
         "on that machine, type 'warren allow ",
@@ -32,11 +33,12 @@ const PHRASES: [[&str; 3]; 8] = [
     ["; leave --room out", ": the end", ": the end"],
 ];
 
+/// Applies [`PHRASES`] to a JSON line that begins with one of [`LINES`].
 pub(super) fn for_page(line: &str) -> Cow<'_, str> {
     let mut line = Cow::from(line);
     if LINES.iter().any(|start| line.starts_with(start)) {
         for [first, last, new] in PHRASES {
-            // Within one string, whatever a file is called.
+            // A match must lie within one JSON string, even if a file's name contains a phrase.
             while let Some((before, rest)) = line.split_once(first)
                 && let Some((_, after)) = rest.split_once(last).filter(|(between, _)| !between.contains('"'))
             {

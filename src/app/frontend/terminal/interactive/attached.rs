@@ -1,5 +1,7 @@
-//! A terminal that has attached to a running node. It edits lines and shows texts; `host` does the rest inside the node, and
-//! describes what the two exchange. While the node is stopped, typed lines wait here.
+//! The client side of a terminal that has attached to a running node over the control socket.
+//!
+//! It only edits lines and shows texts. `host` does the rest inside the node, and documents the protocol.
+//! While the node is stopped, typed lines wait here.
 
 use std::{
     collections::VecDeque, env, io, net::Shutdown, os::unix::net::UnixStream, path::PathBuf, time::Duration,
@@ -37,47 +39,51 @@ const ATTACH_LINES: usize = 128;
 /// How long to wait for an answer of the node. A node that is starting opens its history first.
 const ATTACH_PATIENCE: Duration = Duration::from_secs(30);
 
+/// A terminal that is attached to a node in another process.
 pub(crate) struct Attached {
-    /// Where the node may listen, and its peer ID.
+    /// The paths at which the node may listen.
     sockets: Vec<PathBuf>,
     peer: PeerId,
     node: Connection,
-    /// Typed lines that the node has not dealt with, the oldest first.
+    /// Typed lines that the node has not handled yet, the oldest first.
     lines: VecDeque<String>,
-    /// The node's latest line about the prompt.
+    /// The node's latest update of the prompt and the completions.
     state: JsonValue,
-    /// The user has ended the input.
+    /// Whether the user has ended the input.
     is_ending: bool,
 }
 
 enum Connection {
     Linked(Box<Link>),
-    /// Completes when the node is back.
+    /// The node has stopped. The future completes when it is back.
     Lost(future::BoxedLocal<io::Result<Link>>),
 }
 
+/// An open connection to the node.
 struct Link {
     socket: UnixStream,
     input: Lines,
     output: Output,
-    /// How many of the typed lines that wait were sent.
+    /// How many of the lines in [`Attached::lines`] have been sent.
     sent: usize,
-    /// How many lines the node has dealt with.
+    /// How many lines the node has handled on this connection.
     done: usize,
-    /// The parts of a long text so far.
+    /// The parts of a long text that have arrived so far.
     text: String,
 }
 
-/// What happens next.
+/// An input of the main loop.
 enum Input {
     Keys(Vec<u8>),
-    /// `None`: the node has ended.
+    /// A line from the node, or `None` if the node has stopped.
     Node(Option<JsonValue>),
+    /// The node is running again.
     Back(Box<Link>),
 }
 
 impl Attached {
-    /// Attaches to the node with this peer ID, if it listens at one of the sockets. `rooms`: names or invitations to join.
+    /// Attaches to the node with this peer ID, if it listens at one of the sockets. `rooms` has the names or
+    /// invitations of rooms to join.
     pub(crate) async fn find(
         sockets: Vec<PathBuf>,
         peer: PeerId,
@@ -90,7 +96,7 @@ impl Attached {
         }))
     }
 
-    /// Chats until the user ends that. `history`: the file of typed lines.
+    /// Runs the chat until the user quits. `history` is the file of typed lines.
     pub(crate) async fn run(mut self, history: Option<PathBuf>) -> io::Result<()> {
         let signals = Signals::stop(true)?;
         let mut screen = Screen::new(Terminal::open()?, Output::stdout()?, history);
@@ -117,7 +123,7 @@ impl Attached {
     async fn chat(&mut self, screen: &mut Screen) -> io::Result<()> {
         let mut keyboard = Lines::stdin()?;
         while !self.is_ending || matches!(self.node, Connection::Linked(_)) {
-            // No line is taken before the prompt shows its room.
+            // Accept no input before the prompt shows which room it goes to.
             let takes_keys = !self.is_ending && self.state.has("prompt");
             let keys = async {
                 if takes_keys { keyboard.bytes().await.map(Input::Keys) } else { future::pending().await }
@@ -188,7 +194,8 @@ impl Attached {
         Ok(())
     }
 
-    /// The node has ended. A line that it may have taken is not sent twice.
+    /// Starts reconnecting after the node has stopped. Lines that the node may have received are not sent
+    /// again.
     async fn on_lost(&mut self, screen: &mut Screen) -> io::Result<()> {
         if !self.state.has("prompt") {
             return Err(io::Error::other("the node has just stopped; try again"));
@@ -206,7 +213,7 @@ impl Attached {
             }
         });
         screen.status = "[node stopped] ".into();
-        // The lines behind a `/join` that is in doubt must not go to the room before it.
+        // Drop the unsent lines, too: after an unconfirmed `/join`, they must not go to the previous room.
         if matches!(std::mem::replace(&mut self.node, Connection::Lost(back)), Connection::Linked(link) if link.sent > 0)
         {
             for line in self.lines.drain(..) {
@@ -218,7 +225,8 @@ impl Attached {
         screen.draw("! the node has stopped; what you type waits in this terminal until it is back").await
     }
 
-    /// Sends no more than the socket holds: the node may be waiting for this terminal to read.
+    /// Sends the waiting lines, but no more than the socket holds: the node may be waiting for this terminal
+    /// to read.
     async fn send_lines(&mut self) {
         let Connection::Linked(link) = &mut self.node else { return };
         while let Some(line) = self.lines.get(link.sent) {
@@ -239,7 +247,7 @@ impl Attached {
 }
 
 impl Link {
-    /// `None`: no socket leads to this peer.
+    /// Connects to the node and sends `hello`. Returns `None` if no socket leads to this peer.
     async fn open(sockets: &[PathBuf], peer: PeerId, hello: &Object) -> io::Result<Option<Self>> {
         for socket in sockets.iter().filter_map(|path| UnixStream::connect(path).ok()) {
             socket.set_nonblocking(true)?;
@@ -263,7 +271,7 @@ impl Link {
         Ok(None)
     }
 
-    /// Returns the answer, and drops the events before it.
+    /// Sends a command and returns its answer. Events that arrive before the answer are dropped.
     async fn ask(&mut self, command: Object) -> Option<JsonValue> {
         self.send(command).await;
         let answer = async {
@@ -277,26 +285,27 @@ impl Link {
         timeout(ATTACH_PATIENCE, answer).await?
     }
 
-    /// Returns `false` if the node has ended, which [`Self::receive`] then notices.
+    /// Sends a line. Returns `false` if the node has stopped, which [`Self::receive`] then notices.
     async fn send(&self, object: Object) -> bool {
         self.output.write_all((object.line() + "\n").as_bytes()).await.is_ok()
     }
 
-    /// `None`: the node has ended.
+    /// Returns the next line, which is `Null` if it is invalid. Returns `None` if the node has stopped.
     async fn receive(&mut self) -> Option<JsonValue> {
         let Line::Text(line) = self.input.next().await.ok()?? else { return Some(JsonValue::Null) };
         Some(json::read(&line).unwrap_or(JsonValue::Null))
     }
 }
 
+/// Starts the request that upgrades a control connection to a chat.
 fn hello() -> Object {
-    // A directory that was removed has no name, and paths below this one then fail as they should.
+    // A removed working directory has no name. With this substitute, relative paths fail as they should.
     let dir =
         env::current_dir().map_or_else(|_| format!("/proc/{}/cwd", std::process::id()), os_text::encode);
     Object::new().text("upgrade", "chat").text("dir", &dir).flag_if("colour", wants_colour())
 }
 
-/// `/quit` has to work while the node is stopped, too.
+/// Whether a line is `/quit`. It is handled here, since it has to work while the node is stopped.
 fn is_quit(line: &str) -> bool {
     let order = line.trim_end().strip_prefix('/').and_then(|line| chat::parse(line, None).ok());
     order.is_some_and(|order| matches!(order.command, Command::Quit))

@@ -1,22 +1,24 @@
-//! Where one visible character ends and the next one begins: the grapheme clusters of Unicode's annex 29, such as a letter
-//! with its marks, a syllable of an Indic script, an emoji with its joiners, or a flag.
+//! Finds the boundaries and widths of visible characters for the line editor. These are the grapheme clusters
+//! of Unicode's annex 29, such as a letter with its marks, a syllable of an Indic script, an emoji with its
+//! joiners, or a flag.
 
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 
 const JOINER: char = '\u{200d}';
 
-/// The end of the cluster that begins at byte `at`.
+/// Returns the end of the cluster that begins at byte `at`.
 pub(super) fn end(text: &str, at: usize) -> usize {
     at + text[at..].graphemes(true).next().map_or(0, str::len)
 }
 
-/// The beginning of the cluster that ends at byte `at`.
+/// Returns the start of the cluster that ends at byte `at`.
 pub(super) fn start(text: &str, at: usize) -> usize {
     at - text[..at].graphemes(true).next_back().map_or(0, str::len)
 }
 
-/// The most columns that a terminal needs for a cluster. Many terminals draw joined emoji one by one.
+/// Returns the maximum number of columns that a terminal needs for a cluster. Many terminals draw joined
+/// emoji one by one.
 pub(super) fn width(cluster: &str) -> usize {
     cluster.split(JOINER).map(UnicodeWidthStr::width).sum::<usize>().max(1)
 }

@@ -1,4 +1,5 @@
-//! The line that is being typed: text, cursor, history and completion. Pure.
+//! The state of the line editor: text, cursor, history and completion. It does no I/O. `screen` passes keys
+//! in, and draws the result.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,7 @@ use super::{
 };
 use crate::app::frontend::limits;
 
-/// What a key means for the terminal.
+/// What the caller has to do after a key.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Edit {
     /// The line may have changed: draw it.
@@ -28,17 +29,17 @@ pub(super) enum Edit {
 #[derive(Default)]
 pub(super) struct Editor {
     text: String,
-    /// A byte of the text, where a cluster begins.
+    /// The byte offset of the cursor, at the start of a grapheme cluster.
     cursor: usize,
     history: VecDeque<String>,
-    /// The line of the history that is shown, and the text that was typed before.
+    /// While browsing the history: the index of the line that is shown, and the text that was typed before.
     recalled: Option<(usize, String)>,
     completion: Option<Completion>,
-    /// The first character of the text was pasted, so it is no slash that the user typed.
+    /// Whether the first character was pasted, in which case a slash there may not be meant as a command.
     begins_pasted: bool,
 }
 
-/// A word that was completed. The next tab tries the next candidate.
+/// A completion in progress. Each further Tab inserts the next candidate.
 struct Completion {
     start: usize,
     candidates: Vec<String>,
@@ -46,23 +47,24 @@ struct Completion {
 }
 
 impl Editor {
-    /// `history`: earlier lines, the oldest first.
+    /// Creates an editor with these earlier lines, the oldest first.
     pub(super) fn new(history: impl IntoIterator<Item = String>) -> Self {
         Editor { history: history.into_iter().collect(), ..Editor::default() }
     }
 
-    /// Removes earlier lines.
+    /// Removes the matching lines from the history.
     pub(super) fn forget(&mut self, is_unwanted: &dyn Fn(&str) -> bool) {
         self.history.retain(|line| !is_unwanted(line));
         self.recalled = None;
     }
 
-    /// What is typed so far.
+    /// Returns the text typed so far.
     pub(super) fn text(&self) -> &str {
         &self.text
     }
 
-    /// `candidates` returns what the word that begins at a byte of the text can be completed to.
+    /// Handles a key. `candidates` gets the text up to the cursor and the byte offset of its last word, and
+    /// returns the completions of that word.
     pub(super) fn press(&mut self, key: Keystroke, candidates: impl Fn(&str, usize) -> Vec<String>) -> Edit {
         if key != Keystroke::Tab {
             self.completion = None;
@@ -102,7 +104,7 @@ impl Editor {
         Edit::Draw
     }
 
-    /// What a terminal shows of the text: a part that fits into so many columns, split at the cursor.
+    /// Returns the part of the text that fits into `columns`, split at the cursor.
     pub(super) fn window(&self, columns: usize) -> (String, String) {
         let mut start = self.cursor;
         let mut before = 0;
@@ -130,7 +132,8 @@ impl Editor {
 
     fn enter(&mut self) -> Edit {
         let mut text = std::mem::take(&mut self.text);
-        // Several pasted lines are a text even if they begin with a slash. Those for one peer must not go to the room.
+        // Escape the leading slash of a multi-line paste, so that it is sent as text. `/msg` and `/join` stay
+        // commands: a direct message must not go to the room.
         let is_text = std::mem::take(&mut self.begins_pasted) && text.trim_end().contains('\n');
         if is_text && text.starts_with('/') && !text.starts_with("/msg ") && !text.starts_with("/join ") {
             text.insert(0, '/');
@@ -164,6 +167,7 @@ impl Editor {
         rest[word..].find(char::is_whitespace).map_or(self.text.len(), |at| self.cursor + word + at)
     }
 
+    /// Moves one line back or forward in the history.
     fn recall(&mut self, is_earlier: bool) {
         let at = self.recalled.as_ref().map_or(self.history.len(), |(at, _)| *at);
         let next = if is_earlier { at.checked_sub(1) } else { Some(at + 1) };
@@ -211,7 +215,7 @@ impl Editor {
     }
 }
 
-/// Characters without a width of their own would move the cursor.
+/// Replaces control characters, which would move the cursor, by visible ones.
 fn visible(text: &str) -> String {
     text.chars()
         .map(|c| {

@@ -1,4 +1,5 @@
-//! The file that keeps typed lines over restarts.
+//! The file that keeps the line editor's history across restarts. The secrets of invitations are not written
+//! to it, and the texts of edited or deleted messages are removed from it.
 
 use std::{
     fs,
@@ -22,11 +23,14 @@ use crate::{
     engine::api::{Event, Handle, Item},
 };
 
-/// The node's own thread serves the terminals, and must not hang with the disk.
+/// Runs the file operations. The node's own thread serves the terminals, and must not block on a hanging
+/// disk.
 static ERRANDS: LazyLock<Arc<Errands>> = LazyLock::new(|| Errands::new(DISK_PATIENCE));
 
-/// The path of the file. `former`: its path in 0.2, which `--history` may name as a directory. A file there is renamed; if
-/// that fails, as on a read-only disk, it is used where it is.
+/// Returns the path of the history file.
+///
+/// `former` is its path in version 0.2, which `--history` may name as a directory. A file at that path is
+/// renamed. If that fails, as on a read-only disk, the file is used where it is.
 pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     let mut path = former.clone().into_os_string();
     path.push(".typed");
@@ -36,7 +40,7 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     let examined = former.clone();
     let is_file =
         errands::within(DISK_PATIENCE, move || fs::metadata(examined).is_ok_and(|there| !there.is_dir()));
-    // After a downgrade there are both, and neither may replace the other.
+    // After a downgrade both files exist, and neither may replace the other.
     let is_taken_over = is_file == Some(true) && !path.exists();
     if is_taken_over && files::durable::rename(&former, &path).is_err() && !path.exists() {
         former
@@ -45,7 +49,8 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     }
 }
 
-/// Removes from the file each text that the node edits or deletes, also while no terminal is there.
+/// Removes the text of each message that the user edits or deletes from the file, even while no terminal is
+/// attached.
 pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Future<Output = ()> + use<> {
     let (_, events) = node.subscribe_to(|event| matches!(event, Event::Withdrawn(_)));
     async move {
@@ -68,7 +73,8 @@ pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Fut
     }
 }
 
-/// Whether a typed line has sent a text, or may name it by one of its words.
+/// Whether a typed line may reveal a withdrawn text: the line has sent it, or may refer to it by one of its
+/// words.
 pub(super) fn reveals(line: &str, text: &str) -> bool {
     let line = line.trim();
     let text = text.trim();
@@ -76,10 +82,12 @@ pub(super) fn reveals(line: &str, text: &str) -> bool {
     line == text || is_command && line.ends_with(text) || names_own_line(line)
 }
 
+/// Whether a line is a command that may select one of the user's messages by a word from its text.
 fn names_own_line(line: &str) -> bool {
     line.starts_with("/delete ") || line.starts_with("/edit ^")
 }
 
+/// Rewrites the file without the lines that may reveal `text`.
 fn forget(path: &Path, text: &str) -> io::Result<()> {
     // Nothing was typed yet, or the path leads to /dev/null.
     if !path.is_file() {
@@ -92,12 +100,12 @@ fn forget(path: &Path, text: &str) -> io::Result<()> {
 }
 
 pub(super) struct LineHistory {
-    /// `None`: nothing is kept.
+    /// The history file, or `None` if no history is saved.
     path: Option<PathBuf>,
 }
 
 impl LineHistory {
-    /// Opens the file. Returns the latest lines, too, the oldest of them first.
+    /// Opens the history, and returns it with its latest lines, the oldest first.
     pub(super) fn load(path: Option<PathBuf>) -> (Self, Vec<String>) {
         let lines =
             path.clone().and_then(|path| ERRANDS.fetch(move || Self::read(&path)).try_recv().ok()??);
@@ -116,7 +124,8 @@ impl LineHistory {
         let lines: Vec<&str> = text.lines().skip(usize::from(size > limit)).collect();
         let kept = &lines[lines.len().saturating_sub(limits::EDITOR_LINES)..];
         if size > limit {
-            // Otherwise it would grow without end. If this fails, the next start tries again.
+            // Trim the file, which would otherwise grow without end. If this fails, the next start tries
+            // again.
             let _ = files::write_atomically(path, (kept.join("\n") + "\n").as_bytes());
         } else if !text.is_empty() && !text.ends_with('\n') {
             // The file was cut short, and the next line must not continue its last one.
@@ -125,7 +134,8 @@ impl LineHistory {
         Some(kept.iter().map(|line| (*line).to_owned()).collect())
     }
 
-    /// Adds a line. One that cannot be written is only in memory, and so are a paste of several and the key of a private room.
+    /// Appends a line to the file, and ignores errors. Skips multi-line pastes, lines with the secret of an
+    /// invitation, and commands that may quote a withdrawn text.
     pub(super) fn append(&self, line: &str) {
         let line = line.trim_end_matches('\n');
         if !line.trim().is_empty()
@@ -140,7 +150,7 @@ impl LineHistory {
     }
 
     fn write(path: &Path, line: &str) {
-        // To open a pipe would wait for its reader.
+        // Opening a pipe would otherwise wait for its reader.
         let flags = OFlags::NONBLOCK.bits().cast_signed();
         let file =
             fs::OpenOptions::new().append(true).create(true).mode(0o600).custom_flags(flags).open(path);

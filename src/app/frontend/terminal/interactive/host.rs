@@ -1,5 +1,6 @@
-//! The node's side of a terminal that has attached over the control socket. Commands are parsed and events are put into words
-//! here, so the chat is the same as at the node's own terminal. Both directions have JSON lines:
+//! The node's side of a terminal that has attached over the control socket. Commands are parsed and events
+//! are formatted here, so the chat is the same as at the node's own terminal. Both directions carry JSON
+//! lines:
 //!
 //! ```text
 //! terminal  {"upgrade":"chat", dir, colour?, join: [room or invitation], room?, private?}    it waits for the `ok`
@@ -8,7 +9,7 @@
 //!           {status, prompt, room?, private?, rooms, nicks}            when one of them has changed
 //!           {keep: line} | {forget: text} | {done: number of lines} | {end: true}
 //! ```
-//! A terminal that returns after a restart of the node gives the `room` that it was in.
+//! A terminal that reconnects after a restart of the node sends the `room` that it was in.
 
 use std::{io, os::unix::net::UnixStream, sync::atomic::AtomicBool};
 
@@ -41,11 +42,11 @@ use crate::{
 struct Host<'a> {
     view: View<'a>,
     output: Output,
-    /// The latest line about the prompt, without the completions.
+    /// The latest prompt update that was sent, without the completions.
     state: String,
 }
 
-/// Serves a terminal until it leaves or the node ends. `hello`: its first line.
+/// Serves a terminal until it disconnects or the node stops. `hello` is its first line.
 pub(crate) async fn serve_attached(hello: String, stream: UnixStream, node: Handle) {
     if let Err(e) = serve(&json::read(&hello).unwrap_or(JsonValue::Null), stream, &node).await {
         logs::debug!("an attached terminal has failed: {e}");
@@ -79,7 +80,8 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
     future::or(host.run(events, shown), future::or(obey, notice)).await
 }
 
-/// Joins the rooms that a terminal names, and returns the one for its lines.
+/// Joins the rooms that a terminal names, and returns the first, to which its lines will go. The error is a
+/// message for the user.
 async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String> {
     let mut names = hello.texts("join");
     let mut first = None;
@@ -103,13 +105,13 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
     Ok(first)
 }
 
-/// Whether a room is the public lobby, and the node's first room. A terminal does not choose that room for its user: it would
-/// name the lobby with each line, and join it after a restart of the node.
+/// Whether a room is the public lobby and the node's first room. A terminal does not select that room on its
+/// own, since it would then name the lobby with each line, and rejoin it after a restart of the node.
 fn is_left_to_node(room: &Room, node: &Handle) -> bool {
     is_lobby(room) && node.room(None) == Some((room.clone(), false))
 }
 
-/// Passes the terminal's lines on, and closes `typed` behind the last one.
+/// Forwards the terminal's lines to `typed`, and closes that channel after the last line.
 async fn receive(mut input: Lines, typed: Sender<String>, node: &Handle) -> io::Result<()> {
     // A terminal that was killed resets the connection. The lines before that still count.
     while let Ok(Some(Line::Text(line))) = input.next().await {
@@ -124,8 +126,11 @@ async fn receive(mut input: Lines, typed: Sender<String>, node: &Handle) -> io::
 }
 
 impl Host<'_> {
-    /// Shows what a terminal of the node's own would have shown by now. Unless a room is chosen, typed lines go to a private
-    /// one if there is any, and among equals to that in which the user has written last.
+    /// Shows what the node's own terminal would have shown by now: history, members, outbox, offered files
+    /// and unread messages.
+    ///
+    /// If no room is selected yet, selects one. It prefers a private room, and then the room in which the
+    /// user has written last.
     async fn greet(&mut self) -> io::Result<()> {
         let node = self.view.style.node;
         let Ok(me) = node.who_am_i().await else { return Ok(()) };
@@ -136,7 +141,7 @@ impl Host<'_> {
         for info in rooms {
             let room = Some(info.room.clone());
             let page = Paging { has_attachments: true, is_exact: true };
-            // One more than is shown, so that the terminal can say that there are earlier lines.
+            // Request one more than is shown, so that the terminal can report that there are earlier lines.
             let limit = limits::HISTORY_JOINED + 1;
             let Ok((room, messages)) = node.history(room, limit, Earlier::Conversation, page).await else {
                 continue;
@@ -193,7 +198,7 @@ impl Host<'_> {
                 }
                 Next::Event(Some(item)) => self.on_item(item).await,
             };
-            // The terminal is gone. Its last lines are still carried out, and then the replies end.
+            // The terminal is gone. Wait until its last lines have been executed, which closes `replies`.
             if written.is_err() {
                 while replies.recv().await.is_ok() {}
                 return written;
@@ -205,14 +210,15 @@ impl Host<'_> {
         if let Some(text) = withdrawn(&item) {
             self.send(Object::new().text("forget", text).line()).await?;
         }
-        // A service keeps a direct message as unread until a person has seen it. Unseen ones of its sender must stay so.
+        // A node that runs as a service keeps a direct message unread until a person has seen it. Reading the
+        // inbox marks all of the sender's messages as read, so do that only if this is the only unread one.
         if let Item::Event(event) = &item
             && let Event::Mail(event) = &**event
             && let MailEvent::Direct(direct) = &**event
             && let Ok(all) = self.view.style.node.inbox(Some(direct.peer), true).await
             && all.iter().all(|other| (other.state == MailState::Unread) == (other.id == direct.id))
         {
-            // The node may have ended.
+            // The node may have stopped.
             let _ = self.view.style.node.inbox(Some(direct.peer), false).await;
         }
         let text = self.view.on_item(&item).unwrap_or_default();
@@ -252,7 +258,7 @@ impl Host<'_> {
     }
 }
 
-/// `None`: there are no more.
+/// The next item to send. `None` means that its channel has closed.
 enum Next {
     Reply(Option<ScreenUpdate>),
     Event(Option<Item>),

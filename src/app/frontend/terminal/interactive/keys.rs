@@ -1,4 +1,5 @@
-//! What a terminal in raw mode sends, as keys.
+//! Decodes the bytes from a terminal in raw mode into keys for the line editor: UTF-8 characters, control
+//! characters, escape sequences and bracketed paste.
 
 /// A key, by its effect on the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub(super) enum Keystroke {
     DeleteWord,
     DeleteToStart,
     DeleteToEnd,
-    /// Ctrl-D: deletes like [`Keystroke::Delete`], and ends an empty line.
+    /// Ctrl-D: deletes like [`Keystroke::Delete`], or ends the input if the line is empty.
     EndOfInput,
     /// Clears the screen.
     Clear,
@@ -32,11 +33,11 @@ pub(super) enum Keystroke {
     Suspend,
 }
 
-/// Splits bytes into keys. Bytes of a key that is not complete yet wait for the next ones.
+/// Splits bytes into keys. The bytes of an incomplete key stay buffered.
 #[derive(Default)]
 pub(super) struct KeyDecoder {
     bytes: Vec<u8>,
-    /// Between the marks around pasted text, where no byte is a key that edits or sends.
+    /// Whether the input is within a bracketed paste, where no key edits or sends the line.
     is_pasting: bool,
     /// The first byte of the latest key.
     last: u8,
@@ -44,7 +45,7 @@ pub(super) struct KeyDecoder {
 
 const ESCAPE: u8 = 0x1b;
 
-/// Bytes of the longest sequence that a terminal sends for a key.
+/// Maximum length of the escape sequence that a terminal sends for a key.
 const SEQUENCE: usize = 16;
 
 impl KeyDecoder {
@@ -52,12 +53,12 @@ impl KeyDecoder {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Whether text has arrived behind the latest key, and no command.
+    /// Whether more text is buffered that does not begin with a slash or a control character.
     pub(super) fn has_text(&self) -> bool {
         self.bytes.trim_ascii_start().first().is_some_and(|byte| !matches!(*byte, b'/' | ..=0x1f))
     }
 
-    /// The next key; `None` if more bytes are needed.
+    /// Returns the next key, or `None` if more bytes are needed.
     pub(super) fn next(&mut self) -> Option<Keystroke> {
         while let Some(first) = self.bytes.first().copied() {
             let (length, key) = match first {
@@ -67,7 +68,7 @@ impl KeyDecoder {
             };
             self.bytes.drain(..length);
             let last = std::mem::replace(&mut self.last, first);
-            // Without marks, a tab between the end of a line and more text is a pasted indentation.
+            // Without bracketed paste, a tab between a line break and more text is pasted indentation.
             let is_indentation = matches!(last, b'\r' | b'\n') && !self.bytes.is_empty();
             return Some(match key {
                 Some(Keystroke::Tab) if self.is_pasting || is_indentation => Keystroke::Pasted('\t'),
@@ -80,7 +81,8 @@ impl KeyDecoder {
         None
     }
 
-    /// A character and its length. Bytes that are not UTF-8 become the character for that.
+    /// Decodes a character, and returns its length in bytes with the key. Invalid UTF-8 becomes the
+    /// replacement character. Returns `None` if more bytes are needed.
     fn char(&self) -> Option<(usize, Option<Keystroke>)> {
         let of_char = match self.bytes[0] {
             0..0x80 => 1,
@@ -96,7 +98,8 @@ impl KeyDecoder {
         }
     }
 
-    /// A sequence that begins with an escape character, and its length.
+    /// Decodes an escape sequence, and returns its length in bytes with its key, if it has one. Returns
+    /// `None` if more bytes are needed.
     fn sequence(&mut self) -> Option<(usize, Option<Keystroke>)> {
         let second = *self.bytes.get(1)?;
         if second != b'[' && second != b'O' {
@@ -110,7 +113,7 @@ impl KeyDecoder {
             return Some((2, key));
         }
         let Some(last) = self.bytes[2..].iter().position(|byte| (0x40..=0x7e).contains(byte)) else {
-            // No terminal sends that much: the rest is text.
+            // No terminal sends so long a sequence, so treat the rest as text.
             return (self.bytes.len() > SEQUENCE).then_some((2, None));
         };
         let parameters = &self.bytes[2..2 + last];
@@ -140,6 +143,8 @@ impl KeyDecoder {
     }
 }
 
+/// Maps a control character to its key, with bindings like those of Emacs: 1 is Ctrl-A, 2 is Ctrl-B, and so
+/// on.
 fn control(byte: u8) -> Option<Keystroke> {
     Some(match byte {
         1 => Keystroke::Home,

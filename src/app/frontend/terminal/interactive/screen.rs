@@ -1,4 +1,5 @@
-//! The terminal's side of a chat: keys become lines, and texts appear above the line that is being typed.
+//! The terminal side of the interactive chat. It connects the key decoder, the line editor and the terminal:
+//! keys become lines, and texts appear above the line that is being typed.
 
 use std::{io, path::PathBuf};
 
@@ -20,7 +21,7 @@ pub(super) struct Screen {
     editor: Editor,
     keys: KeyDecoder,
     pub(super) history: LineHistory,
-    /// What stands before the prompt for a while.
+    /// Temporary text before the prompt, such as a progress bar.
     pub(super) status: String,
     pub(super) prompt: String,
 }
@@ -39,16 +40,18 @@ impl Screen {
         Screen { terminal, output, editor, keys, history, status: String::new(), prompt: String::new() }
     }
 
-    /// Takes keys for [`Self::press`].
+    /// Buffers input bytes for [`Self::press`].
     pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.keys.push(bytes);
         self.terminal.keep()
     }
 
-    /// Handles keys up to the end of a line or of the input.
+    /// Handles the buffered keys up to the end of a line or of the input. Returns `None` if more keys are
+    /// needed.
     pub(super) async fn press(&mut self, words: &Completions) -> io::Result<Option<Typed>> {
         while let Some(key) = self.keys.next() {
-            // Without marks around a paste, more text behind an Enter shows it. Its last line must not stay for the room.
+            // Without bracketed paste, more text after an Enter indicates a paste. It stays in the direct
+            // message, so that its last line is not sent to the room.
             let is_pasted =
                 key == Keystroke::Enter && self.editor.text().starts_with("/msg ") && self.keys.has_text();
             let key = if is_pasted { Keystroke::Pasted('\n') } else { key };
@@ -68,12 +71,12 @@ impl Screen {
         Ok(None)
     }
 
-    /// The lines that have sent a text cannot be recalled any more.
+    /// Removes the lines that may reveal a withdrawn text from the editor's history.
     pub(super) fn forget(&mut self, text: &str) {
         self.editor.forget(&|line| reveals(line, text));
     }
 
-    /// The peer to which a direct message is being typed.
+    /// Returns the name of the peer to which a direct message is being typed.
     pub(super) fn addressee(&self) -> Option<&str> {
         if !features::MAIL.is_built {
             return None;
@@ -82,7 +85,7 @@ impl Screen {
         Some(rest.split_once(' ')?.0)
     }
 
-    /// Shows a text above the typed line. An empty one only draws that line.
+    /// Shows a text above the line that is being typed. An empty text only redraws that line.
     pub(super) async fn draw(&self, text: &str) -> io::Result<()> {
         let prompt = self.status.clone() + &self.prompt;
         self.output.write_all(self.terminal.draw(text, &prompt, &self.editor).as_bytes()).await

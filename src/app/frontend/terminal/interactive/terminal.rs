@@ -1,4 +1,5 @@
-//! A terminal whose last line is edited while messages appear above it.
+//! Controls the terminal device for the line editor: switches it to raw mode and back, and builds the escape
+//! sequences that draw messages above the edited line.
 
 use std::{
     fmt::Write as _,
@@ -14,26 +15,27 @@ use rustix::{
 use super::editor::Editor;
 use crate::app::frontend::qr;
 
-/// The terminal sends each key at once, and shows none by itself. Dropping this restores it.
+/// A terminal in raw mode, which sends each key at once and does not echo it. Dropping this restores the
+/// previous mode.
 pub(super) struct Terminal {
     terminal: OwnedFd,
     before: Termios,
 }
 
-/// Marks around pasted text.
+/// Turn bracketed paste on and off. With it, the terminal puts marks around pasted text.
 const MARK_PASTES: &str = "\x1b[?2004h";
 const MARK_NO_PASTES: &str = "\x1b[?2004l";
 
 /// Goes to the beginning of the line, and clears it.
 const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// Remembers the position of the cursor, and goes back to it: only the terminal knows how wide its characters are.
+/// Save and restore the cursor's position. It cannot be computed, since only the terminal knows how wide its
+/// characters are.
 const SAVE_CURSOR: &str = "\x1b7";
 const RESTORE_CURSOR: &str = "\x1b8";
 
 impl Terminal {
-    /// # Errors
-    /// Standard input is no terminal.
+    /// Switches the terminal at standard input to raw mode. Fails if standard input is not a terminal.
     pub(super) fn open() -> io::Result<Self> {
         let terminal = io::stdin().as_fd().try_clone_to_owned()?;
         let before = termios::tcgetattr(&terminal)?;
@@ -55,8 +57,8 @@ impl Terminal {
         Ok(())
     }
 
-    /// Takes the terminal over again, if a signal other than Ctrl-Z has stopped this process, and the shell has set its
-    /// own modes.
+    /// Switches to raw mode again if the shell has reset it, as after a signal other than Ctrl-Z has stopped
+    /// this process.
     pub(super) fn keep(&self) -> io::Result<()> {
         let is_lost = |modes: Termios| modes.local_modes.contains(LocalModes::ICANON);
         if termios::tcgetattr(&self.terminal).is_ok_and(is_lost) { self.enter() } else { Ok(()) }
@@ -79,10 +81,10 @@ impl Terminal {
         let _ = rustix::io::write(io::stdout().as_fd(), text.as_bytes());
     }
 
-    /// What to write to show `text` above the edited line. An empty text only draws the line.
+    /// Returns the output that shows `text` above the edited line. An empty text only redraws the line.
     pub(super) fn draw(&self, text: &str, prompt: &str, editor: &Editor) -> String {
         let columns = termios::tcgetwinsize(&self.terminal).map_or(0, |size| usize::from(size.ws_col));
-        // A serial line does not tell its size.
+        // A serial console does not report its size.
         let columns = if columns == 0 { 80 } else { columns };
         let width: usize = prompt.chars().map(|c| 1 + usize::from(c >= '\u{1100}')).sum();
         let (before, after) = editor.window(columns.saturating_sub(width).max(8));

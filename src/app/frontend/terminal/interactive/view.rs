@@ -1,4 +1,5 @@
-//! What a chat shows of the node's events and answers, and what its prompt says.
+//! Decides what the interactive chat shows: the text for each event and reply, and the prompt. It keeps the
+//! state that these depend on, and leaves the drawing to `screen`.
 
 use std::time::SystemTime;
 
@@ -20,16 +21,16 @@ const BELL: &str = "\x07";
 
 pub(super) struct View<'a> {
     pub(super) style: Style<'a>,
-    /// The room that typed lines go to. `None`: the first one of the node.
+    /// The room that typed lines go to. `None` means the node's first room.
     pub(super) room: Option<Room>,
     pub(super) words: Words,
-    /// The peer whose typing mark was shown since the last direct message.
+    /// The peer whose typing notification was shown since the last direct message.
     typist: Option<PeerId>,
-    /// The next line may answer a question.
+    /// Whether the next line may answer a question.
     is_asking: bool,
-    /// The transfer whose bar is before the prompt, and that bar.
+    /// The number of the transfer whose progress bar precedes the prompt, and that bar.
     progress: Option<(u64, String)>,
-    /// The lines of the outbox, each with whether it was shown as waiting.
+    /// The IDs of the messages that wait in the outbox, each with whether it was reported as waiting.
     waiting: Vec<(u64, bool)>,
 }
 
@@ -46,7 +47,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// What to show of a reply. With an empty text only the prompt may have changed.
+    /// Applies an update, and returns the text to show. If that is empty, only the prompt may have changed.
     pub(super) fn on_reply(&mut self, reply: ScreenUpdate) -> String {
         match reply {
             ScreenUpdate::Text(text) => return text,
@@ -61,14 +62,15 @@ impl<'a> View<'a> {
         match item {
             Item::Event(event) => self.on_event(event),
             Item::Missed(_) => {
-                // The receipts may be among them.
+                // The dropped events may include delivery receipts.
                 self.waiting.clear();
                 Some(shown(item, self.style))
             }
         }
     }
 
-    /// What to show of an event. An empty text: only the prompt has changed.
+    /// Returns the text to show for an event, if any. An empty text means that only the prompt may have
+    /// changed.
     pub(super) fn on_event(&mut self, event: &Event) -> Option<String> {
         let text = match event {
             _ if self.is_repeated_typing(event) => None,
@@ -84,7 +86,7 @@ impl<'a> View<'a> {
             Event::Message(_) | Event::Said(_) | Event::Mail(_) => {
                 render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
             }
-            // A member says its name a moment after it has come. One line for both is enough.
+            // A member announces its name a moment after it joins. One line for both events is enough.
             Event::MemberJoined { nick: None, .. } if self.style.is_quiet => None,
             Event::MemberRenamed { room, peer, nick }
                 if self.style.is_quiet && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
@@ -105,7 +107,7 @@ impl<'a> View<'a> {
         text.map(|text| if self.should_ring(event) { text + BELL } else { text })
     }
 
-    /// The prompt has the bar of one running transfer, until that runs no more.
+    /// Updates the progress bar, which follows one transfer until that transfer stops running.
     fn on_transfer(&mut self, transfer: &Transfer) {
         let Transfer { number, offset, size, state, .. } = *transfer;
         if self.progress.as_ref().is_none_or(|(shown, _)| *shown == number) {
@@ -114,7 +116,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The prompt counts all lines that wait. Only one that is held up gets marks of its own.
+    /// Tracks a message in the outbox, and returns the text to show. The prompt counts all waiting messages,
+    /// but only one that is held up or dropped is reported individually.
     fn on_line(&mut self, line: &OutboxLine, event: &Event) -> String {
         let known = self.waiting.iter().position(|(id, _)| *id == line.id);
         let was_shown = known.is_some_and(|at| self.waiting.remove(at).1);
@@ -130,7 +133,8 @@ impl<'a> View<'a> {
         fields.map(|fields| format!("* {}", outbox::line(&fields))).unwrap_or_default()
     }
 
-    /// Whether an event is meant for the user in person. Messages from before are another kind of event.
+    /// Whether an event rings the bell: a received direct message, or a message that mentions the user.
+    /// Messages from the history are another kind of event, and never ring.
     fn should_ring(&self, event: &Event) -> bool {
         match event {
             Event::Mail(event) => matches!(&**event, MailEvent::Direct(direct) if direct.state.is_received()),
@@ -142,7 +146,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// A line stays on a terminal, so one typing mark for each message is enough.
+    /// Records typing notifications, and returns whether this event repeats the previous one. A line stays on
+    /// the screen, so one notification for each message is enough.
     fn is_repeated_typing(&mut self, event: &Event) -> bool {
         let Event::Mail(event) = event else { return false };
         let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
@@ -156,7 +161,8 @@ impl<'a> View<'a> {
         format!("{}{}> ", if self.is_asking { "[yes/no] " } else { "" }, room.unwrap_or_default())
     }
 
-    /// What stands before the prompt while it lasts, and is not repeated with a typed line.
+    /// Returns the temporary status that precedes the prompt. Unlike the prompt, it is not echoed with an
+    /// entered line.
     pub(super) fn status(&self) -> String {
         let bar = self.progress.as_ref().map_or("", |(_, bar)| bar);
         match self.waiting.len() {
@@ -165,7 +171,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Remembers what words can be completed to.
+    /// Records the rooms and nicknames in an event for tab completion.
     fn learn(&mut self, event: &Event) {
         match event {
             Event::Started(me) => {
@@ -189,7 +195,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// Whether a text has a name as a whole word, in any case.
+/// Whether a text contains a name as a whole word, ignoring case.
 fn mentions(text: &str, name: &str) -> bool {
     let [text, name] = [text, name].map(|text| text.chars().flat_map(char::to_lowercase).collect::<String>());
     // Scripts without case, such as Chinese, may have no spaces between their words.

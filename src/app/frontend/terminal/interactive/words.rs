@@ -1,4 +1,5 @@
-//! What Tab completes a word to. Pure.
+//! Tab completion of commands, rooms and nicknames. [`Words`] collects names from the node's events, and
+//! [`Completions`] is the copy of them that the editor uses.
 
 use libp2p::PeerId;
 
@@ -11,13 +12,13 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Words {
     rooms: Vec<Room>,
-    /// The latest first.
+    /// The most recently seen member comes first.
     nicks: Vec<(PeerId, Nick)>,
-    /// The names or their order have changed since [`Self::take_change`].
+    /// Whether the names or their order have changed since [`Self::take_change`].
     is_changed: bool,
 }
 
-/// Their names, as they are typed.
+/// The names of rooms and members, in the form in which they are typed.
 #[derive(Default)]
 pub(super) struct Completions {
     pub(super) rooms: Vec<String>,
@@ -47,7 +48,7 @@ impl Words {
         self.nicks.insert(0, (*peer, nick.clone()));
     }
 
-    /// Whether the completions are others than at the last call.
+    /// Returns whether the completions have changed since the last call.
     pub(super) fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.is_changed)
     }
@@ -61,7 +62,8 @@ impl Words {
 }
 
 impl Completions {
-    /// What the word that begins at `start` can become: a command, a room, or a nickname.
+    /// Returns the completions of the word that begins at byte `start`: commands, rooms or nicknames,
+    /// depending on what precedes it.
     pub(super) fn of(&self, text: &str, start: usize) -> Vec<String> {
         let (before, word) = text.split_at(start);
         let words: Vec<String> = match before.trim() {
