@@ -62,11 +62,11 @@ impl Object {
     pub(crate) fn maybe_number(self, name: &str, value: Option<f64>) -> Self {
         match value {
             Some(value) => self.number(name, value),
-            /// Adds an array of values that are encoded as JSON already.
             None => self,
         }
     }
 
+    /// Adds an array of values that are encoded as JSON already.
     pub(crate) fn array(self, name: &str, mut values: impl Iterator<Item = String>) -> Self {
         self.raw(name, &array(&mut || values.next()))
     }
@@ -86,11 +86,11 @@ impl Object {
         }
         for part in ["\"", name, "\":", value] {
             self.0 += part;
-        /// Closes the object, and returns it without a line break.
         }
         self
     }
 
+    /// Closes the object, and returns it without a line break.
     pub(crate) fn line(mut self) -> String {
         self.0.push('}');
         self.0
