@@ -1,7 +1,7 @@
-//! What all other folders build on: the shared nouns, identities, logs and metrics.
+//! The lowest layer of the main crate: shared data types, node identities, logging and metrics.
 //!
-//! It uses no other folder, and opens no connection. The modules that the network crates need too are in `warren-base`,
-//! and are visible here under the same names.
+//! This layer depends on no other layer and opens no connections. The modules that the network crates also
+//! need live in `warren-base`, and are re-exported here under the same names.
 
 pub(crate) mod error_stream;
 pub(crate) mod features;

@@ -1,4 +1,7 @@
-//! Standard error, whose reader may stop reading.
+//! Writes to standard error, for the logger and for error messages.
+//!
+//! A write blocks if the reader stops reading. A node must not hang for that reason, so it calls
+//! [`detach_errors`] to move the writes to a background thread.
 
 use std::{
     io::{self, Write},
@@ -7,10 +10,11 @@ use std::{
 
 use crate::base::{errands::Errands, limits};
 
-/// Writes standard error in the process of a node. A command waits for its reader instead, and loses no line.
+/// The background writer, which is set only in a process that runs a node. Other commands block on the reader
+/// instead, and lose no lines.
 static ERRORS: OnceLock<Arc<Errands>> = OnceLock::new();
 
-/// Writes to standard error. Returns `false` if the text is dropped, because too many wait for the reader.
+/// Writes to standard error. Returns `false` if the text was dropped because the queue is full.
 pub(crate) fn write_error(text: String) -> bool {
     // There is no other place to report a failure; the exit code remains.
     let write = move || drop(io::stderr().write_all(text.as_bytes()));
@@ -21,16 +25,17 @@ pub(crate) fn write_error(text: String) -> bool {
     errors.run(Box::new(write))
 }
 
-/// From now on, standard error cannot hold up this process.
+/// Moves all further writes to a background thread, so that standard error cannot block this process.
 pub(crate) fn detach_errors() {
     ERRORS.get_or_init(|| Errands::new(limits::ERRAND_PATIENCE));
 }
 
+/// Whether the background writer has fallen behind.
 pub(crate) fn are_errors_blocked() -> bool {
     ERRORS.get().is_some_and(|errors| errors.is_behind())
 }
 
-/// Gives the lines that wait a last moment before the process ends.
+/// Waits briefly for queued lines to be written. Called before the process exits.
 pub(crate) fn flush_errors() {
     ERRORS.get().inspect(|errors| errors.wait());
 }

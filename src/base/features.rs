@@ -1,17 +1,18 @@
-//! What this build has. Code is left out by an ordinary `if` on these constants: the compiler drops what cannot run.
+//! Constants that describe which optional features this build has. Code is left out with an ordinary `if` on
+//! these constants, and the compiler removes the dead branch.
 //!
-//! Only a Cargo feature that brings a crate has `#[cfg]`, on the lines that declare its modules. A file named `inert` then
-//! stands in for each module that other code calls.
+//! `#[cfg]` is used only for Cargo features that pull in a dependency, and only on module declarations. A
+//! file named `inert` then provides a stub for each module that other code calls.
 
 pub(crate) use warren_base::optional::{Optional, next_if, run_if};
 
 /// A part of warren that a build can leave out.
 #[derive(Clone, Copy, Debug)]
 pub struct Feature {
-    /// The feature or alias in `Cargo.toml` that asks for it.
+    /// The feature or alias in `Cargo.toml` that enables this part.
     pub name: &'static str,
     pub is_built: bool,
-    /// For "this warren was built without ...".
+    /// The phrase that completes the message "this warren was built without ...".
     pub noun: &'static str,
 }
 
@@ -61,21 +62,22 @@ const HAS_TERMINAL: bool = cfg!(feature = "terminal");
 /// Whether browsers can connect to this build.
 pub const HAS_BROWSERS: bool = WEB.is_built;
 
-/// Whether this build has large values. They are a part of what members keep for each other.
+/// Whether this build supports payloads that are too large for one message. They come with the history.
 pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 
-/// Whether a node of this build can be a leaf or a hub.
+/// Support for leaves (small devices that reach a room through one member) and hubs (the members that serve
+/// them).
 pub(crate) const LEAVES: Feature =
     Feature { name: "history", is_built: HISTORY.is_built && PAIRING.is_built, noun: "leaves" };
 
 /// Whether the users of this build can reply, edit and delete. Every build applies the edits and deletions of others.
 pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
 
-/// The outbox for typed lines, in the builds that people type into.
+/// The outbox for typed messages, which only builds with a terminal or a web page have.
 pub(crate) const OUTBOX: Feature =
     Feature { name: "terminal", is_built: HAS_TERMINAL || WEB.is_built, noun: "the outbox" };
 
-/// `--offline-after`, for which the smallest build has no room.
+/// Support for `--offline-after`, which the smallest build omits to save space.
 pub(crate) const PULSE: Feature =
     Feature { name: "control", is_built: CONTROL.is_built, noun: "the quick detection of failures" };
 

@@ -1,4 +1,5 @@
-//! Archives of folders, and the names of received files. The basic reads and writes come from `warren_base::files`.
+//! File handling for transfers: packs folders into archives, and chooses safe names for received files. Basic
+//! reads and writes are re-exported from `warren_base::files`.
 
 pub(crate) mod archive;
 pub(crate) mod exceptions;

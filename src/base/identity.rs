@@ -1,4 +1,4 @@
-//! The key pair of a node: generated once, and kept in a file that other libp2p programs can read.
+//! Generates, loads and saves a node's key pair, in a file that other libp2p programs can read.
 //!
 //! The file holds a libp2p `PrivateKey` protobuf, as `Keypair::to_protobuf_encoding` and its counterparts in
 //! go and js write it (libp2p specs, peer-ids).
@@ -54,7 +54,8 @@ pub enum IdentityError {
     Encode(&'static str),
 }
 
-/// What makes a file its owner's alone. The smallest build has no room to look at the file system.
+/// Returns advice on how to make a file private to its owner. To save space, the smallest build does not
+/// check the type of the file system.
 fn how_to_protect(path: &Path) -> String {
     let by_mount = if features::CONTROL.is_built { Mount::of(path).and_then(Mount::advice) } else { None };
     by_mount.unwrap_or_else(|| format!("run: chmod 600 '{}'", path.display()))
@@ -65,7 +66,7 @@ pub fn generate() -> Keypair {
     Keypair::generate_secp256k1()
 }
 
-/// Derives a key pair from a number. Anyone can derive the same one, so it is only for tests.
+/// Derives a key pair from a number. Anyone can derive the same key, so use this only in tests.
 pub fn from_seed(seed: u64) -> Keypair {
     for attempt in 0u32.. {
         let hash = Sha256::new()
@@ -83,13 +84,13 @@ pub fn from_seed(seed: u64) -> Keypair {
 
 /// Reads the identity in `path`.
 ///
-/// A file that other users can write is refused. One that they can read is used with a warning: the key may have leaked
-/// already, and a router that stops does not change that.
+/// A file that other users can write is rejected. A file that they can only read is accepted with a warning:
+/// the key may have leaked already, and refusing to start would not undo that.
 pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
     load_for(path, &FaultList::default())
 }
 
-/// The same for a node, where that warning is a standing fault.
+/// Like [`load`], but reports a file that others can read as a fault in `faults`.
 pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, IdentityError> {
     let read = |e| IdentityError::Read(path.into(), e);
     let file = files::open(path).map_err(|e| match e.kind() {
@@ -121,8 +122,8 @@ pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, Ident
     decode(&bytes, path)
 }
 
-/// Decodes the public key that a message names. The latest ones are remembered, since finding the point of a key takes a
-/// tenth of the time of checking a signature.
+/// Decodes the public key in a message. Recent keys are cached, since decompressing the curve point takes a
+/// tenth as long as verifying a signature.
 pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
     static LATEST: Mutex<Vec<(Vec<u8>, PublicKey)>> = Mutex::new(Vec::new());
     let mut latest = LATEST.lock();
@@ -131,14 +132,16 @@ pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
     }
     let key = PublicKey::try_decode_protobuf(bytes).ok()?;
     if latest.len() >= limits::DECODED_KEYS {
-        // As good as chance. A draw would make seeded simulations depend on what the process has decoded before.
+        // Evict an arbitrary entry. A random number would make seeded simulations depend on what the process
+        // has decoded before.
         latest.swap_remove(usize::from(*bytes.last()?) % limits::DECODED_KEYS);
     }
     latest.push((bytes.into(), key.clone()));
     Some(key)
 }
 
-/// The protobuf in the file. libp2p's own functions for it leave a copy of the key in freed memory.
+/// The protobuf message in the key file. libp2p's own codec is not used, because it leaves a copy of the key
+/// in freed memory.
 #[derive(prost::Message)]
 struct PrivateKey {
     #[prost(int32, tag = "1")]
@@ -158,6 +161,7 @@ const ED25519: i32 = 1;
 const SECP256K1: i32 = 2;
 const ECDSA: i32 = 3;
 
+/// Decodes the contents of a key file. `path` is used only in errors.
 pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Keypair, IdentityError> {
     let corrupt = |why: &dyn Display| IdentityError::Corrupt(path.into(), why.to_string());
     let PrivateKey { kind, data } = &mut PrivateKey::decode(bytes).map_err(|e| corrupt(&e))?;
@@ -174,7 +178,7 @@ pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Keypair, IdentityError
     key.map_err(|e| corrupt(&e))
 }
 
-/// The same bytes as `Keypair::to_protobuf_encoding`. `None`: the key is neither secp256k1 nor ed25519.
+/// Encodes a key like `Keypair::to_protobuf_encoding`. Returns `None` unless the key is secp256k1 or ed25519.
 pub(crate) fn encode(key: &Keypair) -> Option<Zeroizing<Vec<u8>>> {
     let (kind, data) = match key.clone().try_into_ed25519() {
         Ok(key) => (ED25519, key.to_bytes().to_vec()),
@@ -188,7 +192,7 @@ pub fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair,
     load_or_create_for(path, generate, &FaultList::default())
 }
 
-/// The same for the node that has these faults.
+/// Like [`load_or_create`], but reports a file that others can read as a fault in `faults`.
 pub(crate) fn load_or_create_for(
     path: &Path,
     generate: fn() -> Keypair,
@@ -209,15 +213,16 @@ pub(crate) fn load_or_create_for(
     }
 }
 
-/// A restore that has ended early has changed either nothing or everything if there is a key.
+/// Whether a restore is running, or was interrupted halfway. If the key exists, an interrupted restore has
+/// changed either nothing or everything.
 fn is_being_restored(key: &Path) -> bool {
     let stage = key.with_file_name(RESTORE_STAGE);
     store::exists(&stage) && (!store::exists(key) || store::lock(&stage, limits::CONTROL_LOCK).is_err())
 }
 
-/// Writes an identity to `path`, atomically and for its owner only.
+/// Writes an identity to `path` atomically. Only the file's owner can read it.
 pub fn save(key: &Keypair, path: &Path) -> Result<(), IdentityError> {
-    // A copy that root makes of a key stays root's, in whatever directory.
+    // When root copies a key, the copy must stay owned by root, whoever owns the directory.
     save_by(|path, bytes| files::replace_with(path, &mut |file, _| file.write_all(bytes), None), key, path)
 }
 
@@ -230,7 +235,7 @@ fn save_by(
     write(path, &bytes).map_err(|e| IdentityError::Write(path.into(), e))
 }
 
-/// The name of a key's type.
+/// Returns the name of a key's type.
 pub fn kind(key: &Keypair) -> &'static str {
     match key.key_type() {
         KeyType::Ed25519 => "ed25519",

@@ -1,4 +1,4 @@
-//! Limits of key files and of transferred folders. Those of `warren_base` are visible here, too.
+//! Limits of key files and of transferred folders. The limits of `warren_base` are re-exported here.
 
 use std::time::Duration;
 
@@ -8,35 +8,42 @@ use crate::base::model::limits::ROOMS;
 
 const _: () = assert!(FAULTS_OF_KIND == 2 * ROOMS);
 
-/// ... this many times.
+/// How long a starting node waits for the lock on the control socket's directory, in multiples of
+/// `CONTROL_LOCK`.
 pub const CONTROL_LOCK_TRIES: usize = 20;
 
-/// Bytes of a key file: a protobuf key of 68 bytes, RSA keys of other programs up to some kB.
+/// Maximum size of a key file. warren's keys have up to 68 bytes, and RSA keys of other programs have a few
+/// kB.
 pub const KEY_FILE_BYTES: u64 = 16 * 1024;
 
-/// Public keys of authors that stay decoded: about 300 bytes each, and few members of a room speak at once.
+/// Number of decoded public keys that are cached. Each takes about 300 bytes, and few members of a room send
+/// at once.
 pub(crate) const DECODED_KEYS: usize = 32;
 
-/// How long a terminal may be silent before it says what it waits for.
+/// How long a command waits silently before it prints what it is waiting for.
 pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);
 
-/// Bytes of the file with the nickname and the rooms that are read: twice what the longest names take.
+/// Maximum number of bytes read from the file that stores the nickname and the rooms: twice what the longest
+/// names take.
 pub(crate) const REMEMBERED_FILE_BYTES: u64 = 32 * 1024;
 
-/// Bytes of a file's name, UTF-8. File systems allow 255, and a name that is taken gets a number.
+/// Maximum length of a file name in UTF-8 bytes. File systems allow 255, and a number is added if the name is
+/// taken.
 pub const FILE_NAME_BYTES: usize = 240;
 
-/// Bytes of an extension with its dot, which a name keeps when it is shortened or numbered.
+/// Maximum length of an extension, with its dot, that is preserved when a name is shortened or numbered.
 pub(crate) const FILE_EXTENSION_BYTES: usize = 24;
 
-/// Bytes before the extension in the plainest form of a name. With all additions it fits in the 143 bytes of eCryptfs.
+/// Maximum length of the stem in a [`plain`] name. With all additions, the name fits in the 143 bytes of
+/// eCryptfs.
 pub(crate) const PLAIN_STEM_BYTES: usize = 80;
 
-/// Bytes of text that name the exceptions of a folder: about 70 of them. Each listed transfer holds its text in memory.
+/// Maximum length of the text that lists a folder's omitted and renamed files: about 70 files. Each listed
+/// transfer keeps this text in memory.
 pub(crate) const EXCEPTIONS_BYTES: usize = 4096;
 
-/// Names in a path inside a folder. The sender has a descriptor open for each.
+/// Maximum nesting depth inside a folder. The sender keeps a descriptor open for each level.
 pub(crate) const FOLDER_DEPTH: usize = 100;
 
-/// Bytes of the path of a file to send: Linux's `PATH_MAX`.
+/// Maximum length of the path of a file to send: Linux's `PATH_MAX`.
 pub const FILE_PATH_BYTES: usize = 4096;

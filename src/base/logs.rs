@@ -1,4 +1,7 @@
-//! The log on standard error. Each record is one line, whatever it quotes.
+//! The program's logger, which writes to standard error.
+//!
+//! Each record becomes exactly one line: control characters are escaped, and secrets such as invitations are
+//! hidden. The logging macros are re-exported from `warren_base::logs`.
 
 use std::{
     env, io,
@@ -44,7 +47,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// [`Self::Journal`] if standard error is connected to the journal, else [`Self::Full`].
+    /// Returns [`Self::Journal`] if standard error is connected to the journal, and [`Self::Full`] otherwise.
     pub fn usual() -> Self {
         let is_journal = || {
             let stat = rustix::fs::fstat(io::stderr().as_fd()).ok()?;
@@ -53,7 +56,7 @@ impl Format {
         if is_journal().unwrap_or(false) { Format::Journal } else { Format::Full }
     }
 
-    /// One line, with its newline.
+    /// Formats a record as one line, including the newline.
     fn line(self, level: Level, target: &str, text: &str, now: SystemTime) -> String {
         let mut line = match self {
             Format::Full => format!("[{level:<5} {target}] "),
@@ -77,16 +80,17 @@ struct Current(RwLock<Option<(Logger, Format)>>);
 
 static CURRENT: Current = Current(RwLock::new(None));
 
-/// Where lines go instead of standard error.
+/// The channel that receives log lines instead of standard error, if any.
 static REDIRECTED: RwLock<Option<Sender<String>>> = RwLock::new(None);
 
-/// Lines that were dropped since the last one that standard error took.
+/// Number of lines dropped since the last line that was accepted for standard error.
 static DROPPED: AtomicUsize = AtomicUsize::new(0);
 
-/// As long as this lives, log lines go to a receiver that shows them.
+/// A guard that ends the redirection of log lines when it is dropped.
 pub(crate) struct Redirected(());
 
-/// Sends log lines to a receiver, if standard error is a terminal. One that it has no room for is written as usual.
+/// Redirects log lines to a channel, if standard error is a terminal. While the channel is full, lines go to
+/// standard error as usual.
 pub(crate) fn redirect(lines: Sender<String>) -> Option<Redirected> {
     if !rustix::termios::isatty(io::stderr()) {
         return None;
@@ -120,7 +124,7 @@ pub fn set(config: LogConfig) {
     }
 }
 
-/// The first target of a filter whose lines are traces, if this build has none.
+/// Returns the first target in a filter whose log lines this build leaves out.
 fn missing(filter: &str) -> Option<&str> {
     let targets = filter.split(',').map(|rule| rule.split('=').next().unwrap_or_default().trim());
     let is_traced =
@@ -170,7 +174,7 @@ impl Log for Current {
     }
 }
 
-/// The priority of syslog(3).
+/// Returns the syslog(3) priority of a level.
 fn priority(level: Level) -> u8 {
     match level {
         Level::Error => 3,
@@ -180,7 +184,7 @@ fn priority(level: Level) -> u8 {
     }
 }
 
-/// RFC 3339 with milliseconds.
+/// Formats a time as RFC 3339 with milliseconds.
 fn utc(now: SystemTime) -> String {
     // A clock before 1970 counts as 1970.
     let since = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);

@@ -1,5 +1,5 @@
-//! The node's counters. An event costs one addition, whether or not Prometheus scrapes them; a build without the
-//! feature `metrics` counts nothing.
+//! The node's counters for Prometheus. Counting an event costs one addition, whether or not anyone scrapes
+//! it. A build without the feature `metrics` counts nothing.
 
 mod bodies;
 #[cfg_attr(not(feature = "metrics"), path = "metrics/inert.rs")]
@@ -11,7 +11,7 @@ pub use warren_net::internal::outcomes::{DialOutcome, PunchMethod, PunchOutcome}
 pub(crate) use self::bodies::BodyLoss;
 pub use self::counts::*;
 
-/// How the first copy of a room's message was validated.
+/// The result of validating the first copy of a room's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validation {
     /// Valid, new, and forwarded.
@@ -22,13 +22,13 @@ pub enum Validation {
     Stale,
     /// Forged, malformed or oversized: it lowers the sender's score.
     Invalid,
-    /// Of a version that this program does not support; in a plain room, no text.
+    /// Has an unsupported version or, in a plain room, is not text.
     Unknown,
     /// Valid, but the operator does not want messages of its author, or not so many.
     Ignored,
 }
 
-/// What comparing histories with peers comes to.
+/// An event in the synchronization of histories with peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recall {
     /// Asked a peer.

@@ -1,4 +1,5 @@
-//! The nouns that all layers share: names of rooms and peers, what is said, invitations, and times. Pure.
+//! The data types that all layers share: names of rooms and peers, message contents, invitations, cursors and
+//! timestamps. These modules do no I/O.
 
 pub(crate) mod code;
 mod content;
@@ -59,11 +60,11 @@ pub struct Nick {
 /// Why a string is not a valid room name or nickname.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NameError {
-    /// It is empty.
+    /// The name is empty.
     Empty { what: &'static str },
-    /// It is longer than `most` bytes.
+    /// The name is longer than `most` bytes.
     Long { what: &'static str, word: String, most: usize },
-    /// It contains `bad`, which would garble lists and logs.
+    /// The name contains `bad`, which would garble lists and logs.
     Character { what: &'static str, word: String, bad: char },
     /// `+` or `#` is not a whole level, or `#` is not the last one.
     Pattern(String),
@@ -89,7 +90,8 @@ impl FromStr for Nick {
 }
 
 impl Room {
-    /// A name as a user gives it. What no name can have is left out at its ends.
+    /// Parses a name that a user has typed or pasted, ignoring white space and invisible formatting
+    /// characters around it.
     pub(crate) fn read(text: &str) -> Result<Self, NameError> {
         text.trim_matches(|c: char| c.is_whitespace() || unprintable(c) && !c.is_control()).parse()
     }
@@ -106,12 +108,12 @@ impl Nick {
         &self.word
     }
 
-    /// Whether another member of the room used it first, or one that looks like it.
+    /// Whether another member of the room used this nickname, or a similar-looking one, first.
     pub fn is_taken(&self) -> bool {
         self.is_taken
     }
 
-    /// The same nickname, with or without that mark.
+    /// Returns this nickname with [`Self::is_taken`] set to the given value.
     pub(crate) fn marked(self, is_taken: bool) -> Self {
         Nick { is_taken, ..self }
     }
@@ -149,6 +151,8 @@ impl fmt::Display for NameError {
 
 impl std::error::Error for NameError {}
 
+/// Checks that a name is not empty, has at most `most` bytes and has no `bad` character. `what` names it in
+/// errors.
 fn check(what: &'static str, word: &str, most: usize, bad: impl Fn(char) -> bool) -> Result<(), NameError> {
     if word.is_empty() {
         return Err(NameError::Empty { what });

@@ -1,6 +1,8 @@
-//! Finds the next special byte of a text, eight bytes at a time. A build for size makes no vectors of a loop.
+//! A fast search for special bytes in a text. It tests eight bytes at a time in a `u64`, because the compiler
+//! does not vectorize loops when it optimizes for size.
 
-/// The bytes before the first one that is below a space, is one of `stops`, or with `is_word` is a space or not ASCII.
+/// Returns the number of bytes before the first special byte. A byte is special if it is below 0x20 or equals
+/// `a`, `b` or `c`. If `is_word` is set, spaces and non-ASCII bytes are special too.
 pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> usize {
     const EACH: u64 = u64::MAX / 255;
     let a = EACH * u64::from(a);
@@ -14,7 +16,7 @@ pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> u
             Some((word, later)) => (u64::from_le_bytes(*word), later),
             None => (rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)), rest),
         };
-        // The highest bit of the first byte that is below a bound is set, and that of no earlier one.
+        // Sets the high bit of the first byte that is below `bound`, and of no earlier byte.
         let below = |word: u64, bound: u64| word.wrapping_sub(EACH * bound) & !word;
         let found = below(word, 0x20 + u64::from(is_word))
             | below(word ^ a, 1)

@@ -1,4 +1,4 @@
-//! The signals that a program catches.
+//! Catches Unix signals, so that the program can await them.
 
 use std::{
     io,
@@ -10,11 +10,11 @@ use futures::{FutureExt, StreamExt};
 
 use crate::base::on_thread;
 
-/// Catches signals while it lives. It does not tell them apart.
+/// Catches a set of signals until it is dropped. It does not report which signal arrived.
 pub(crate) struct Signals(async_signal::Signals);
 
 impl Signals {
-    /// Those that end a program: SIGINT, SIGTERM, and perhaps SIGHUP.
+    /// Catches the signals that stop a program: SIGINT, SIGTERM, and SIGHUP if `with_hangup` is set.
     pub(crate) fn stop(with_hangup: bool) -> io::Result<Self> {
         Self::new(&[Signal::Int, Signal::Term, Signal::Hup][..2 + usize::from(with_hangup)])
     }
@@ -34,7 +34,7 @@ impl Signals {
         let _ = (&self.0).next().await;
     }
 
-    /// Takes a signal that has come already.
+    /// Consumes a pending signal without waiting, and returns whether there was one.
     pub(crate) fn take(&self) -> bool {
         self.next().now_or_never().is_some()
     }

@@ -1,4 +1,5 @@
-//! What the subcommands print. `println!` and `eprintln!` panic when a write fails, as on a full disk; these do not.
+//! Output functions for the subcommands. Unlike `println!` and `eprintln!`, they do not panic when a write
+//! fails, as on a full disk.
 
 use std::{
     fmt::Display,
@@ -16,8 +17,8 @@ use crate::base::{
     on_thread,
 };
 
-/// Prints a text to standard output. A reader that has closed its end, such as `head`, has read enough: that is no
-/// error.
+/// Prints a text to standard output. A closed pipe is not an error, since a reader such as `head` has then
+/// read enough.
 ///
 /// # Errors
 /// The text was not written, or not all of it.
@@ -28,10 +29,10 @@ pub fn print(text: &str) -> io::Result<()> {
     }
 }
 
-/// Writes to standard output, for callers that end when the reader has closed its end.
+/// Writes to standard output, for callers that exit when the reader has closed the pipe.
 ///
 /// # Errors
-/// Those of the write, `BrokenPipe` among them.
+/// Any error of the write, including `BrokenPipe`.
 pub fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
     let mut output = io::stdout().lock();
     output.write_all(bytes.as_ref()).and_then(|()| output.flush())
@@ -51,12 +52,12 @@ pub fn print_error(message: &str) {
     write_error(line);
 }
 
-/// A command waits for as long as this lives.
+/// A guard that a command holds while it waits. Dropping it cancels the message of [`waiting`].
 pub(crate) struct Waiting {
     _alive: Option<Arc<()>>,
 }
 
-/// Says what a command waits for, if that takes long and standard error is a terminal.
+/// Prints what a command is waiting for, if the wait takes long and standard error is a terminal.
 pub(crate) fn waiting(what: &dyn Display) -> Waiting {
     let alive = (features::CONTROL.is_built && io::stderr().is_terminal()).then(|| Arc::new(()));
     if let Some(alive) = alive.clone() {

@@ -1,15 +1,18 @@
-//! A folder as one stream of bytes, made on the fly. It is a row of entries; numbers are big-endian.
+//! The archive format, in which a transfer streams a folder or a bundle of files. An archive is generated on
+//! the fly, and is a sequence of entries. Numbers are big-endian.
 //!
 //! ```text
 //! kind (1)  modified (8)  size (8)  length of the path (2)  path  contents (size)
 //! ```
 //!
-//! The first two are [`Traits`]. A path is the bytes of its names, joined by `/`. A folder has two entries without contents: one
-//! without a time before all that is in it, and one with its time behind that. There are no links and no special files. In a
-//! bundle, each path is a number that makes it unique, a space, and a name.
+//! The first two fields are the [`Traits`]. A path consists of the raw bytes of its components, joined by
+//! `/`. A folder has two entries without contents: one without a time before its children, and one with its
+//! time after them. There are no links and no special files. In a bundle, each path is a unique number, a
+//! space and a name.
 //!
-//! An entry of the kind 128 plus a [`Reason`] has no contents, and names something that the sender leaves out. With 192 in place
-//! of 128, it takes back the file before it. warren 0.3 refuses an archive that has either.
+//! An entry whose kind is 128 plus a [`Reason`] has no contents, and names a file that the sender omits. With
+//! 192 instead of 128, the entry retracts the preceding file. warren 0.3 rejects an archive that has either
+//! kind.
 
 use std::{
     fs,
@@ -21,17 +24,19 @@ use std::{
 pub(crate) use super::open_in;
 use super::{exceptions::Reason, os_text, traits::Traits};
 
-/// Bytes of an entry before its path.
+/// Size of an entry's fields before the path.
 pub(crate) const FIXED_BYTES: usize = 19;
 
+/// Added to a [`Reason`] to form the kind of an [`Entry::LeftOut`].
 const LEFT_OUT: u8 = 128;
+/// Added to a [`Reason`] to form the kind of an [`Entry::TakenBack`].
 const TAKEN_BACK: u8 = 192;
 
-/// An entry without its contents.
+/// The header of an entry: everything but the contents.
 pub(crate) struct Head {
     pub(crate) entry: Entry,
     pub(crate) size: u64,
-    /// At most [`crate::base::limits::FILE_PATH_BYTES`].
+    /// At most [`crate::base::limits::FILE_PATH_BYTES`] long.
     pub(crate) path: Vec<u8>,
 }
 
@@ -39,7 +44,9 @@ pub(crate) struct Head {
 pub(crate) enum Entry {
     /// A file or a folder.
     Present(Traits),
+    /// A file or folder that the sender omits.
     LeftOut(Reason),
+    /// Retracts the preceding file, which the receiver must discard.
     TakenBack(Reason),
 }
 
@@ -54,7 +61,7 @@ impl Head {
         [&start[..], &self.size.to_be_bytes(), &(self.path.len() as u16).to_be_bytes(), &self.path].concat()
     }
 
-    /// Returns `None` at the end of the input.
+    /// Reads the next header. Returns `None` at the end of the input.
     pub(crate) fn read(input: &mut dyn BufRead) -> io::Result<Option<Self>> {
         if input.fill_buf()?.is_empty() {
             return Ok(None);
@@ -80,13 +87,15 @@ impl Head {
     }
 }
 
-/// The last name of a path, also of one that ends with `.` or `..`. Empty for the root. A byte that is not UTF-8 becomes `%E9`.
+/// Returns the last component of a path, resolving a final `.` or `..`. The result is empty for the root. A
+/// byte that is not UTF-8 is written like `%E9`.
 pub(crate) fn name_of(path: &str) -> String {
     let name = |path: &Path| path.file_name().map(|name| os_text::with_mark(name.as_bytes(), "%"));
     let path = os_text::decode(path);
     name(&path).or_else(|| name(&fs::canonicalize(&path).ok()?)).unwrap_or_default()
 }
 
+/// Returns the error for a file that was modified while it was being sent.
 pub(crate) fn changed() -> io::Error {
     io::Error::other("it has changed meanwhile; send it again, or a copy of it")
 }

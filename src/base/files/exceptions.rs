@@ -1,4 +1,5 @@
-//! The files of a folder that do not arrive as they were offered, in words.
+//! Collects the *exceptions* of a folder transfer, which are the files that were omitted or renamed, into a
+//! text for the user.
 
 use std::fmt::{self, Display};
 
@@ -17,11 +18,12 @@ pub(crate) enum Reason {
     Lost = 6,
 }
 
+/// A description of the omitted and renamed files of one transfer.
 #[derive(Default)]
 pub(crate) struct Exceptions {
-    /// The first ones: at most [`limits::EXCEPTIONS_BYTES`].
+    /// Describes the first exceptions, in at most [`limits::EXCEPTIONS_BYTES`].
     pub(crate) named: String,
-    /// How many more there are. They are logged.
+    /// Number of exceptions that did not fit into `named`, and were logged instead.
     pub(crate) unnamed: u64,
 }
 
@@ -78,7 +80,7 @@ impl Display for Exceptions {
     }
 }
 
-/// Bytes of a peer or a file system, as text that can stand in a line.
+/// Converts bytes from a peer or a file system to text that is safe to print on one line.
 pub(crate) fn printable(bytes: &[u8]) -> String {
     os_text::with_mark(bytes, "\\x").replace(unprintable, "\u{fffd}")
 }

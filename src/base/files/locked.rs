@@ -1,11 +1,11 @@
-//! The files on which SQLite holds a lock for this process. Closing any descriptor of such a file ends the lock, so nothing else
-//! may open it: <https://sqlite.org/howtocorrupt.html>, 2.2.
+//! Tracks the files on which SQLite holds a lock in this process. Closing any descriptor of such a file
+//! releases the lock, so no other code may open it: <https://sqlite.org/howtocorrupt.html>, 2.2.
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
 use crate::base::mutex::Mutex;
 
-/// The device and the inode of each.
+/// The device and inode number of each locked file.
 static LOCKED: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
 
 /// Marks a file as locked, until this is dropped.
@@ -28,7 +28,7 @@ impl Drop for Locked {
     }
 }
 
-/// Fails for a locked file. To be called before a path that a user has chosen is opened.
+/// Returns an error if the file is locked. Call this before opening a path that a user has chosen.
 pub(crate) fn check(path: &Path) -> io::Result<&Path> {
     match identity(path).is_some_and(|file| LOCKED.lock().contains(&file)) {
         true => Err(io::Error::other("it is this node's open history; 'warren backup' makes a copy")),
@@ -36,7 +36,7 @@ pub(crate) fn check(path: &Path) -> io::Result<&Path> {
     }
 }
 
-/// The device and the inode of a file.
+/// Returns the device and inode number of a file.
 pub(crate) fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }

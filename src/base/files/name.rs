@@ -1,10 +1,13 @@
-//! The names that received files get in the receiver's directory. What is inside a folder keeps its name if the disk takes it.
-//! Pure.
+//! Chooses the names of received files in the download directory. Files inside a received folder keep their
+//! names if the file system accepts them. This module does no I/O.
 
 use crate::base::{limits, model::is_invisible};
 
-/// A name that is one entry of a directory, also on FAT, is not hidden, is no option of a command, and looks like what it is.
-/// Other characters become `_`. One that is too long keeps its extension.
+/// Sanitizes a file name that a peer has sent.
+///
+/// The result is a single path component that is valid even on FAT, is not hidden, cannot be mistaken for a
+/// command-line option, and has no deceptive characters. Offending characters become `_`. A name that is too
+/// long is shortened, but keeps its extension.
 pub(crate) fn safe(name: &str) -> String {
     let mut safe = String::new();
     let mut before = ' ';
@@ -22,7 +25,7 @@ pub(crate) fn safe(name: &str) -> String {
     [&stem[..stem.floor_char_boundary(limits::FILE_NAME_BYTES - extension.len())], extension].concat()
 }
 
-/// A short form of a [safe] name in ASCII, for a disk that refuses even the safe one.
+/// Returns a short ASCII form of a [safe] name, for a file system that rejects even the safe name.
 pub(crate) fn plain(name: &str) -> String {
     let name = name.trim_end_matches('.').replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "_");
     let (stem, extension) = split(&name);
@@ -30,14 +33,15 @@ pub(crate) fn plain(name: &str) -> String {
     ["_", &stem[..stem.len().min(limits::PLAIN_STEM_BYTES)], extension].concat()
 }
 
-/// The stem, and an extension such as `.pdf` or `.tar.gz`.
+/// Splits a name into its stem and an extension such as `.pdf` or `.tar.gz`.
 pub(crate) fn split(name: &str) -> (&str, &str) {
     let dot = name.rfind('.').filter(|dot| name.len() - dot <= limits::FILE_EXTENSION_BYTES);
     let stem = &name[..dot.unwrap_or(name.len())];
     name.split_at(stem.strip_suffix(".tar").unwrap_or(stem).len())
 }
 
-/// The path that a file gets at an attempt, from 1 on, to find one that is free.
+/// Returns the path to try in the search for an unused name. Attempts count from 1, and later attempts add
+/// their number to the stem.
 pub(crate) fn numbered(dir: &str, (stem, extension): (&str, &str), attempt: u32) -> String {
     let number = if attempt == 1 { String::new() } else { format!("-{attempt}") };
     format!("{dir}/{stem}{number}{extension}")

@@ -1,7 +1,8 @@
-//! Makes the bytes of an [archive](super::archive). Blocks.
+//! Generates the bytes of an [archive](super::archive) for the sender of a transfer. It does blocking I/O.
 //!
-//! A head promises a size. If its file then changes or cannot be read, zeros fill that size, so all other entries keep their
-//! offsets. [`Heads`] says how the receiver learns to drop such a file.
+//! An entry's header fixes its size. If the file then changes or cannot be read, it is *spoiled*: the rest of
+//! the entry is filled with zeros, so that all other entries keep their offsets. [`Heads`] describes how the
+//! receiver learns to discard such a file.
 
 use std::{
     ffi::OsStr,
@@ -21,24 +22,26 @@ use super::{
     walk::{Walk, reason_of},
 };
 
+/// Reads a folder or a bundle of files as an archive.
 pub(crate) struct Packer {
     root: PathBuf,
     heads: Heads,
     current: Option<Current>,
-    /// The spoiled files in the bytes of the latest [`Self::advance`].
+    /// The spoiled files within the output of the latest [`Self::advance`].
     pub(crate) marks: Vec<Mark>,
-    /// What was left out so far.
+    /// The files that were omitted so far.
     pub(crate) exceptions: Exceptions,
 }
 
-/// The index of a byte of an entry whose file the receiver has to drop.
+/// Marks a spoiled file: the index of a byte of its entry in the output buffer, and the reason.
 pub(crate) type Mark = (usize, Reason);
 
-/// Where the entries come from.
+/// The source of the entries' headers.
 enum Heads {
-    /// A folder as it is now. A spoiled file is taken back by one more entry.
+    /// A live traversal of the folder. A spoiled file is retracted by an additional entry.
     Walk(Walk),
-    /// A folder as it was offered. The size of the archive is fixed, so the caller sends [`Packer::marks`] beside it.
+    /// The stored listing of the folder as it was offered. The size of the archive is fixed, so the caller
+    /// sends [`Packer::marks`] separately.
     Listed(BufReader<File>),
     /// The paths of a bundle that are still to come, the next one last. A spoiled file is an error.
     Bundle(Vec<String>),
@@ -47,11 +50,11 @@ enum Heads {
 /// The entry that is being packed.
 struct Current {
     head: Head,
-    /// The bytes of the head that are not taken yet.
+    /// The part of the encoded header that has not been output yet.
     encoded: Vec<u8>,
-    /// The number of bytes of the contents that are not taken yet.
+    /// Number of content bytes that have not been output yet.
     left: u64,
-    /// It is opened at the first read.
+    /// The entry's file, which is opened by the first read at the latest.
     file: Option<File>,
     spoiled: Option<Reason>,
 }
@@ -61,7 +64,7 @@ impl Packer {
         Ok(Self::new(Heads::Walk(Walk::new(&root)?), root))
     }
 
-    /// `heads`: those of an earlier [`Walk`], one after the other.
+    /// Creates a packer from `heads`, the concatenated headers of an earlier [`Walk`].
     pub(crate) fn listed(root: PathBuf, heads: BufReader<File>) -> Self {
         Self::new(Heads::Listed(heads), root)
     }
@@ -74,7 +77,8 @@ impl Packer {
         Packer { root, heads, current: None, marks: Vec::new(), exceptions: Exceptions::default() }
     }
 
-    /// Goes on by `most` bytes, or to the end, and returns by how many. They are put into `buffer`, unless that is empty.
+    /// Advances by `most` bytes or to the end of the archive, and returns the number of bytes. The bytes are
+    /// written to `buffer`, or skipped if `buffer` is empty.
     pub(crate) fn advance(&mut self, most: u64, buffer: &mut [u8]) -> io::Result<u64> {
         self.marks.clear();
         let mut done = 0;
@@ -96,12 +100,12 @@ impl Packer {
         Ok(done)
     }
 
-    /// As [`Walk::skipped`].
+    /// See [`Walk::skipped`].
     pub(crate) fn skipped(&self) -> String {
         if let Heads::Walk(walk) = &self.heads { walk.skipped() } else { String::new() }
     }
 
-    /// Takes the entry that has the next byte. `None`: the archive has ended.
+    /// Takes the current entry, or the next entry if the current one is complete. Returns `None` at the end.
     fn unfinished(&mut self) -> io::Result<Option<Current>> {
         let mut file = None;
         let head = match (self.current.take(), &mut self.heads) {
@@ -136,7 +140,7 @@ impl Packer {
             if let Heads::Bundle(_) = self.heads {
                 return Err(e);
             }
-            // If the whole folder is gone, its disk may come back.
+            // If the whole folder is gone, fail instead of omitting every file: its disk may come back.
             fs::read_dir(&self.root)?;
             self.exceptions.on_left_out(&current.head.path, *current.spoiled.insert(reason_of(e)?));
         }
@@ -146,12 +150,13 @@ impl Packer {
         Ok(())
     }
 
-    /// The size and the time are checked after the read, so the receiver never keeps a mix of two versions.
+    /// Reads the next part of an entry's file. The size and modification time are checked after the read, so
+    /// the receiver never keeps a mix of two versions.
     fn read_file(&self, Current { head, left, file, .. }: &mut Current, buffer: &mut [u8]) -> io::Result<()> {
         let file = match file {
             Some(file) => file,
             None => {
-                // The list may be older than the lock.
+                // The file may have been locked after the listing was made.
                 locked::check(&self.root.join(OsStr::from_bytes(&head.path)))?;
                 let root = super::open_any(&self.root)?;
                 let mut names = head.path.split(|byte| *byte == b'/');

@@ -1,31 +1,32 @@
-//! What a transfer keeps of a file beside its name and its bytes.
+//! The file metadata that a transfer preserves: the kind of file and its modification time.
 
 use std::{fs::Metadata, os::unix::fs::MetadataExt};
 
-/// What the bytes of a transfer are.
+/// The kind of content in a transfer or an archive entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Kind {
     #[default]
     File = 0,
     Executable = 1,
-    /// An [archive](super::archive) of what is in a folder.
+    /// An [archive](super::archive) of a folder's contents.
     Folder = 2,
-    /// An archive of files that arrive one beside the other.
+    /// An archive of separate files, which the receiver stores side by side.
     Bundle = 3,
 }
 
+/// The metadata of a transferred file or folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Traits {
     pub(crate) kind: Kind,
-    /// Nanoseconds since 1970.
+    /// Modification time, in nanoseconds since 1970.
     pub(crate) modified: Option<i64>,
 }
 
 impl Kind {
-    /// In the order of their numbers.
+    /// All kinds, indexed by their numbers.
     pub(crate) const ALL: [Self; 4] = [Self::File, Self::Executable, Self::Folder, Self::Bundle];
 
-    /// Its name in JSON.
+    /// Returns the kind's name in JSON.
     pub(crate) fn word(self) -> &'static str {
         ["file", "executable", "folder", "bundle"][self as usize]
     }
@@ -46,7 +47,7 @@ impl Traits {
         Traits { kind, modified: Some(modified) }
     }
 
-    /// The kind, and the time in big-endian. The least number stands for no time.
+    /// Encodes the kind, followed by the big-endian time. `i64::MIN` means that there is no time.
     pub(crate) fn encode(self) -> [u8; 9] {
         let mut bytes = [self.kind as u8; 9];
         bytes[1..].copy_from_slice(&self.modified.unwrap_or(i64::MIN).to_be_bytes());

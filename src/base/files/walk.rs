@@ -1,4 +1,5 @@
-//! Finds the entries of a folder's [archive](super::archive), in the order of the file system. Blocks.
+//! Traverses a folder to list the entries of its [archive](super::archive), in the order in which the file
+//! system returns them. It does blocking I/O.
 
 use std::{
     fs::{self, DirEntry, ReadDir},
@@ -17,16 +18,18 @@ use super::{
 };
 use crate::base::limits;
 
-/// How the file `clock` begins, which every node writes at its start.
+/// The beginning of the state file `clock`, which every node writes at startup. It identifies a state
+/// directory.
 const CLOCK_MARK: &[u8] = b"# warren clock ";
 
+/// A depth-first traversal of a folder.
 pub(crate) struct Walk {
     /// The folders that are being read, the innermost last, with their paths in the archive.
     folders: Vec<(ReadDir, PathBuf, Traits)>,
-    /// The number of links and special files so far.
+    /// Number of links, special files and working files that were skipped so far.
     skipped: u64,
     first_skipped: String,
-    /// Working files of warren are among them.
+    /// Whether any of warren's own working files were skipped.
     has_skipped_own: bool,
 }
 
@@ -36,7 +39,7 @@ impl Walk {
         Ok(Walk { folders, skipped: 0, first_skipped: String::new(), has_skipped_own: false })
     }
 
-    /// Returns `None` at the end.
+    /// Returns the header of the next entry, or `None` at the end.
     pub(crate) fn next_head(&mut self) -> io::Result<Option<Head>> {
         while let Some((entries, folder, traits)) = self.folders.last_mut() {
             let mut path = folder.clone();
@@ -61,7 +64,7 @@ impl Walk {
                 found.or_else(|e| reason_of(e).map(|why| Some((Entry::LeftOut(why), 0))))?
             {
                 let mut path = path.as_os_str().as_bytes().to_vec();
-                // The system opens no longer path, so this shortens only one that is left out.
+                // The system cannot open a longer path, so this truncates only the paths of omitted files.
                 path.truncate(limits::FILE_PATH_BYTES);
                 return Ok(Some(Head { entry, size, path }));
             }
@@ -69,7 +72,7 @@ impl Walk {
         Ok(None)
     }
 
-    /// Says which links and special files were passed so far. Empty: none.
+    /// Describes the files that were skipped so far. The text is empty if there are none.
     pub(crate) fn skipped(&self) -> String {
         match self.skipped {
             0 => String::new(),
@@ -80,7 +83,8 @@ impl Walk {
         }
     }
 
-    /// What a name stands for, with its size, unless it is skipped. A folder is entered.
+    /// Returns the archive entry and size for a directory entry, or `None` if it is skipped. Descends into a
+    /// folder.
     fn examine(&mut self, entry: &DirEntry, path: &Path) -> io::Result<Option<(Entry, u64)>> {
         let kind = entry.file_type()?;
         let is_own = is_working_file(&entry.path());
@@ -105,8 +109,8 @@ impl Walk {
     }
 }
 
-/// Whether a path is this process's open database with its log, a node's folder of transfers, or a file that is arriving. A
-/// transfer must not open the first, and changes the others itself.
+/// Whether a path is this process's open database or its write-ahead log, a node's folder of transfers, or a
+/// partly received file. A transfer must not open the database, and itself modifies the other files.
 fn is_working_file(path: &Path) -> bool {
     let text = os_text::encode(path);
     let name = text.rsplit('/').next().unwrap_or_default();
@@ -121,13 +125,14 @@ fn is_working_file(path: &Path) -> bool {
         || name.starts_with(".warren-") && (name.ends_with(".part") || name.ends_with(".hashes"))
 }
 
-/// What an error says about one file. An error that any other file would have too is returned.
+/// Converts an I/O error into the reason for omitting one file. Returns `Err` if the error would affect any
+/// other file too.
 pub(super) fn reason_of(error: io::Error) -> io::Result<Reason> {
     match Errno::from_io_error(&error) {
         Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
         Some(Errno::NOENT | Errno::NOTDIR) => Ok(Reason::Vanished),
         Some(Errno::NAMETOOLONG) => Ok(Reason::TooDeep),
-        // It has another size or time, or is no regular file any more.
+        // The file has another size or time, or is no longer a regular file.
         Some(Errno::LOOP) | None => Ok(Reason::Changed),
         Some(_) => Ok(Reason::Unreadable),
     }

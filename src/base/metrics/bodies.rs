@@ -1,15 +1,16 @@
-//! Counters of the large values that were lost. They belong to the process, and wrap around.
+//! Counters of lost bodies, which are the payloads that are too large for one message. The counters are
+//! global to the process, and wrap around.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// In the order of [`BodyLoss::WORDS`].
+/// Why a body was lost. The variants are in the order of [`BodyLoss::WORDS`].
 #[derive(Clone, Copy)]
 pub(crate) enum BodyLoss {
     /// A client could not publish it.
     Refused,
     /// The budget had no room to fetch it.
     Skipped,
-    /// It was retained, and has made way.
+    /// It was retained, but was evicted to free space.
     Evicted,
     /// No member had it.
     Missing,
@@ -26,7 +27,7 @@ impl BodyLoss {
         TOTALS[self as usize].fetch_add(1, Relaxed);
     }
 
-    /// Each kind's label and count.
+    /// Returns the label and count of each kind of loss.
     pub(crate) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
         Self::WORDS.iter().zip(&TOTALS).map(|(word, total)| ([*word], total.load(Relaxed).into()))
     }

@@ -1,4 +1,5 @@
-//! The counters: plain 64-bit numbers that only the node's loop writes.
+//! The counters in a build with the feature `metrics`. They are plain 64-bit numbers, since only the node's
+//! event loop writes them.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use heapless::LinearMap;
 use super::{DialOutcome, PunchMethod, PunchOutcome, Recall, Validation};
 use crate::base::model::{Room, limits};
 
-/// Counters since the start; those of a room since it was joined.
+/// A node's counters since it started. A room's counters start when the room is joined.
 #[derive(Default)]
 pub struct Metrics {
     /// Boxed, since a full table has 5 kB.
@@ -16,6 +17,7 @@ pub struct Metrics {
     rtt: Histogram,
     punches: [[u64; OUTCOMES.len()]; METHODS.len()],
     recalls: [u64; RECALLS.len()],
+    /// Finished DHT queries, indexed by `[is_lookup][succeeded]`.
     queries: [[u64; 2]; 2],
 }
 
@@ -32,7 +34,7 @@ struct RoomSnapshot {
 pub struct RoomCounts {
     /// Copies that peers sent, including duplicates.
     pub received: u64,
-    /// Bytes of their data.
+    /// Total size of the received copies' data.
     pub received_bytes: u64,
     /// Messages of this node, including presence announcements.
     pub published: u64,
@@ -41,22 +43,22 @@ pub struct RoomCounts {
     pub validations: [(&'static str, u64); VALIDATIONS.len()],
 }
 
-/// Names in the order of [`Validation`].
+/// Labels, in the order of [`Validation`].
 const VALIDATIONS: [&str; 6] = ["accepted", "known", "stale", "invalid", "unknown", "ignored"];
 
-/// In the order of [`PunchMethod`].
+/// Labels, in the order of [`PunchMethod`].
 const METHODS: [&str; 5] = ["dcutr", "prediction", "guessing", "walk", "unplanned"];
 
-/// In the order of [`PunchOutcome`].
+/// Labels, in the order of [`PunchOutcome`].
 const OUTCOMES: [&str; 3] = ["opened", "missed", "failed"];
 
-/// In the order of [`Recall`].
+/// Labels, in the order of [`Recall`].
 const RECALLS: [&str; 3] = ["asked", "answered", "recovered"];
 
-/// Round-trip times in the classes of [`Histogram::BOUNDS`].
+/// A histogram of round-trip times, with the buckets of [`Histogram::BOUNDS`].
 #[derive(Clone, Debug, Default)]
 pub struct Histogram {
-    /// The last class holds what is above all bounds.
+    /// The count of each bucket. The last bucket counts the times above all bounds.
     classes: [u64; Self::BOUNDS.len() + 1],
     sum: Duration,
 }
@@ -82,7 +84,8 @@ impl Histogram {
         self.classes.iter().sum()
     }
 
-    /// Each class with its upper bound and its own count, without the classes below it. The last bound is infinite.
+    /// Returns the upper bound and the count of each bucket. Counts are not cumulative. The last bound is
+    /// infinite.
     pub fn classes(&self) -> impl Iterator<Item = (f64, u64)> {
         Self::BOUNDS.into_iter().chain([f64::INFINITY]).zip(self.classes)
     }
@@ -111,7 +114,7 @@ impl Metrics {
         }
     }
 
-    /// Lines of a room were reported as a gap.
+    /// Counts messages of a room that were reported as lost.
     pub(crate) fn lost(&mut self, room: &Room, lines: u32) {
         if let Some(room) = self.rooms.get_mut(room) {
             room.lost += u64::from(lines);
@@ -134,12 +137,13 @@ impl Metrics {
         self.recalls[what as usize] += 1;
     }
 
-    /// A query in the DHT has ended: a lookup, or else an announcement.
+    /// Counts a finished DHT query, which is either a lookup or an announcement.
     pub fn queried(&mut self, is_lookup: bool, succeeded: bool) {
         self.queries[usize::from(is_lookup)][usize::from(succeeded)] += 1;
     }
 
-    /// `received`: copies that peers sent, and their bytes, which gossipsub counts.
+    /// Returns the counters of a room. `received` is the number and total size of the copies that peers sent,
+    /// which gossipsub counts.
     pub fn room(&self, room: &Room, received: (u64, u64)) -> RoomCounts {
         let zero = RoomSnapshot::default();
         let counted = self.rooms.get(room).unwrap_or(&zero);
@@ -152,7 +156,7 @@ impl Metrics {
         }
     }
 
-    /// What [`lost`](Self::lost) has counted.
+    /// Returns the number of lost messages in each room.
     pub(crate) fn losses(&self) -> Vec<(Room, u64)> {
         self.rooms.iter().map(|(room, counted)| (room.clone(), counted.lost)).collect()
     }

@@ -1,4 +1,4 @@
-//! The same interface for a build without the feature `metrics`: nothing is counted.
+//! A stub of `Metrics` for builds without the feature `metrics`. It counts nothing.
 
 use std::time::Duration;
 

@@ -1,21 +1,25 @@
-//! Pairing codes, as `K7QD-M2XW-9HTF-4BNR`: 75 random bits and a check character in Crockford's base32. Pure.
+//! Pairing codes such as `K7QD-M2XW-9HTF-4BNR`: 75 random bits and a check character, in Crockford's base32.
 //!
-//! The characters are the coefficients of a polynomial over GF(32), whose value at a generator is [`SUM`]. Each place has
-//! another power of the generator as its weight, so one wrong character, or two that have changed places, change the value.
+//! The characters are the coefficients of a polynomial over GF(32), whose value at a generator is [`SUM`].
+//! Each position is weighted with a different power of the generator, so one wrong character or two swapped
+//! characters change the value.
 
 use std::{fmt, str::FromStr};
 
 use super::Room;
 use crate::base::base64;
 
+/// The digits of Crockford's base32.
 pub(super) const ALPHABET: &str = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
+/// Number of characters in a code, without hyphens.
 const LENGTH: usize = 16;
+/// Number of characters between two hyphens.
 pub(super) const GROUP: usize = 4;
 
-/// Not 0, so that a row of zeros is no code.
+/// The checksum of a valid code. It is not 0, so that a row of zeros is invalid.
 const SUM: u8 = 26;
 
-/// What two users pass between them to pair their nodes. Each byte is the value of a character.
+/// A code that one user gives to another to pair their nodes. Each byte is the value of one character.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Code([u8; LENGTH]);
 
@@ -30,7 +34,7 @@ impl Code {
         &self.0
     }
 
-    /// A text with an ellipsis for each code in it.
+    /// Replaces each code in a text with an ellipsis.
     pub(crate) fn hide(text: &str) -> String {
         let is_edge = |c: char| !c.is_ascii_alphanumeric() && c != '-';
         let mut hidden = String::new();
@@ -43,7 +47,8 @@ impl Code {
         hidden
     }
 
-    /// Whether a typed line has a code, or is a mistyped one: that shows nearly all of it.
+    /// Whether a typed line contains a code or is a mistyped code, which would reveal nearly all of the
+    /// secret.
     pub(crate) fn is_in(line: &str) -> bool {
         let line = line.trim();
         let bare = line.trim_matches(|c: char| !c.is_alphanumeric());
@@ -53,13 +58,14 @@ impl Code {
 }
 
 impl Room {
-    /// A name that only those know who have the key.
+    /// Derives a room name that only the holders of `key` know.
     pub(crate) fn of_key(key: &[u8; 32]) -> Self {
         Room(base64::encode_url(key).as_str().into())
     }
 }
 
-/// Whether a word is four groups of four, or their characters in a row. A hexadecimal number is not.
+/// Whether a word looks like a code: four groups of four characters, with or without separators. Hexadecimal
+/// numbers are excluded.
 fn has_shape(word: &str) -> bool {
     let fits = |(at, c): (usize, char)| match at % (GROUP + 1) {
         GROUP => matches!(c, '-' | ' '),
@@ -72,7 +78,7 @@ fn has_shape(word: &str) -> bool {
     (is_grouped || is_row) && word.contains(|c: char| c.is_ascii_alphabetic() && !c.is_ascii_hexdigit())
 }
 
-/// Horner's rule in GF(32), modulo x⁵ + x² + 1.
+/// Computes the checksum by Horner's rule in GF(32), modulo x⁵ + x² + 1.
 fn sum(values: &[u8]) -> u8 {
     values.iter().fold(0, |sum, value| (sum << 1) ^ ((sum >> 4) * 0b10_0101) ^ value)
 }
@@ -81,7 +87,7 @@ fn sum(values: &[u8]) -> u8 {
 impl FromStr for Code {
     type Err = String;
 
-    /// Takes a code with any punctuation, or within a sentence such as `warren pair CODE`.
+    /// Accepts a code with any punctuation, or within a sentence such as `warren pair CODE`.
     fn from_str(text: &str) -> Result<Self, String> {
         let words = text.split(|c: char| !c.is_alphanumeric() && c != '-').filter(|word| has_shape(word));
         Code::from_letters(text).or_else(|why| words.flat_map(Code::from_letters).next().ok_or(why))
@@ -119,7 +125,7 @@ impl fmt::Display for Code {
     }
 }
 
-/// Without the code: commands are logged.
+/// Omits the code, because commands are logged.
 impl fmt::Debug for Code {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Code")

@@ -1,43 +1,47 @@
-//! What users say in a room: chat for people, and data for programs under a subject. Pure.
+//! The content of a message: chat text for people, or data for programs. Data is published under a
+//! [`Subject`], and subscribers select subjects with a [`Pattern`].
 
 use std::{fmt, str::FromStr, sync::Arc};
 
 use super::{NameError, check, limits};
 use crate::base::{features, hash::sha256};
 
-/// What a user says.
+/// The content of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// A chat message, shown as "nick: text".
     Text(String),
     /// An action, shown as "nick text" (IRC's `/me`).
     Action(String),
-    /// For programs. Terminal and web page do not show it.
+    /// Data for programs. The terminal and the web page do not show it.
     Data(Data),
 }
 
-/// A value under a subject.
+/// A payload that is published under a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Data {
     pub subject: Subject,
     pub bytes: Vec<u8>,
-    /// Members keep the last value of the subject, however old. An empty one deletes it.
+    /// Whether members keep this as the subject's last payload, however old it gets. An empty payload deletes
+    /// it.
     pub is_retained: bool,
-    /// Its place in a `series`, encoded. Empty: it has none.
+    /// The encoded position of the payload in a `series`, or empty if it belongs to none.
     pub series: Vec<u8>,
 }
 
-/// What a value is about, within a room: levels with a slash between them, as `kitchen/temp`. It is what MQTT calls a topic:
-/// 1 to [`limits::SUBJECT_BYTES`] bytes of UTF-8 without control characters, `+` and `#`.
+/// The subject of data within a room, which MQTT calls a topic. It consists of levels separated by slashes,
+/// such as `kitchen/temp`, and has 1 to [`limits::SUBJECT_BYTES`] bytes of UTF-8 without control characters,
+/// `+` and `#`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject(Arc<str>);
 
-/// Selects subjects, as MQTT's topic filters do: `+` is any one level, and `#` at the end is all that follow, or none.
+/// A filter for subjects, like an MQTT topic filter: `+` matches one level, and a final `#` matches zero or
+/// more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern(Arc<str>);
 
 impl Content {
-    /// Bytes of the text, or of the subject and the value.
+    /// Returns the size in bytes of the text, or of the subject, payload and series together.
     pub fn size(&self) -> usize {
         match self {
             Content::Text(text) | Content::Action(text) => text.len(),
@@ -45,7 +49,7 @@ impl Content {
         }
     }
 
-    /// The text, and whether it is an action. Data has none for people.
+    /// Returns the text, and whether it is an action. For data, the text is empty.
     pub fn text(&self) -> (&str, bool) {
         match self {
             Content::Text(text) => (text, false),
@@ -58,7 +62,7 @@ impl Content {
         if let Content::Data(data) = self { Some(data) } else { None }
     }
 
-    /// Whether it belongs to a `series`, and this build knows those.
+    /// Whether this is data that belongs to a `series`. Always `false` in a build without MQTT.
     pub fn is_of_series(&self) -> bool {
         features::MQTT.is_built && self.data().is_some_and(|data| data.series.len() > 1)
     }
@@ -75,7 +79,7 @@ impl Subject {
         &self.0
     }
 
-    /// A number for the subject. It is not 0.
+    /// Returns a hash of the subject, which is never 0.
     pub fn hash(&self) -> u64 {
         let hash = sha256(self.0.as_bytes());
         hash.first_chunk().map_or(1, |bytes| u64::from_be_bytes(*bytes).max(1))

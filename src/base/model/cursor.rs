@@ -1,7 +1,9 @@
-//! How far a reader has read a room. Pure.
+//! Cursors, which record how far a reader has read a room, so that it can resume without losses or repeats.
 //!
-//! Its *mark* counts the lines that its node has delivered, so it holds for any number of authors. Its *positions* name the
-//! latest line of each author, so that it also holds at another member, and at a node that has restarted without a disk.
+//! Each author numbers its messages from 0 within a *run*, which begins when the author starts. A cursor
+//! records progress in two ways. Its *marks* count the messages that a node has delivered, which works for
+//! any number of authors. Its *positions* name the latest message read of each author, which also works at
+//! another member, and at a node that has restarted without a disk. The text form is:
 //!
 //! ```text
 //! cursor    = start (position | floor | mark | beginning | range)*   separated by white space; all numbers are hexadecimal
@@ -24,75 +26,78 @@ use self::floors::Floors;
 pub(crate) use self::skipped::{Skipped, SkippedRange};
 use super::{Timestamp, dating::Steady, limits};
 
-/// 62 bits of a peer ID, too many to find a second key with them. The lowest two are 0, for users to tell classes apart.
+/// A short ID of an author: 62 bits of its peer ID, too many to find a second key that matches. The lowest
+/// two bits are 0, so that the text form can use them to tag the kind of word.
 pub(crate) type Author = u64;
 
-/// The point behind a line.
+/// The point just after a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) author: Author,
-    /// Of the line's envelope.
+    /// The timestamp of the message's envelope.
     pub(crate) time: Timestamp,
-    /// The line that follows.
+    /// The sequence number of the author's next message.
     pub(crate) next: Place,
     pub(crate) mark: Mark,
 }
 
-/// What an event tells a follower's client, so that the client can keep the cursor.
+/// The cursor update that comes with an event. A client applies it to its own copy of the cursor.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Step {
     pub(crate) position: Position,
-    /// All ranges of the position's author, so that the last step of each author is enough to go on.
+    /// All skipped ranges of the position's author, so that the last step of each author suffices to resume.
     pub(crate) skipped: Skipped,
-    /// A later line of the author, or a gap for this line, was read before.
+    /// Whether the reader has already received a later message of the author, or a gap for this message.
     pub(crate) is_late: bool,
 }
 
 /// A point in a node's order of delivery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// Names a room's history at one start of one node. 0: there is no mark.
+    /// Identifies a room's history during one start of one node. 0 means that there is no mark.
     pub(crate) log: u64,
     pub(crate) offset: u64,
 }
 
-/// When a reader has first followed a node.
+/// The moment at which a reader first followed a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Beginning {
     pub(crate) log: u64,
-    /// What its cursor's start was then.
+    /// The cursor's `start` at that moment.
     pub(crate) start: Timestamp,
     pub(crate) steady: Steady,
 }
 
-/// What a reader has read.
+/// A reader's progress in one room.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cursor {
-    /// Of authors without a position, all up to this time counts as read.
+    /// For authors without a position, all messages up to this time count as read.
     pub(crate) start: Timestamp,
-    /// In the order in which they were reached.
+    /// At most one position for each run, in the order in which they were reached.
     positions: Vec<Position>,
-    /// Former positions, which the client may have passed without saying so.
+    /// Former positions, which the client may have passed without reporting it.
     floors: Floors,
-    /// Runs of which lines beyond the mark were read or counted as a gap. Only their positions keep those from coming again.
+    /// Runs in which messages beyond the mark were read or reported as a gap. Their positions must not be
+    /// evicted, since nothing else prevents a repeat of those messages.
     pinned: Vec<(Author, u64)>,
     pub(crate) marks: Vec<Mark>,
     pub(crate) beginning: Option<Beginning>,
-    /// A position has made way for others.
+    /// Whether a position has been evicted because the cursor was full.
     pub(crate) has_forgotten: bool,
-    /// Its client has kept only the last position of each author, as 0.3 does.
+    /// Whether the client has kept only the last position of each author, as 0.3 does.
     pub(crate) is_partial: bool,
-    /// The reader gets lines that arrive after it has passed them. Its client asks for that anew each time that it follows.
+    /// Whether the reader gets messages that arrive after it has passed them. The client requests this each
+    /// time that it follows.
     pub(crate) wants_late: bool,
     pub(crate) skipped: Skipped,
 }
 
-/// A word that is no part of a cursor.
+/// The error for an invalid word in a cursor's text.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is no part of a cursor; give one as warren wrote it")]
 pub(crate) struct CursorError(String);
 
-/// The last bytes, which are random in each kind of peer ID.
+/// Returns the short ID of a peer. It uses the last bytes, which are random in every kind of peer ID.
 pub(crate) fn author_of(peer: &PeerId) -> Author {
     peer.as_ref().digest().last_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes) << 2)
 }
@@ -102,7 +107,7 @@ impl Position {
         Position { author, time, next, ..Position::default() }
     }
 
-    /// The position so many lines earlier in its envelope.
+    /// Returns the position that is `lines` messages earlier in the same envelope.
     pub(crate) fn before(self, lines: u32) -> Self {
         let mark = Mark { offset: self.mark.offset.saturating_sub(lines.into()), ..self.mark };
         Position { next: self.next.before(lines), mark, ..self }
@@ -110,12 +115,12 @@ impl Position {
 }
 
 impl Cursor {
-    /// A reader that wants what is later than `start`.
+    /// Creates a cursor for a reader that wants the messages after `start`.
     pub(crate) fn new(start: Timestamp) -> Self {
         Cursor { start, ..Cursor::default() }
     }
 
-    /// `visit` gets each word behind the start.
+    /// Parses a cursor's text, and calls `visit` for each word other than the start and the floors.
     fn read(text: &str, visit: &mut dyn FnMut(Position)) -> Result<Self, CursorError> {
         let mut words = text.split_whitespace();
         let start = words.next().unwrap_or_default();
@@ -143,13 +148,15 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// The cursor of a JSON client, which may append only the last position of each author to the node's answer. If that
-    /// position begins a run, the client may have read the author's other runs further than the answer says, so their
-    /// positions become floors.
+    /// Parses the cursor of a JSON client.
+    ///
+    /// Such a client may append only the last position of each author to the cursor that the node returned.
+    /// If that position is in a new run, the client may have read the author's other runs further than the
+    /// cursor says, so their positions become floors.
     pub(crate) fn of_client(text: &str) -> Result<Self, CursorError> {
         let mut words = Vec::new();
         let mut cursor = Self::read(text, &mut |word| words.push(word))?;
-        // Only the position of an event has a mark behind it.
+        // Only a position that came with an event is followed by a mark.
         let appended = || words.windows(2).filter(|pair| pair[1].author & 0b11 == 1).map(|pair| pair[0]);
         for last in cursor.positions.clone() {
             let is_alone = appended().filter(|word| word.author == last.author).eq([last]);
@@ -174,24 +181,26 @@ impl Cursor {
         self.floors.in_run_of(in_run)
     }
 
-    /// Where the reader has last read of an author.
+    /// Returns the most recently reached position of an author.
     pub(crate) fn latest(&self, author: Author) -> Option<&Position> {
         self.of_author(author).next()
     }
 
-    /// The earliest position of an author, if the reader may have read runs before it that have no position.
+    /// Returns the earliest position of an author, if the reader may have read earlier runs that have no
+    /// position.
     pub(crate) fn horizon(&self, author: Author) -> Option<&Position> {
         let earliest = self.of_author(author).filter(|read| read.time > Timestamp::default()).last();
         earliest.filter(|_| self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS)
     }
 
-    /// How many positions an author can have before its earliest makes way, once other authors have taken `taken` more.
+    /// Returns how many positions an author can have before its earliest is evicted, assuming that other
+    /// authors add `taken` more.
     pub(crate) fn capacity_for(&self, author: Author, taken: usize) -> usize {
         let spare = limits::CURSOR_SPARE.saturating_sub(self.positions.len() + taken);
         limits::CURSOR_RUNS.max(self.of_author(author).count() + spare)
     }
 
-    /// Keeps the position in a run from making way, until [`Self::unpin`].
+    /// Protects the position in a run from eviction until [`Self::unpin`] is called.
     pub(crate) fn pin(&mut self, run: (Author, u64)) {
         if !self.pinned.contains(&run) {
             self.pinned.truncate(limits::CURSOR_SPARE - 1);
@@ -203,29 +212,32 @@ impl Cursor {
         self.pinned.clear();
     }
 
-    /// The latest first.
+    /// Returns the positions of an author, the latest first.
     pub(crate) fn of_author(&self, author: Author) -> impl Iterator<Item = &Position> {
         self.positions.iter().rev().filter(move |read| read.author == author)
     }
 
-    /// The time of the line that was read last, or else the start.
+    /// Returns the time of the message that was read last, or the start if there is none.
     pub(crate) fn latest_time(&self) -> Timestamp {
         self.positions.last().map_or(self.start, |read| read.time)
     }
 
-    /// What a client needs to follow this cursor to a position.
+    /// Returns the update with which a client advances its copy of this cursor to `position`.
     pub(crate) fn step_to(&self, position: Position, is_late: bool) -> Step {
         Step { position, skipped: self.skipped.of_author(position.author), is_late }
     }
 
-    /// A client has handled an event.
+    /// Applies the update of an event that the client has handled.
     pub(crate) fn take(&mut self, step: &Step, now: Timestamp) {
         self.advance(step.position, now);
         self.skipped.set(step.position.author, &step.skipped);
     }
 
-    /// A line is read. With too many positions the earliest makes way, and the start moves up to its time. Those that are dated
-    /// later than `now` go first, since they would move the start past what is yet to be said.
+    /// Records that a message was read.
+    ///
+    /// If the cursor is full, the earliest position is evicted, and `start` moves up to its time. Positions
+    /// dated after `now` are evicted first and leave `start` alone, since it would otherwise pass messages
+    /// that are yet to be written.
     pub(crate) fn advance(&mut self, position: Position, now: Timestamp) {
         self.reach(position.mark);
         let author = position.author;
@@ -251,6 +263,7 @@ impl Cursor {
         positions.push(Position::new(author, position.time, position.next));
     }
 
+    /// Advances the mark of a log, or adds a mark for a new log.
     fn reach(&mut self, mark: Mark) {
         if let Some(known) = self.marks.iter_mut().find(|known| known.log == mark.log) {
             known.offset = known.offset.max(mark.offset);
@@ -261,7 +274,7 @@ impl Cursor {
     }
 }
 
-/// With the space before it.
+/// Writes the mark with a leading space, or nothing if there is no mark.
 impl fmt::Display for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.log == 0 { Ok(()) } else { write!(f, " {:x}.0.{:x}.0", self.log | 1, self.offset) }
@@ -323,7 +336,7 @@ impl FromStr for Cursor {
 }
 
 impl CursorError {
-    /// A file that is no cursor may have one long word.
+    /// Truncates the word, since a file that is not a cursor may consist of one long word.
     fn new(word: &str) -> Self {
         CursorError(word.escape_debug().take(limits::CURSOR_WORD_CHARS).collect())
     }

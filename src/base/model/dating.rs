@@ -1,19 +1,21 @@
-//! When a message was said, by a clock that nobody can set. Pure.
+//! Dates messages by a monotonic clock, since the wall clocks of nodes may be wrong or may be changed.
+//! Members pass a message's age along with it, and each node converts the age to its own [`Steady`] time.
 
 use std::time::Duration;
 
-/// Milliseconds for which a node has run. With a history on disk the count goes on over restarts, without the time between
-/// them. What was said before the count began has a negative one.
+/// A monotonic time: the milliseconds for which this node has run. With a history on disk the count continues
+/// across restarts, without the downtime. A message written before the count began has a negative time.
 pub(crate) type Steady = i64;
 
-/// When a message was said. Members pass its age on with it.
+/// The estimate of when a message was written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dating {
-    /// It was said then or earlier.
+    /// The latest time at which the message can have been written.
     pub(crate) at: Steady,
-    /// Not earlier: no node has restarted while it held the message.
+    /// Whether `at` is exact, which holds if no node has restarted while it held the message.
     pub(crate) is_exact: bool,
-    /// Two clocks have agreed on the time that the message shows, or nothing else tells its age.
+    /// Whether the message's displayed time is trusted: two clocks have agreed on it, or nothing else
+    /// indicates the age.
     pub(crate) is_dated: bool,
 }
 
@@ -21,22 +23,23 @@ pub(crate) struct Dating {
 pub(crate) const LONGEST: Steady = 1 << 50;
 
 impl Dating {
-    /// The least age of the message at a time.
+    /// Returns the minimum age of the message at `now`.
     pub(crate) fn age(self, now: Steady) -> Duration {
         Duration::from_millis(age(self.at, now))
     }
 }
 
+/// Converts a duration to milliseconds, capped at [`LONGEST`].
 pub(crate) fn millis(duration: Duration) -> Steady {
     duration.as_millis().min(LONGEST as u128) as Steady
 }
 
-/// Milliseconds from a time until now, as other nodes are told them.
+/// Returns the milliseconds from `time` until `now`, the form in which times are sent to other nodes.
 pub(crate) fn age(time: Steady, now: Steady) -> u64 {
     now.saturating_sub(time).clamp(0, LONGEST) as u64
 }
 
-/// The inverse, for any number.
+/// Converts an age from another node to a local time. Accepts any number without overflow.
 pub(crate) fn time_of(age: u64, now: Steady) -> Steady {
     now - age.min(LONGEST as u64) as Steady
 }

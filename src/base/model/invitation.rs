@@ -1,12 +1,13 @@
-//! Invitations: a room and ways to it on one line, `warren:ROOM?a=ADDR&a=ADDR`, or to a private one `warren:ROOM?p&a=ADDR#SECRET`.
+//! Formats and parses invitations. An invitation is one line with a room's name and the addresses of some
+//! members: `warren:ROOM?a=ADDR&a=ADDR`, or `warren:ROOM?p&a=ADDR#SECRET` for a private room.
 //!
 //! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without padding. Unknown
 //! parameters are ignored. What follows a `#` is a secret, and never part of an error.
 //!
 //! A node that can be found in the mainline DHT puts its *mark* first: `m=ADDR`, whose address is the peer ID alone.
 //!
-//! A private invitation with a chosen lifetime has `t=SECONDS` behind its `p`. That only tells the holder when to give up:
-//! members judge by the room's notice.
+//! A private invitation with a chosen lifetime has `t=SECONDS` after its `p`. This only tells the holder when
+//! to give up. Members enforce the expiry from the room's notice, the state that an owner has signed.
 
 pub(crate) mod secret;
 pub(crate) mod terms;
@@ -30,13 +31,14 @@ use crate::base::{
 
 const SCHEME: &str = "warren:";
 
+/// An invitation to a room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invitation {
     pub room: Room,
     /// Addresses of members, each with its peer ID. A bare `/p2p/PEER` is not for dialling: that member can be found in
     /// the mainline DHT.
     pub addrs: Vec<Multiaddr>,
-    /// What opens a private room.
+    /// The secret that admits the holder to a private room.
     pub secret: Option<Secret>,
 }
 
@@ -60,26 +62,27 @@ pub enum InvitationError {
 }
 
 impl Invitation {
-    /// Whether a text is meant to be an invitation, which may be wrapped or quoted. A member called warren can still be
-    /// addressed: `warren: come here`.
+    /// Whether a text seems intended as an invitation, possibly wrapped or quoted. A message to a member
+    /// called warren, such as `warren: come here`, does not count.
     pub fn is_meant(line: &str) -> bool {
         Self::begins(&unframed(line)) || wrapped::find(line).is_some()
     }
 
-    /// Whether a line begins as an invitation does.
+    /// Whether a line starts like an invitation.
     pub(crate) fn begins(line: &str) -> bool {
         after_scheme(line).is_some_and(|rest| rest.starts_with(|c: char| !c.is_whitespace()))
             || url::has_encoded_scheme(line.trim_start())
     }
 
-    /// The room of an invitation to a private room in a text, even if its end is damaged.
+    /// Returns the room of a private invitation in a text, even if the invitation's end is damaged.
     pub(crate) fn private_room(text: &str) -> Option<Room> {
         let (line, _) =
             wrapped::find(text.trim_end_matches(spelling::is_quote)).filter(|(_, is_public)| !is_public)?;
         decode_percent(url::without_slashes(after_scheme(&line)?.split_once('?')?.0, true))?.parse().ok()
     }
 
-    /// A text without the keys of private rooms, and without codes: for errors, which quote what was typed, and for files.
+    /// Replaces invitation secrets, recovery codes and pairing codes in a text with ellipses. Used for
+    /// errors, which quote what was typed, and for files.
     pub fn hide_secrets(text: &str) -> String {
         let text = wrapped::hide(text);
         let text =
@@ -99,12 +102,13 @@ impl Invitation {
         hidden + rest
     }
 
-    /// Whether a text has the secret of an invitation, perhaps wrapped, or without its beginning.
+    /// Whether a text contains the secret of an invitation, even if it is wrapped or the invitation's
+    /// beginning is missing.
     pub fn has_secret(text: &str) -> bool {
         wrapped::has_secret(text)
     }
 
-    /// Removes the mark from the addresses, and returns its peer.
+    /// Removes the mark (the address that is only a peer ID) from `addrs`, and returns its peer.
     pub(crate) fn take_mark(addrs: &mut Vec<Multiaddr>) -> Option<PeerId> {
         let at = addrs.iter().position(|addr| marked(addr).is_some())?;
         marked(&addrs.remove(at))
@@ -116,7 +120,7 @@ impl Invitation {
     }
 }
 
-/// The peer of an address that is a mark.
+/// Returns the peer if an address is a mark. A build without the mainline DHT recognizes no marks.
 fn marked(addr: &Multiaddr) -> Option<PeerId> {
     match features::MAINLINE.is_built.then(|| addr.iter().next())? {
         Some(Protocol::P2p(peer)) => Some(peer),
@@ -124,12 +128,13 @@ fn marked(addr: &Multiaddr) -> Option<PeerId> {
     }
 }
 
-/// Bytes at the beginning of a text that base64url may have.
+/// Returns the length of the longest prefix that consists of base64url characters.
 fn letters(text: &str) -> usize {
     text.find(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))).unwrap_or(text.len())
 }
 
-/// Divides an invitation before its secret. Some programs write its `#` as `%23`, as it is in the name of a room.
+/// Splits an invitation into its public part and its secret. Some programs encode the `#` as `%23`, which is
+/// also how a `#` in a room's name is written.
 fn split_secret(line: &str) -> (&str, Option<&str>) {
     let parameters = line.find('?').unwrap_or(line.len());
     let encoded = line[parameters..].find("%23").map(|at| (parameters + at, 3));
@@ -140,8 +145,8 @@ fn split_secret(line: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// A word without the quotes, brackets or page's address around it. Without parameters, nothing else shows where an
-/// invitation begins and ends.
+/// Strips the quotes, brackets or web page URL around an invitation. If an invitation has no parameters,
+/// nothing else shows where it begins and ends.
 fn unframed(text: &str) -> String {
     if Invitation::begins(text) {
         return text.into();
@@ -153,7 +158,8 @@ fn unframed(text: &str) -> String {
     }
 }
 
-/// What follows `warren:`. As in any URI, its case does not matter: a phone may begin a line with a capital letter.
+/// Returns the text after `warren:`. As in any URI, the scheme is case-insensitive: a phone may capitalize a
+/// line.
 fn after_scheme(line: &str) -> Option<&str> {
     let (scheme, rest) = line.trim().split_at_checked(SCHEME.len())?;
     scheme.eq_ignore_ascii_case(SCHEME).then_some(rest)
@@ -199,9 +205,9 @@ impl fmt::Display for Invitation {
 impl FromStr for Invitation {
     type Err = InvitationError;
 
-    /// Takes an invitation that is wrapped, quoted or among other text, too.
+    /// Also accepts an invitation that is wrapped, quoted or surrounded by other text.
     fn from_str(text: &str) -> Result<Self, InvitationError> {
-        // A line that is as warren writes it needs no repair, whatever its room is called.
+        // A line in canonical form needs no repair, whatever its room is called.
         if let Some(exact) = Self::from_line(text).ok().filter(|read| read.to_string() == text.trim()) {
             return Ok(exact);
         }
@@ -209,7 +215,7 @@ impl FromStr for Invitation {
             return Self::from_line(&url::decoded(unframed(text)));
         };
         let whole = Self::from_line(&line);
-        // The last address of a public one may run into the text that follows it.
+        // The last address of a public invitation may run into the text that follows it.
         while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with('=') {
             if let Ok(invitation) = Self::from_line(&line) {
                 return Ok(invitation);
@@ -226,7 +232,8 @@ impl Invitation {
         let mut secret: Option<Secret> = secret.map(str::parse).transpose()?;
         let (room, parameters) = public.split_once('?').unwrap_or((public, ""));
         let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
-        // Its end is lost: it must not become an invitation to a public room of that name.
+        // A private invitation that has lost its secret must not become an invitation to a public room of
+        // that name.
         let is_private =
             |parameter: &str| parameter.split(|c: char| !c.is_ascii_alphanumeric()).next() == Some("p");
         if secret.is_none()

@@ -1,30 +1,31 @@
-//! How much of its rooms a node remembers.
+//! The retention settings for the histories of rooms, and a summary of what one history holds.
 
 use std::time::Duration;
 
 use super::limits::RETAINED_SPARED_BYTES;
 
-/// How much is remembered.
+/// Limits on the age and total size of the messages that a node keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
-    /// The greatest age of a message.
+    /// Maximum age of a message.
     pub age: Duration,
-    /// Bytes of the messages of all rooms.
+    /// Maximum total size of the messages of all rooms.
     pub bytes: usize,
 }
 
-/// What the options say about a history on disk.
+/// The settings for a history on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DiskKeep {
-    /// `--keep`. `None`: as at the previous start.
+    /// `--keep`, or `None` to reuse the value of the previous start.
     pub(crate) age: Option<Duration>,
-    /// `--keep-disk`. `None`: as at the previous start.
+    /// `--keep-disk`, or `None` to reuse the value of the previous start.
     pub(crate) bytes: Option<u64>,
-    /// `--keep-bytes`, which has also bounded the files of 0.2 and 0.3.
+    /// `--keep-bytes`, which also limited the history files in 0.2 and 0.3.
     pub(crate) memory_bytes: u64,
     /// Messages are acknowledged before they are stored, to spare flash memory.
     pub(crate) is_lazy: bool,
-    /// The node is a leaf, whose commits have one small line each. A new database gets small pages.
+    /// Whether the node is a leaf. A leaf commits one small message at a time, so a new database gets small
+    /// pages.
     pub(crate) is_of_leaf: bool,
     /// A private room that this node founds or enters keeps its conversation.
     pub(crate) keeps_conversations: bool,
@@ -35,18 +36,18 @@ pub(crate) struct DiskKeep {
 pub(crate) struct Reach {
     /// The time of the oldest message, in milliseconds since 1970.
     pub(crate) oldest_ms: Option<u64>,
-    /// Messages up to this time were dropped for want of room, before their age was over.
+    /// Messages up to this time were dropped for lack of space before they expired.
     pub(crate) whole_since_ms: Option<u64>,
     pub(crate) messages: usize,
-    /// What it takes of `--keep-bytes`, or on disk of `--keep-disk`. It saturates.
+    /// The room's usage of `--keep-bytes`, or of `--keep-disk` if it is on disk. The value saturates.
     pub(crate) bytes: usize,
     pub(crate) is_on_disk: bool,
-    /// Lines of this node that no other member is known to have.
+    /// Number of this node's messages that no other member is known to have.
     pub(crate) queued: u64,
 }
 
 impl Keep {
-    /// Bytes of the retained values of all rooms. One room may have them all.
+    /// Returns the maximum total size of the retained messages of all rooms. One room may use all of it.
     pub fn retained_bytes(&self) -> usize {
         self.bytes - (self.bytes / 4).min(RETAINED_SPARED_BYTES)
     }

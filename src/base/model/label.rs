@@ -1,10 +1,11 @@
-//! Peers and devices as people read them. An unknown name is empty. Pure.
+//! Formats peers, devices and nicknames for display. Callers pass an empty string for an unknown name.
 
 use std::fmt::Display;
 
 use super::{is_invisible, limits::PEER_ID_END};
 
-/// A device of a private room, as `ada/phone (…RzfL4S)`. A nickname is in quotes, since no owner has given it.
+/// Formats a device of a private room, such as `ada/phone (…RzfL4S)`. Without a name from the room's roster,
+/// the nickname is shown in quotes, since no owner has assigned it.
 pub(crate) fn device(peer: &dyn Display, roster_name: &str, nick: &str) -> String {
     match roster_name {
         "" if !nick.is_empty() => format!("\"{}\" ({})", name(nick), short(peer)),
@@ -12,14 +13,14 @@ pub(crate) fn device(peer: &dyn Display, roster_name: &str, nick: &str) -> Strin
     }
 }
 
-/// The end of a peer ID: the beginning is the same for all keys of a type.
+/// Abbreviates a peer ID to its end, since the beginning is the same for all keys of a type.
 pub(crate) fn short(peer: &dyn Display) -> String {
     let id = peer.to_string();
     format!("…{}", id.get(id.len().saturating_sub(PEER_ID_END)..).unwrap_or(&id))
 }
 
-/// A nickname as people see it: without characters that are invisible or move others. It has no ellipsis either, so that only
-/// [`short`] makes the end of a peer ID. A name of which nothing is left is `?`.
+/// Sanitizes a nickname for display, by removing characters that are invisible or reorder text. Ellipses are
+/// removed too, so that a name cannot imitate the output of [`short`]. Returns `?` if nothing is left.
 pub(crate) fn name(nick: &str) -> String {
     let is_shown = |c: &char| !is_invisible(*c) && !matches!(c, '…' | '⋯' | '‥');
     let shown: String = nick.chars().filter(is_shown).collect();
@@ -38,7 +39,7 @@ pub(crate) fn list(names: &[&str], count: usize) -> String {
     }
 }
 
-/// The version that a peer has told, as one word that is safe in a file, at a terminal and in a metric.
+/// Reduces the version that a peer has reported to one word that is safe in a file, a terminal and a metric.
 pub(crate) fn version(told: &str) -> Option<String> {
     let word: String = told
         .chars()

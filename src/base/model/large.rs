@@ -1,10 +1,12 @@
-//! The reference to a large value: what an envelope has in place of bytes that do not fit it.
+//! References to large payloads. A payload that does not fit into a message is transferred separately as a
+//! *body*, and the message carries a reference instead.
 //!
 //! ```text
 //! reference = size u32 (big-endian), hash (32 bytes), key, media type, name      (the last three behind a length u8)
 //! ```
-//! Later versions may append more. In memory a reference is in [`Data::bytes`], behind a mark that this process has drawn at
-//! random, so no value of a user or a peer is taken for one. What outlasts the process must have [`Large::encode`] instead.
+//! Later versions may append more fields. In memory, a reference is stored in [`Data::bytes`] after a random
+//! marker that only this process knows, so no payload from a user or a peer can be mistaken for a reference.
+//! Anything that outlives the process must use [`Large::encode`] instead.
 
 use std::{
     fmt,
@@ -18,39 +20,41 @@ use crate::base::features;
 /// The subject of the files that people send in a conversation.
 pub(crate) const ATTACHMENT: &str = "attachment";
 
-/// Names a body, and proves each piece of it.
+/// Identifies a body, and allows each of its pieces to be verified.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BodyId {
-    /// Bytes of the value, never 0. A peer may name more than [`crate::engine::limits::LARGE_BYTES`].
+    /// Size of the payload in bytes, never 0. A peer may claim more than
+    /// [`crate::engine::limits::LARGE_BYTES`].
     pub(crate) size: usize,
     /// SHA-256 of the hashes of its pieces, which are encrypted in a private room.
     pub(crate) hash: [u8; 32],
 }
 
-/// The reference to a large value.
+/// A reference to a large payload.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Large {
-    /// Bytes of the value, never 0. A peer may name more than [`crate::engine::limits::LARGE_BYTES`].
+    /// Size of the payload in bytes, never 0. A peer may claim more than
+    /// [`crate::engine::limits::LARGE_BYTES`].
     pub(crate) size: usize,
-    /// As in [`BodyId`].
+    /// See [`BodyId::hash`].
     pub(crate) hash: [u8; 32],
-    /// As `image/jpeg`, or empty. As the author wrote it: it may contain anything.
+    /// A media type such as `image/jpeg`, or empty. It is untrusted, and may contain anything.
     pub(crate) media_type: String,
-    /// A file name, or empty. As the author wrote it: it is no safe path.
+    /// A file name, or empty. It is untrusted, and not safe to use as a path.
     pub(crate) name: String,
     /// In a private room, the key that encrypts this body and no other.
     pub(crate) key: Option<[u8; 32]>,
 }
 
 impl Content {
-    /// Its reference, if it is an attachment.
+    /// Returns the reference if this content is an attachment.
     pub(crate) fn attachment(&self) -> Option<Large> {
         self.data().filter(|data| features::HAS_LARGE && data.subject.as_str() == ATTACHMENT)?.large()
     }
 }
 
 impl Data {
-    /// The reference that stands in place of its bytes, if it is a large value.
+    /// Returns the reference if the payload is large.
     pub(crate) fn large(&self) -> Option<Large> {
         Large::of(&self.bytes)
     }
@@ -61,12 +65,12 @@ impl Data {
 }
 
 impl Large {
-    /// The reference in the bytes of a [`Data`], or of one of its values.
+    /// Decodes the in-memory form of a reference from a payload. Returns `None` for an ordinary payload.
     pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
         Self::decode(reference_in(bytes)?)
     }
 
-    /// The inverse of [`Self::of`]. It means nothing to another process.
+    /// Returns the in-memory form, which [`Self::of`] decodes. It is meaningless to another process.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         [&mark().to_ne_bytes()[..], &self.encode()].concat()
     }
@@ -75,7 +79,8 @@ impl Large {
         BodyId { size: self.size, hash: self.hash }
     }
 
-    /// The media type and the name must have at most [`crate::engine::api::limits::LARGE_LABEL_BYTES`] each.
+    /// Encodes the reference for the wire or a file. The media type and the name must have at most
+    /// [`crate::engine::api::limits::LARGE_LABEL_BYTES`] each.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let key = self.key.as_ref().map_or(&[][..], |key| key);
@@ -86,7 +91,7 @@ impl Large {
         bytes
     }
 
-    /// Any input gives a reference or `None`.
+    /// Decodes the output of [`Self::encode`]. Returns `None` for malformed input.
     pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let BodyId { size, hash } = BodyId::read(&mut bytes)?;
         let key = match read_short(&mut bytes)? {
@@ -98,7 +103,7 @@ impl Large {
     }
 }
 
-/// Without the key.
+/// Omits the key.
 impl fmt::Debug for Large {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.size)
@@ -111,34 +116,35 @@ impl BodyId {
         bytes.extend_from_slice(&self.hash);
     }
 
-    /// Takes one from the beginning of `bytes`.
+    /// Reads an ID from the start of `bytes`, and advances the slice.
     pub(crate) fn read(bytes: &mut &[u8]) -> Option<Self> {
         let size = u32::from_be_bytes(*bytes.split_off(..4)?.first_chunk()?) as usize;
         (size > 0).then_some(BodyId { size, hash: *bytes.split_off(..32)?.first_chunk()? })
     }
 }
 
-/// Appends at most 255 bytes behind their length.
+/// Appends a length byte and `part`, which must have at most 255 bytes.
 pub(crate) fn write_short(part: &[u8], bytes: &mut Vec<u8>) {
     bytes.push(part.len() as u8);
     bytes.extend_from_slice(part);
 }
 
-/// Takes what [`write_short`] has written from the beginning of `bytes`.
+/// Reads the output of [`write_short`] from the start of `bytes`, and advances the slice.
 pub(crate) fn read_short<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::from(*bytes.split_off_first()?);
     bytes.split_off(..length)
 }
 
-/// The encoded reference in the bytes of a [`Data`].
+/// Returns the encoded reference if a payload starts with this process's marker.
 pub(crate) fn reference_in(bytes: &[u8]) -> Option<&[u8]> {
     let (first, rest) = bytes.split_first_chunk().filter(|_| features::HAS_LARGE)?;
     (u128::from_ne_bytes(*first) == mark()).then_some(rest)
 }
 
+/// Returns the random marker of this process.
 fn mark() -> u128 {
     static MARK: OnceLock<u128> = OnceLock::new();
-    // Its keys are random numbers of the system.
+    // `RandomState` is seeded by the operating system.
     let half = || u128::from(RandomState::new().hash_one(0_u8));
     *MARK.get_or_init(|| half() << 64 | half())
 }

@@ -1,4 +1,7 @@
-//! The subjects of a room that has leaves. Pure.
+//! The rules for names and subjects in a room that has leaves.
+//!
+//! A *leaf* is a small device that reaches a room only through one member, its *hub*. A leaf publishes under
+//! its own name, and receives the *downward* subjects, under `all/` and `to/NAME/`.
 
 use std::time::Duration;
 
@@ -11,7 +14,8 @@ pub(crate) const ALL: &str = "all";
 /// The first level of the subjects that go down to the leaf whose name is the second level.
 pub(crate) const TO: &str = "to";
 
-/// The last level of a line that stands for lost lines. Its value is their number, or 0 if that is unknown.
+/// The last level of the subject of a loss report. The payload is the number of lost messages, or 0 if
+/// unknown.
 pub(crate) const GAP: &str = "$gap";
 
 /// The name under which a leaf has its hub as a contact.
@@ -24,18 +28,20 @@ pub(crate) const GROUP: &str = "leaf";
 /// is long enough to replace a connection.
 pub(crate) const COMMAND_LIFETIME: Duration = Duration::from_secs(15);
 
-/// The levels of a subject that say which leaves it concerns: `all`, `to/NAME`, or `NAME`.
+/// Returns the leading levels of a subject that determine which leaves it concerns: `all`, `to/NAME` or
+/// `NAME`.
 pub(crate) fn scope(subject: &str) -> &str {
     let mut ends = subject.match_indices('/').map(|(at, _)| at);
     let levels = if subject.starts_with("to/") { 2 } else { 1 };
     ends.nth(levels - 1).map_or(subject, |end| &subject[..end])
 }
 
-/// The scope of what goes down to one leaf.
+/// Returns the scope of the subjects that are addressed to one leaf.
 pub(crate) fn scope_to(name: &str) -> String {
     format!("{TO}/{name}")
 }
 
+/// Whether a subject is addressed to leaves.
 pub(crate) fn is_downward(subject: &str) -> bool {
     matches!(subject.split('/').next(), Some(ALL | TO))
 }
@@ -48,7 +54,7 @@ pub(crate) fn is_name(word: &str) -> bool {
 /// Describes the words for which [`is_name`] holds.
 pub(crate) const NAME_RULE: &str = "one word other than all and to, without any of / + # $ @ : \" \\";
 
-/// Fails with the reason if no leaf can have a name.
+/// Checks that a name is valid for a leaf. The error is a message for the user.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     if !is_name(name) {
         return Err(format!("'{name}' is no name for a leaf; give --nick {NAME_RULE}"));
@@ -56,7 +62,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns whether a name can stand in a suggested command without quotes.
+/// Whether a name can appear in a suggested command without quotes.
 pub(crate) fn is_easy_to_type(name: &str) -> bool {
     !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
@@ -84,12 +90,13 @@ pub(crate) struct LinkState {
 pub(crate) struct LeafRoom {
     pub(crate) room: Room,
     pub(crate) name: Nick,
-    /// The hub takes lines now.
+    /// Whether the hub currently accepts messages.
     pub(crate) is_linked: bool,
 }
 
 impl LeafRoom {
-    /// Fails with the reason if the leaf may not publish a message. The MQTT server has checked the values of its series.
+    /// Checks that the leaf may publish a message. The payloads of a series were already checked by the MQTT
+    /// server.
     pub(crate) fn check(&self, content: &Content) -> Result<(), String> {
         match content.data() {
             _ if content.is_of_series() => Ok(()),
@@ -101,6 +108,7 @@ impl LeafRoom {
         }
     }
 
+    /// Checks that the leaf may publish under a subject.
     pub(crate) fn check_subject(&self, subject: &str) -> Result<(), String> {
         let LeafRoom { room, name, .. } = self;
         if subject.rsplit('/').next() == Some(GAP) {
@@ -114,13 +122,13 @@ impl LeafRoom {
 }
 
 impl Message {
-    /// The name of the leaf that has said a single line.
+    /// Returns the name of the leaf that published this single message, if a leaf did.
     pub(crate) fn device(&self) -> Option<&str> {
         let subject = self.taken_ms.as_ref().and(self.content.data())?.subject.as_str();
         (!is_downward(subject)).then(|| scope(subject))
     }
 
-    /// The number of lines that were lost between a leaf and its hub, if this line stands for them.
+    /// If this message is a loss report, returns the number of messages lost between a leaf and its hub.
     pub(crate) fn lost_lines(&self) -> Option<u32> {
         let data = self.taken_ms.as_ref().and(self.content.data())?;
         data.subject.as_str().strip_suffix(GAP)?.strip_suffix('/')?;

@@ -1,97 +1,108 @@
-//! Limits of names, messages and invitations.
+//! Limits of names, messages, invitations and cursors.
 
 use std::time::Duration;
 
 pub use warren_base::limits::COMMAND_WORD_BYTES;
 pub(crate) use warren_gossip::internal::limits::SPANS;
 
-/// Rooms a node may be in at once. Each costs a mesh, so a heartbeat's work grows with it.
+/// Maximum number of rooms that a node is in. Each room has a gossip mesh, which adds work to every
+/// heartbeat.
 pub const ROOMS: usize = 64;
 
-/// Bytes of a room name. A room is a gossipsub topic and its name travels with every message.
+/// Maximum length of a room name in bytes. The name is a gossipsub topic, and is sent with every message.
 pub const ROOM_NAME_BYTES: usize = 64;
 
-/// Bytes of a nickname, UTF-8.
+/// Maximum length of a nickname in UTF-8 bytes.
 pub const NICK_BYTES: usize = 32;
 
-/// Bytes of a message's text, UTF-8: some pages; a file belongs elsewhere.
+/// Maximum length of a message's text in UTF-8 bytes. This allows a few pages; files are sent by other means.
 pub const TEXT_BYTES: usize = 16 * 1024;
 
-/// Bytes of the subject of data, UTF-8. It counts as a part of the text.
+/// Maximum length of a subject in UTF-8 bytes. The subject counts towards [`TEXT_BYTES`].
 pub const SUBJECT_BYTES: usize = 256;
 
-/// Members remembered per room.
+/// Maximum number of members that are tracked for each room.
 pub const MEMBERS: usize = 512;
 
-/// Addresses in an invitation: the best ones.
+/// Maximum number of addresses in an invitation. The best addresses are chosen.
 pub const INVITATION_ADDRESSES: usize = 4;
 
-/// Bytes of an invitation that is wrapped or among other text: the longest name, a secret, and 400 for each address.
+/// Maximum length of an invitation that is wrapped or among other text: enough for the longest name, a
+/// secret, and 400 bytes for each address.
 pub(crate) const INVITATION_BYTES: usize = 2048;
 
-/// How long after the first line of a wrapped invitation a word of its letters is taken for the next line, and not sent.
-/// That is enough to paste the lines one by one. The same holds for a recovery code.
+/// How long after the first line of a wrapped invitation or recovery code similar text is treated as its next
+/// line, and not sent. This is enough to paste the lines one by one.
 pub(crate) const INVITATION_REST: Duration = Duration::from_secs(60);
 
-/// Muted peers, at 80 bytes each.
+/// Maximum number of muted peers, at 80 bytes each.
 pub const MUTED: usize = 256;
 
-/// Characters of a peer ID: 52 for ed25519, 53 for secp256k1. It takes longer to decode a longer word than it is worth.
+/// Maximum length of a peer ID as text: ed25519 needs 52 characters, and secp256k1 needs 53. Longer words are
+/// not worth the time to decode them.
 pub const PEER_ID_CHARS: usize = 64;
 
-/// Characters of the end of a peer ID, by which frontends tell peers apart.
+/// Number of trailing characters of a peer ID that frontends show to tell peers apart.
 pub const PEER_ID_END: usize = 6;
 
-/// Peers whose peer IDs are listed if one nickname belongs to all of them.
+/// Maximum number of peer IDs that an error lists when several peers share a nickname.
 pub const NAMESAKES: usize = 8;
 
-/// Nicknames that a member has used, and that count as taken while it is in the room. One that could hold more would take
-/// names in advance. Unit: names, of 16 bytes.
+/// Maximum number of a member's recent nicknames that count as taken while it is in the room, at 16 bytes
+/// each. A higher limit would let a member reserve names in advance.
 pub const NAMES_HELD: usize = 4;
 
 const _: () = assert!(NICK_BYTES < 46, "a nickname is no peer ID");
 
-/// Authors of a room of which a cursor has a position, at 40 bytes each.
+/// Maximum number of positions in a cursor, at 40 bytes each: one for each member of a full room.
 pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
 
-/// Characters of a position as text, with the space before it.
+/// Maximum length of a position as text, including the leading space.
 pub(crate) const CURSOR_WORD_CHARS: usize = 60;
 
-/// Retained values may take `--keep-bytes` less a quarter, or less these bytes. A router then has 3 MB for them, of which an MQTT
-/// server holds a copy. A machine with 512 MB has 12 MB or more: 2,800 values that a private room pads to 4 kB.
+/// Maximum part of `--keep-bytes` that retained messages cannot use. Below this cap, that part is a quarter.
+///
+/// A router then has 3 MB for retained messages, of which an MQTT server holds a copy. A machine with 512 MB
+/// has 12 MB or more: 2,800 messages that a private room pads to 4 kB.
 pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
 
-/// How long an invitation admits. Unit: time. After that the room has a new key, which the invitation does not open.
+/// Default lifetime of an invitation. After that the room has a new key, which the invitation does not
+/// unlock.
 pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// The longest lifetime that an owner can choose for an invitation. Unit: years of 365 days. It outlasts a device's image,
-/// and keeps the invitation's end within the 32 bits of seconds that a notice has for it.
+/// Maximum lifetime of an invitation, in years of 365 days. It outlasts a device's image, and keeps the
+/// expiry within the 32 bits of seconds that a room's signed notice has for it.
 pub(crate) const INVITATION_YEARS: u64 = 20;
 
-/// Runs of one author of which a cursor has positions. The last lines of an earlier run may come after a later one has begun.
+/// Number of runs (one for each start of an author) for which a cursor keeps an author's positions. The last
+/// messages of an earlier run may arrive after a later run has begun.
 pub(crate) const CURSOR_RUNS: usize = 8;
 
-/// While a cursor has fewer positions, an author may have more than [`CURSOR_RUNS`]. The rest stay free for other authors.
+/// While a cursor has fewer positions than this, an author may have more than [`limits::CURSOR_RUNS`]. The
+/// remaining positions stay free for other authors.
 pub(crate) const CURSOR_SPARE: usize = CURSOR_AUTHORS / 4;
 
-/// Ranges of skipped lines that a cursor lists for one author. A node asks its neighbours for as many holes of a run.
+/// Maximum number of skipped ranges that a cursor lists for one author. A node requests as many missing
+/// ranges of a run from its neighbours.
 pub(crate) const CURSOR_AUTHOR_RANGES: usize = SPANS;
 
-/// The same for all authors together. With these, a cursor's text still fits the 64 KiB of a string in the broker's journal.
+/// Maximum number of skipped ranges for all authors together. With this many, a cursor's text still fits the
+/// 64 KiB of a string in the MQTT broker's journal.
 pub(crate) const CURSOR_RANGES: usize = 512;
 
-/// Characters of a cursor as text. Its start and its beginning are two more words.
+/// Maximum length of a cursor as text. The start and the beginning add two words.
 pub(crate) const CURSOR_CHARS: usize =
     (CURSOR_AUTHORS + CURSOR_RANGES + CURSOR_MARKS + 2) * CURSOR_WORD_CHARS;
 
-/// Starts of nodes of which a cursor has marks. A client that keeps a position for each author gives them in any order.
+/// Maximum number of marks in a cursor, one for each start of a node. A client that keeps a position for each
+/// author supplies the marks in any order.
 pub(crate) const CURSOR_MARKS: usize = 64;
 
-/// Two clocks that differ by less agree.
+/// Two clocks are considered to agree if they differ by less than this.
 pub(crate) const CLOCKS_AGREE: Duration = Duration::from_secs(60);
 
-/// A timestamp that is this far before an earlier one of its author is taken for a clock that was set back.
+/// If an author's timestamps go back by this much, its clock is assumed to have been set back.
 pub(crate) const SET_BACK: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Characters of a version that are kept.
+/// Maximum number of characters that are kept of a peer's version.
 pub(super) const VERSION_CHARS: usize = 24;

@@ -1,4 +1,4 @@
-//! A message of a room, as its readers get it.
+//! A room's message in the decoded form that readers and frontends receive.
 
 pub(crate) mod links;
 
@@ -13,20 +13,21 @@ pub type MessageId = [u8; 32];
 /// A message for display.
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
-    /// Its room.
     pub(crate) room: Room,
-    /// Its author; unknown for unsigned messages of other programs in plain rooms.
+    /// The author, or `None` for an unsigned message of another program in a plain room.
     pub(crate) author: Option<PeerId>,
     /// The author's nickname; none in plain rooms.
     pub(crate) nick: Option<Nick>,
-    /// As the author wrote it: a text may contain anything a `String` can.
+    /// The unsanitized content: a text may contain anything that a `String` can.
     pub(crate) content: Content,
     /// Milliseconds since 1970 by the author's clock; in plain rooms by the clock of this node.
     pub(crate) time_ms: u64,
-    /// SHA-256 of the gossip data. Readers get an edited or deleted line under the ID of its first version.
+    /// SHA-256 of the gossip data. Readers get an edited or deleted message under the ID of its first
+    /// version.
     pub(crate) id: MessageId,
     /// `None` for a message that refers to no other one.
     pub(crate) links: Option<Box<Links>>,
-    /// If it has crossed between a hub and a leaf: when each of its lines was first published, in milliseconds since 1970.
+    /// If the message has crossed between a hub and a leaf: when each of its payloads was first published, in
+    /// milliseconds since 1970.
     pub(crate) taken_ms: Option<std::sync::Arc<[u64]>>,
 }

@@ -1,4 +1,4 @@
-//! Nicknames: which of them look alike, and which peer a user means by one. Pure.
+//! Detects nicknames that look alike, and resolves the name that a user has typed to a peer ID.
 
 use std::{
     cell::RefCell,
@@ -22,19 +22,19 @@ pub enum PeerName {
     Word(Nick),
 }
 
-/// Why it is not clear which peer is meant.
+/// Why a name cannot be resolved to exactly one peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerNameError {
     #[error("'{0}' is neither a peer ID nor a nickname")]
     Malformed(String),
     #[error("no peer here is called '{0}'; give its peer ID, or wait until it has announced its name")]
     Unknown(Nick),
-    /// With their peer IDs.
+    /// Several peers match. The string lists their peer IDs.
     #[error("several peers are called '{0}'; name one by its peer ID: {1}")]
     Several(Nick, String),
 }
 
-/// Why a peer is not muted, or still is.
+/// Why a peer cannot be muted or unmuted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MuteError {
     #[error("{0}")]
@@ -53,7 +53,7 @@ impl FromStr for PeerName {
     fn from_str(word: &str) -> Result<Self, PeerNameError> {
         let word = word.trim();
         let malformed = || PeerNameError::Malformed(word.chars().take(limits::PEER_ID_CHARS).collect());
-        // Short words can be peer IDs, too, but not of honest peers.
+        // A short word can parse as a peer ID too, but no honest peer has such an ID.
         if let Some(peer) = spelling::peer(word).filter(|peer| peer.to_base58().len() > limits::NICK_BYTES) {
             return Ok(PeerName::Id(peer));
         }
@@ -73,10 +73,11 @@ impl fmt::Display for PeerName {
 }
 
 impl PeerName {
-    /// The peer that is meant, among `known` ones with their nicknames. A peer ID needs not be known.
+    /// Finds the peer with this name among the `known` peers and their nicknames. A full peer ID need not be
+    /// known.
     ///
     /// # Errors
-    /// No name, or that of several peers, looks like this one.
+    /// No peer matches the name, or several do.
     pub fn resolve<'a>(
         &self,
         known: &mut dyn Iterator<Item = (&'a PeerId, Option<&'a Nick>)>,
@@ -111,15 +112,16 @@ impl PeerName {
     }
 }
 
-/// The latest nicknames of a member, each with when it used it first. So a name stays taken when its member has another one.
+/// A member's recent nicknames, each with the sequence number of its first use. A name thus stays taken after
+/// the member has changed it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UsedNames(Vec<(Look, u32)>);
 
-/// A number for [`look`].
+/// A hash of the result of [`look`].
 pub(crate) type Look = u64;
 
 impl UsedNames {
-    /// The member is called so now. `order`: of all changes of nicknames in the room.
+    /// Records the member's current nickname. `order` numbers all nickname changes in the room.
     pub(crate) fn add(&mut self, nick: &Nick, order: u32) {
         let look = look_of(nick);
         let before = self.0.iter().position(|(other, _)| *other == look).map(|at| self.0.remove(at));
@@ -129,15 +131,16 @@ impl UsedNames {
         self.0.push(before.unwrap_or((look, order)));
     }
 
-    /// When the member used a name first. `None`: it did not.
+    /// Returns the `order` at which the member first used a name, or `None` if it has not.
     pub(crate) fn since(&self, look: Look) -> Option<u32> {
         self.0.iter().find(|(other, _)| *other == look).map(|(_, order)| *order)
     }
 }
 
+/// Returns a hash that is equal for nicknames that look alike.
 pub(crate) fn look_of(nick: &Nick) -> Look {
     thread_local! {
-        /// Each message has its nickname compared, and often it is that of the last one.
+        /// Caches the last result. Every message's nickname is compared, and often equals the previous one.
         static LATEST: RefCell<(String, Look)> = const { RefCell::new((String::new(), 0)) };
     }
     LATEST.with_borrow_mut(|latest| {
@@ -150,11 +153,11 @@ pub(crate) fn look_of(nick: &Nick) -> Look {
     })
 }
 
-/// Letters in lower case of other alphabets, and digits, before the Latin letter that each looks like. The web page has the
-/// same.
+/// Pairs of a confusable character (in lower case) and the Latin letter that it resembles. The web page has
+/// the same table.
 const TWINS: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
 
-/// How a nickname looks at a glance: two with the same look are taken for each other.
+/// Returns the *look* of a nickname: a normal form that is equal for names which are easily confused.
 pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
     for c in nick.chars().map(plain_form).flat_map(char::to_lowercase).filter(|c| !is_ignored(*c)) {
@@ -168,11 +171,11 @@ pub(crate) fn look(nick: &str) -> String {
         });
     }
     let look = look.replace("rn", "m").replace("vv", "w");
-    // A name of signs only is compared as it is.
+    // A name that consists only of ignored characters is compared as it is.
     if look.is_empty() { nick.into() } else { look }
 }
 
-/// What a reader overlooks: spaces, punctuation, accents that follow their letter, and invisible characters.
+/// Whether readers tend to overlook `c`: spaces, punctuation, combining accents and invisible characters.
 fn is_ignored(c: char) -> bool {
     let is_sign = c.is_ascii_punctuation() && c != '|';
     is_sign
@@ -181,7 +184,7 @@ fn is_ignored(c: char) -> bool {
         || matches!(c, '\u{300}'..='\u{36f}' | '\u{2010}'..='\u{205f}')
 }
 
-/// The ASCII letter or digit of a full-width one, and the letter of those for formulas, such as a bold one.
+/// Maps full-width characters and mathematical letters, such as bold ones, to ASCII.
 fn plain_form(c: char) -> char {
     let code = u32::from(c);
     let plain = match code {

@@ -1,13 +1,17 @@
-//! The time of `--offline-after`, and how it is divided between a member's silence and the question for it. Pure.
+//! The value of `--offline-after`, and the timers of failure detection that are derived from it.
+//!
+//! A member sends heartbeats to the members that watch it. The time is divided between waiting for a
+//! heartbeat, and then asking for the silent member.
 
 use std::time::Duration;
 
-/// Whole seconds, from 1 to [`Self::MOST`].
+/// The time after which a silent member counts as offline: whole seconds, from 1 to [`Self::MOST`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OfflineAfter(u8);
 
 impl OfflineAfter {
-    /// Beyond this, the transports give up a connection before a beat is missed.
+    /// Maximum number of seconds. Beyond this, the transports close a connection before a heartbeat is
+    /// missed.
     pub(crate) const MOST: u64 = 60;
 
     pub(crate) fn new(seconds: u64) -> Option<Self> {
@@ -18,17 +22,19 @@ impl OfflineAfter {
         self.0
     }
 
-    /// The interval of beats. The rest of [`Self::silence`] and the slack are for repeating lost packets.
+    /// Returns the interval between heartbeats. The rest of [`Self::silence`] and the slack allow for
+    /// retransmissions.
     pub(crate) fn beat(self) -> Duration {
         self.percent(36)
     }
 
-    /// How long a watcher waits for a beat.
+    /// Returns how long a watcher waits for a heartbeat.
     pub(crate) fn silence(self) -> Duration {
         self.percent(45)
     }
 
-    /// How long a node needs to read what has arrived. A timer that is later than this shows that the node has stood still.
+    /// Returns the time that a node needs to read what has arrived. A timer that fires later than this shows
+    /// that the node itself was stalled.
     pub(crate) fn slack(self) -> Duration {
         self.percent(5)
     }

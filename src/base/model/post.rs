@@ -1,4 +1,8 @@
-//! What one valid envelope adds to a room, on its way from the network or the history to the readers.
+//! Posts: validated messages on their way from the network or the history to a room's readers.
+//!
+//! One post comes from one signed envelope, which can carry a batch of messages, called *lines* here. An
+//! author numbers its lines from 0 within a *run*, which begins when the author starts. Posts are put in
+//! order, and then appended to the room's log as [`Appended`].
 
 use libp2p::PeerId;
 
@@ -8,7 +12,7 @@ use super::{
     dating::{Dating, Steady},
 };
 
-/// A message, or only the news of how far its author has counted.
+/// A batch of lines from one author, or only an announcement of the author's next sequence number.
 #[derive(Clone, Debug)]
 pub(crate) struct Post {
     pub(crate) author: PeerId,
@@ -16,35 +20,38 @@ pub(crate) struct Post {
     pub(crate) time: Timestamp,
     /// Run and number of the post's first line, or of the author's next line if the post has none.
     pub(crate) place: Place,
+    /// Number of lines in the post.
     pub(crate) lines: u32,
     /// `None`: the post has no lines, or its lines are not shown.
     pub(crate) message: Option<Box<Message>>,
     pub(crate) origin: Origin,
-    /// The post is the last of its run.
+    /// Whether the post is the last of its run.
     pub(crate) is_goodbye: bool,
-    /// The author has crashed, and does not know whether the run had more lines.
+    /// Whether the author has crashed, and does not know if the run had more lines.
     pub(crate) is_cut: bool,
+    /// When the post was written, by this node's monotonic clock.
     pub(crate) said: Dating,
-    /// Seconds by which `time` is ahead of the time to show.
+    /// Seconds by which `time` is ahead of the time to display.
     pub(crate) lead: u32,
     /// Time from the beginning of the run to this post.
     pub(crate) run_age: Steady,
-    /// Time from the run's previous line to this post, if the author has told it.
+    /// Time from the run's previous line to this post, if the author has reported it.
     pub(crate) pause: Option<Steady>,
     pub(crate) standing: Standing,
 }
 
-/// What has become of a retained value when a reader gets it.
+/// How a retained message ranks against the others of its subject, of which one wins, when a reader gets it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing {
-    /// Rises with each value of the subject that wins at this node. A value that has lost ranks just below the winner.
+    /// Increases with each message that wins the subject at this node. A message that has lost ranks just
+    /// below the winner.
     pub(crate) rank: u64,
-    /// The offset of the winner, if this value has lost and the winner has been appended.
+    /// The log offset of the winner, if this message has lost and the winner has been appended.
     pub(crate) winner_offset: Option<u64>,
 }
 
 impl Default for Standing {
-    /// Nothing beats a message that is not retained.
+    /// A message that is not retained is never superseded.
     fn default() -> Self {
         Standing { rank: u64::MAX, winner_offset: None }
     }
@@ -54,9 +61,9 @@ impl Default for Standing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Gossip,
-    /// From a neighbour's history, a moment after it was said.
+    /// From a neighbour's history, shortly after it was written.
     Recovered,
-    /// From a history, and from before this node joined, or from long ago.
+    /// From a history, and written before this node joined, or long ago.
     Earlier,
     /// A client of this node has sent it.
     Client(u32),
@@ -64,29 +71,30 @@ pub(crate) enum Origin {
     Configuration,
 }
 
-/// A post that has left the ordering stage for the room's log, with what readers need to know of its place there.
+/// A post that has been ordered and appended to the room's log, with what readers need to know about its
+/// position.
 #[derive(Debug)]
 pub(crate) struct Appended {
     pub(crate) post: Post,
-    /// Number of lines just before the post that were given up.
+    /// Number of lines just before the post for which the node has stopped waiting.
     pub(crate) gap: u32,
-    /// The lines of the run up to this post were said no later than this time.
+    /// The lines of the run up to this post were written no later than this time.
     pub(crate) said_by: Steady,
-    /// An earlier post of the run has been appended, so nothing but `gap` is missing.
+    /// Whether an earlier post of the run has been appended, so that nothing but `gap` is missing.
     pub(crate) is_continued: bool,
-    /// The missing lines of the run were said while this node listened.
+    /// Whether the missing lines of the run were written while this node was in the room.
     pub(crate) is_heard: bool,
-    /// The post is the first that this node has of a run which began before the node listened. The lines before the post are
-    /// the run's **unseen start**, and may have been said until this time.
+    /// Set if this is the node's first post of a run that began before the node listened. The lines before
+    /// the post are the run's **unseen start**, and may have been written until this time.
     pub(crate) unseen_until: Option<Steady>,
-    /// Offset of the post's first line in the log. `None`: the post has no place in the history.
+    /// Offset of the post's first line in the log, or `None` if the post is not in the history.
     pub(crate) offset: Option<u64>,
     /// Later lines of the same author were appended before this post.
     pub(crate) is_late: bool,
 }
 
 impl Post {
-    /// A **head**: a post without lines, which says that an author has counted up to a place.
+    /// Creates a **head**: a post without lines, which announces that the author has counted up to `place`.
     pub(crate) fn head(author: PeerId, nick: Option<Nick>, time: Timestamp, place: Place) -> Self {
         Post {
             author,
@@ -106,7 +114,7 @@ impl Post {
         }
     }
 
-    /// When the first line of its run was said.
+    /// Returns when the first line of the post's run was written.
     pub(crate) fn began(&self) -> Steady {
         self.said.at - self.run_age
     }
@@ -120,7 +128,8 @@ impl Post {
         self.origin == Origin::Earlier
     }
 
-    /// Whether the post is a retained value that is replaced by `offset`, so a reader of current values must not get it there.
+    /// Whether the post is a retained message that was superseded at or before `offset`. A reader of current
+    /// values must not get it there.
     pub(crate) fn is_outdated(&self, offset: u64) -> bool {
         self.standing.winner_offset.is_some_and(|winner| winner <= offset)
     }
@@ -135,7 +144,8 @@ impl Post {
 }
 
 impl Appended {
-    /// The offsets before the post that stand for losses: one for each line of the gap, and one for a loss of unknown size.
+    /// Returns the number of offsets before the post that represent losses: one for each line of the gap, and
+    /// one for a loss of unknown size.
     pub(crate) fn lost_offsets(&self) -> u32 {
         self.gap.saturating_add(self.post.is_cut.into())
     }

@@ -1,11 +1,13 @@
-//! The recovery code of a private room: 35 bytes in Crockford's base32, as 14 groups of four characters.
+//! The recovery code of a private room, with which any machine can become the room's owner. This module
+//! formats and parses codes, and detects them in text so that they are not sent or logged by accident.
+//!
+//! A code is 35 bytes in Crockford's base32, written as 14 groups of four characters:
 //!
 //! ```text
 //!   16  the room
 //!   16  the seed of the code's keys
 //!   3   the beginning of the SHA-256 of all before it
 //! ```
-//! Pure.
 
 mod guard;
 mod scanner;
@@ -22,30 +24,35 @@ pub(crate) use self::{
 use super::code::{ALPHABET, GROUP};
 use crate::base::hash::sha256_of_secret;
 
+/// Size of the checksum.
 const CHECK_BYTES: usize = 3;
+/// Number of groups in a written code.
 const GROUPS: usize = 14;
+/// Number of base32 digits in a code.
 const DIGITS: usize = GROUPS * GROUP;
 
-/// Different lengths that the groups of a code can have within a longer text: the usual one, the last group's, and that of
-/// a slip. Sentences and logs have more, and one in 16 million of their passages would pass the check by chance.
+/// Maximum number of distinct group lengths in a code within a longer text: the usual length, that of the
+/// last group, and that of a typo. Sentences and logs have more. Without this test, one in 16 million of
+/// their passages would pass the checksum by chance.
 const GROUP_LENGTHS: u32 = 3;
 
-/// What makes any machine the owner of a room.
+/// The secret with which any machine can become the owner of a private room.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RecoveryCode {
     pub(crate) room: [u8; 16],
     pub(crate) seed: Zeroizing<[u8; 16]>,
 }
 
-/// It does not quote the text, which may be nearly all of the secret.
+/// The error for an invalid code. It does not quote the text, which may be nearly all of the secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("that is no recovery code, or it is mistyped; a code has 14 groups of four letters and digits")]
 pub(crate) struct RecoveryCodeError;
 
 impl RecoveryCode {
-    /// The first code in a text: all of the text in any spelling that parses, or whole words within it.
+    /// Returns the first code in a text: either the whole text in any spelling that parses, or whole words
+    /// within it.
     pub(crate) fn find(text: &str) -> Option<&str> {
-        // Where the latest words begin, by the count of letters and digits before them.
+        // The offsets of the latest words, indexed by the number of letters and digits before each word.
         let mut starts = [None; DIGITS];
         let mut count = 0;
         let mut at = 0;
@@ -69,7 +76,7 @@ impl RecoveryCode {
         None
     }
 
-    /// Whether a typed line has a code, or a mistyped one: that shows nearly all of it.
+    /// Whether a typed line contains a code or a mistyped code, which would reveal nearly all of the secret.
     pub(crate) fn is_in(line: &str) -> bool {
         let is_near = |text: &str| {
             let groups = || text.split(['-', ' ']).filter(|group| group.len() == GROUP);
@@ -84,6 +91,7 @@ impl RecoveryCode {
         Self::find(line).is_some() || is_near(line) || line.split(' ').any(is_near)
     }
 
+    /// Replaces each code in a text with an ellipsis.
     pub(crate) fn hide(mut text: String) -> String {
         while let Some(code) = Self::find(&text) {
             text = text.replace(code, "…");
@@ -108,14 +116,14 @@ impl fmt::Display for RecoveryCode {
     }
 }
 
-/// Without the secret: commands are logged.
+/// Omits the secret, because commands are logged.
 impl fmt::Debug for RecoveryCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RecoveryCode")
     }
 }
 
-/// As it is copied from paper: in any case, with any separators, and with the letters that look like 0 and 1.
+/// Accepts a code as copied from paper: in any case, with any separators, and with O, I and L for 0 and 1.
 impl FromStr for RecoveryCode {
     type Err = RecoveryCodeError;
 
@@ -140,7 +148,7 @@ impl FromStr for RecoveryCode {
     }
 }
 
-/// The runs of letters and digits, with an empty one between two bytes that are neither.
+/// Splits a text at each byte that is not an ASCII letter or digit. Adjacent separators yield empty words.
 fn words(text: &str) -> impl Iterator<Item = &[u8]> {
     text.as_bytes().split(|byte| !byte.is_ascii_alphanumeric())
 }

@@ -1,8 +1,9 @@
-//! A secret that two ends share, and by which they find each other where no peer leads from one to the other.
+//! Relations: secrets that two sides share, and with which they find each other when no peer connects them.
 
 use libp2p::PeerId;
 
-/// The seed of an invitation, a pairing code, or the secret of two members, two contacts or a room.
+/// A shared secret, and with whom it is shared. It comes from an invitation's seed, a pairing code, or the
+/// secret of two members, two contacts or a room.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Relation {
     pub(crate) secret: [u8; 32],
@@ -14,10 +15,10 @@ pub(crate) struct Relation {
 pub(crate) enum With {
     /// Any peer that was given the secret.
     Guests,
-    /// The peer that gave it to this node.
+    /// The peer that gave the secret to this node.
     Host,
     Peer(PeerId),
-    /// Whichever member of a private room is online. They all write one slot, the room's *board*.
+    /// Whichever member of a private room is online. All members write to one DHT slot.
     Members,
 }
 

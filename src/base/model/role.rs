@@ -1,19 +1,20 @@
-//! The roles in a private room. Builds without private rooms know them, too: commands name them.
+//! The roles in a private room. Builds without private rooms have this type too, because commands refer to
+//! it.
 
-/// What an invitation to a private room makes of its holder.
+/// The role that an invitation to a private room grants to its holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Member = 1,
     /// A member that also invites and removes others.
     Owner = 2,
-    /// It keeps what it cannot read.
+    /// A node that stores the room's encrypted messages, but cannot read them.
     Keeper = 3,
 }
 
 impl Role {
     pub const ALL: [Role; 3] = [Role::Member, Role::Owner, Role::Keeper];
 
-    /// Its name for people and programs.
+    /// Returns the role's name, for users and programs.
     pub fn word(self) -> &'static str {
         match self {
             Role::Member => "member",

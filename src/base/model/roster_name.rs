@@ -1,4 +1,5 @@
-//! The names that owners give in a private room. Pure.
+//! The names that owners assign to the members of a private room, in its roster. Unlike nicknames, members do
+//! not choose these themselves. Names that look alike count as equal.
 
 use std::{fmt, str::FromStr};
 
@@ -7,17 +8,18 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 use super::{Nick, limits, names::look};
 use crate::base::features;
 
-/// A person, as `ada`, or one of a person's devices, as `ada/phone`. It is a valid nickname.
+/// The name of a person, such as `ada`, or of a person's device, such as `ada/phone`. It is also a valid
+/// nickname.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RosterName {
     whole: Nick,
     person: Nick,
 }
 
-/// Bytes of a person's name, which leaves room for a slash and the end of a peer ID.
+/// Maximum length of a person's name in bytes, which leaves space for a slash and the end of a peer ID.
 const PERSON_BYTES: usize = limits::NICK_BYTES - 1 - limits::PEER_ID_END;
 
-/// A word that is no such name.
+/// The error for an invalid roster name.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "'{0}' is no name for a member; give a person of up to {PERSON_BYTES} bytes, as 'ada', or a device of up to {most}, as \
@@ -39,29 +41,29 @@ impl RosterName {
         self.whole.as_str().split_once('/').map(|(_, device)| device)
     }
 
-    /// Whether a reader would take a word for this name.
+    /// Whether `word` could be mistaken for this name.
     pub(crate) fn looks_like(&self, word: &str) -> bool {
         are_alike(self.whole.as_str(), word)
     }
 
-    /// Whether a reader would take a word for its person.
+    /// Whether `person` could be mistaken for the person part of this name.
     pub(crate) fn is_of(&self, person: &str) -> bool {
         are_alike(self.person.as_str(), person)
     }
 }
 
-/// Whether two words are one name in a roster.
+/// Whether two words count as the same name in a roster.
 pub(crate) fn are_alike(one: &str, other: &str) -> bool {
     canonical(one) == canonical(other)
 }
 
-/// The form that all spellings of one name share.
+/// Returns the form that all spellings of one name share.
 pub(crate) fn canonical(word: &str) -> String {
     look(&composed(word))
 }
 
-/// A word in Unicode's form NFC, in which `e` and a combining accent are `é`. A look ignores combining accents, so the
-/// decomposed form would make one person of José and Jose.
+/// Normalizes a word to Unicode NFC, in which `e` and a combining accent become `é`. [`look`] ignores
+/// combining accents, so the decomposed form would make José and Jose the same person.
 pub(crate) fn composed(word: &str) -> String {
     if !features::PRIVATE.is_built || word.is_ascii() {
         return word.into();

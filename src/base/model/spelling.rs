@@ -1,5 +1,7 @@
-//! Values as people type and paste them. Options, files, UCI, the terminal and JSON share the one reader of each kind
-//! that is here. The wire and state files have one form, and do not come here. Pure.
+//! Lenient parsers for values that people type and paste: sizes, durations, peer IDs and socket addresses.
+//!
+//! Options, configuration files, UCI, the terminal and JSON all use these parsers. The wire format and state
+//! files have one exact form, and do not.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -8,7 +10,7 @@ pub(crate) use warren_base::spelling::*;
 
 use super::limits;
 
-/// The names of each unit, without the `s` of a plural, and its bytes or milliseconds.
+/// The units of size: their names without a plural `s`, and their value in bytes.
 const SIZES: &[(&str, u64)] = &[
     ("b byte", 1),
     ("k ki kb kib kbyte kilobyte kibibyte", 1 << 10),
@@ -16,6 +18,7 @@ const SIZES: &[(&str, u64)] = &[
     ("g gi gb gib gbyte gigabyte gibibyte", 1 << 30),
     ("t ti tb tib tbyte terabyte tebibyte", 1 << 40),
 ];
+/// The units of time: their names without a plural `s`, and their value in milliseconds.
 const TIMES: &[(&str, u64)] = &[
     ("ms msec millisecond", 1),
     ("s sec second", 1000),
@@ -26,7 +29,7 @@ const TIMES: &[(&str, u64)] = &[
     ("y yr year", 365 * 86_400_000),
 ];
 
-/// What an error quotes of a value. The beginning of an oversized one is too short to give a secret away.
+/// Returns a value as an error should quote it. An oversized value is cut too short to reveal a secret.
 pub(crate) fn shortened(text: &str) -> String {
     match text.len() > limits::COMMAND_WORD_BYTES {
         true => [&text[..text.floor_char_boundary(16)], "…"].concat(),
@@ -34,20 +37,23 @@ pub(crate) fn shortened(text: &str) -> String {
     }
 }
 
-/// Bytes, as `64M`, `1.5 GB` or `512 KiB`. All units are powers of 1024. `unit`: the bytes of a number without one.
-/// If that is 0, only a number that is too large for kilobytes or megabytes counts as bytes.
+/// Parses a size in bytes, such as `64M`, `1.5 GB` or `512 KiB`. All units are powers of 1024.
+///
+/// `unit` is the factor for a number without a unit. If it is 0, such a number is accepted only if it is 0,
+/// or too large to mean kilobytes or megabytes, and then counts as bytes.
 pub(crate) fn size(text: &str, unit: u64) -> Option<u64> {
     quantity(text, SIZES, unit).or_else(|| bare(text).parse().ok().filter(|bytes| *bytes >= 1 << 20))
 }
 
-/// A time, as `72h`, `1.5 hours` or `1h30m`. `unit_ms`: what a number without a unit counts; 0 if it needs one.
+/// Parses a duration such as `72h`, `1.5 hours` or `1h30m`. `unit_ms` is the factor for a number without a
+/// unit, or 0 if a unit is required.
 pub(crate) fn time(text: &str, unit_ms: u64) -> Option<Duration> {
     let text = bare(text);
     let text = text.strip_suffix("ago").unwrap_or(&text);
     quantity(text, TIMES, unit_ms).filter(|_| !may_be_months(text)).map(Duration::from_millis)
 }
 
-/// The end of an error about a size or time, if the value has two readings.
+/// Returns a hint to append to an error about an ambiguous size or duration, or an empty string.
 pub(crate) fn ambiguity(text: &str) -> &'static str {
     match text.contains(',') {
         true => "; a comma before three digits has two meanings, so write 1500 or 1.5",
@@ -55,7 +61,8 @@ pub(crate) fn ambiguity(text: &str) -> &'static str {
     }
 }
 
-/// Whether a size or time begins as `1.000` does, which is a thousand to many people. Here it is one.
+/// Whether a size or duration starts like `1.000`, which means a thousand to many people but is parsed as
+/// one.
 pub(crate) fn may_be_thousands(text: &str) -> bool {
     let text = bare(text);
     let (whole, fraction) =
@@ -63,7 +70,7 @@ pub(crate) fn may_be_thousands(text: &str) -> bool {
     fraction.len() == 3 && (1..=3).contains(&whole.len()) && whole != "0"
 }
 
-/// The [`ambiguity`] of a time.
+/// Like [`ambiguity`], but also covers the `M` that may mean minutes or months.
 pub(crate) fn ambiguity_of_time(text: &str) -> &'static str {
     if may_be_months(text) { "; M may be minutes or months, so write min or d" } else { ambiguity(text) }
 }
@@ -72,7 +79,8 @@ fn may_be_months(text: &str) -> bool {
     matches!(text.trim().strip_suffix('M').map(|number| number.trim().parse::<u64>()), Some(Ok(1..=12)))
 }
 
-/// The sum of numbers with ever smaller units, rounded down.
+/// Parses a sum of numbers with decreasing units, and rounds it down. `plain` is the factor for a single
+/// number without a unit.
 fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
     let text = keyword(text);
     let mut rest = text.strip_prefix('+').unwrap_or(&text);
@@ -107,19 +115,19 @@ fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
     }
 }
 
-/// The characters of one kind at the beginning of a text, and what follows them and their blanks.
+/// Splits off the leading characters that match, and trims white space from the start of the rest.
 fn take(text: &str, is_of_kind: fn(char) -> bool) -> (&str, &str) {
     let rest = text.trim_start_matches(is_of_kind);
     (&text[..text.len() - rest.len()], rest.trim_start())
 }
 
-/// A peer ID: alone, at the end of an address, in the line of `warren id`, or as `NICK (ID)`.
+/// Parses a peer ID: alone, at the end of an address, in the output of `warren id`, or as `NICK (ID)`.
 pub(crate) fn peer(text: &str) -> Option<PeerId> {
     let text = bare(text);
     let text = text.trim_end_matches(['/', ')']);
     let (before, id) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphanumeric()).len());
     let before = keyword(before);
-    // Behind anything else it may be the last one of a list, whose others would be lost.
+    // After any other prefix, the ID may be the last of a list, whose other entries would be lost.
     let is_one = ["", "@", "peer id", "peer id:"].contains(&before.as_str())
         || (before.ends_with("p2p/") || before.ends_with("ipfs/")) && !before.contains([' ', ','])
         || before.ends_with('(') && before.len() < limits::NICK_BYTES + 16;
@@ -127,9 +135,9 @@ pub(crate) fn peer(text: &str) -> Option<PeerId> {
     (is_one && id.len() <= limits::PEER_ID_CHARS).then(|| id.parse().ok())?
 }
 
-/// An IP address and a port. Without a host it is on loopback, so that nothing is opened by mistake.
+/// Parses an IP address and a port. The host defaults to loopback, so that nothing is exposed by mistake.
 pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
-    // Only this form has the number of a zone.
+    // Only the standard parser accepts a numeric IPv6 zone.
     text.parse().ok().or_else(|| {
         let (host, port) = host_and_port(text)?;
         let (host, port) = port.as_ref().map_or(("", &host), |port| (&host, port));
@@ -137,7 +145,8 @@ pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
     })
 }
 
-/// A warning if a name looks like another one, which may be meant. Somebody may be in a room of either name, so it stays.
+/// Returns a warning if a name looks like a mistyped or badly pasted form of another name. The name is not
+/// corrected, since a room of either name may be in use.
 pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
     let mut meant = String::new();
     // An emoji has a selector, which is invisible.
@@ -160,12 +169,12 @@ pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
     Some(format!("the {what} '{name}' is used as written{why}; if you mean {other}, {advice}"))
 }
 
-/// The ASCII for a letter or digit of full width, as keyboards for Chinese and Japanese write them.
+/// Returns the ASCII form of a full-width letter or digit, as Chinese and Japanese keyboards write them.
 fn narrow(c: char) -> Option<char> {
     char::from_u32(u32::from(c).checked_sub(0xfee0)?).filter(char::is_ascii_alphanumeric)
 }
 
-/// The one character of Latin-1 for a letter and the accent behind it.
+/// Returns the Latin-1 character for a letter and a combining accent.
 fn composed(letter: char, accent: char) -> Option<char> {
     let (letters, small) = match accent {
         '\u{300}' => ("aeiou", "àèìòù"),

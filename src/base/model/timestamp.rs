@@ -1,4 +1,4 @@
-//! The time of a message, by the hybrid logical clock of its author.
+//! Message timestamps, which come from the hybrid logical clock of the author: wall time plus a counter.
 
 use std::{
     fmt,
@@ -9,12 +9,12 @@ use std::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(u64);
 
-/// A system clock before this (2026-11-01) has not been set since boot, because this program is newer. To be raised with each
-/// release.
+/// The earliest plausible time (2026-11-01). A system clock before it has not been set since boot, because
+/// this program is newer. Raise it with each release.
 const PLAUSIBLE_MS: u64 = 1_793_491_200_000;
 
-/// A time after this (2100-01-01) is wrong. It is never followed, not even by a node whose clock was never set, which
-/// could not return from there.
+/// The latest plausible time (2100-01-01). A later time is never adopted, not even by a node whose clock was
+/// never set, since that node could not go back.
 pub(crate) const LAST_PLAUSIBLE_MS: u64 = 4_102_444_800_000;
 
 impl Timestamp {
@@ -26,7 +26,7 @@ impl Timestamp {
     /// Later than all others.
     pub(crate) const END: Self = Self(u64::MAX);
 
-    /// From its 64 bits on the wire.
+    /// Creates a timestamp from its 64 bits on the wire.
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
@@ -36,7 +36,8 @@ impl Timestamp {
         Self(ms << 16)
     }
 
-    /// The time of a system clock. One that is beyond all plausible times counts as one that was never set.
+    /// Converts a system time. A time beyond [`LAST_PLAUSIBLE_MS`] is treated like a clock that was never
+    /// set.
     pub(crate) fn from_wall(wall: SystemTime) -> Self {
         let ms = wall.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
         Self::from_ms(if ms > LAST_PLAUSIBLE_MS { 0 } else { ms })
@@ -52,22 +53,23 @@ impl Timestamp {
         self.0 >> 16
     }
 
-    /// The time to show for a message with this timestamp, whose author says that it is `lead` seconds ahead.
+    /// Returns the time to display for a message whose author reports that this timestamp is `lead` seconds
+    /// ahead.
     pub(crate) fn shown_ms(self, lead: u32) -> u64 {
         self.ms().saturating_sub(u64::from(lead) * 1000)
     }
 
-    /// This timestamp, `by` later.
+    /// Adds a duration, saturating.
     pub fn ahead(self, by: Duration) -> Self {
         Self(self.0.saturating_add(span(by)))
     }
 
-    /// The last timestamp before this one.
+    /// Returns the preceding timestamp.
     pub fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// This timestamp, `by` earlier.
+    /// Subtracts a duration, saturating.
     pub fn back(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(span(by)))
     }
@@ -77,7 +79,7 @@ impl Timestamp {
         self.max(other) <= self.min(other).ahead(within)
     }
 
-    /// Whether a clock that shows this has been set.
+    /// Whether this time can come from a clock that has been set.
     pub(crate) fn is_plausible(self) -> bool {
         (PLAUSIBLE_MS..=LAST_PLAUSIBLE_MS).contains(&self.ms())
     }
@@ -89,7 +91,7 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// A duration in the unit of timestamps, or the greatest one.
+/// Converts a duration to the unit of timestamps, saturating.
 fn span(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis() << 16).unwrap_or(u64::MAX)
 }

@@ -1,11 +1,11 @@
-//! The words of a search. They are plain text: no character has a special meaning. Pure.
+//! Case-insensitive matching of search terms. The terms are plain text: no character has a special meaning.
 
-/// Words in one case. A text matches if it contains each of them, so without words every text matches.
+/// Case-folded search terms. A text matches if it contains all of them, so an empty list matches every text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Words(Vec<String>);
 
 impl Words {
-    /// White space separates the words.
+    /// Splits a query into terms at white space.
     pub(crate) fn new(typed: &str) -> Self {
         let mut words = Vec::new();
         for word in typed.split_whitespace() {
@@ -14,7 +14,7 @@ impl Words {
         Words(words)
     }
 
-    /// One word, which may contain white space.
+    /// Creates a single term, which may contain white space.
     pub(crate) fn phrase(typed: &str) -> Self {
         Words(vec![folded(typed.as_bytes())])
     }
@@ -23,13 +23,14 @@ impl Words {
         self.0.is_empty()
     }
 
-    /// Bytes that are not UTF-8 are skipped, so `text` may be several texts with binary data between them.
+    /// Whether `text` contains all terms. Bytes that are not UTF-8 are skipped, so `text` may be several
+    /// texts with binary data between them.
     pub(crate) fn are_in(&self, text: &[u8]) -> bool {
         let text = folded(text);
         self.0.iter().all(|word| text.contains(word.as_str()))
     }
 
-    /// The same, but with no letter or digit next to a word.
+    /// Like [`Self::are_in`], but each term must match a whole word, with no letter or digit next to it.
     pub(crate) fn are_whole_in(&self, text: &[u8]) -> bool {
         let text = folded(text);
         self.0.iter().all(|word| {
@@ -41,7 +42,7 @@ impl Words {
     }
 }
 
-/// Lower case, with one form for the letters that have several.
+/// Folds a text to lower case, and unifies letters that have several forms.
 fn folded(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

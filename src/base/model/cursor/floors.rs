@@ -1,4 +1,5 @@
-//! Lower bounds of how far a reader has read, for runs in which its exact position is unknown.
+//! A cursor's *floors*: lower bounds of how far a reader has read, for runs in which its exact position is
+//! unknown. A run is the sequence of messages that an author has numbered since one start.
 //!
 //! A node can lose messages in a crash after a reader has got them, and fetch them again much later. They then lie beyond the
 //! cursor's mark, and only their numbers show that the reader has them.
@@ -6,7 +7,8 @@
 use super::{Place, Position};
 use crate::base::model::{Timestamp, limits};
 
-/// Marks a floor in a cursor's text. Older versions take such a word for a position in a run that never begins.
+/// Marks a floor in a cursor's text. Older versions read such a word as a position in a run that never
+/// begins.
 const FLOOR_BIT: u64 = 1 << 63;
 
 /// Positions that a reader has reached, and may have passed. The oldest comes first.

@@ -1,27 +1,32 @@
-//! The lines that a cursor has passed without reading them. A reader that wants late lines still gets those. Pure.
+//! Tracks the messages that a cursor has passed without reading them, as ranges of sequence numbers. A reader
+//! that wants late messages still receives them if they arrive.
 
 use std::{fmt, ops::Range};
 
 use super::{Author, Place, Position};
 use crate::base::model::{Timestamp, limits};
 
-/// In the order in which they were skipped. When it is full it forgets a range, so it errs towards losing a line of which the
-/// reader was told, and never towards a repeat.
+/// The skipped ranges of a cursor, oldest first.
+///
+/// A full list forgets a range. This can lose a message that was already reported as missing, but never
+/// causes a repeat.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Skipped(Vec<SkippedRange>);
 
+/// Consecutive skipped messages in one run, which is the sequence that an author has numbered since one
+/// start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SkippedRange {
     pub(crate) author: Author,
     pub(crate) run: u64,
     pub(crate) numbers: Range<u32>,
-    /// The reader was told of a gap. Otherwise these are the lines before the first one that it saw of the run, and it wants
-    /// only those that were said since it began.
+    /// Whether the range was reported to the reader as a gap. Otherwise it precedes the first message that
+    /// the reader saw of the run, and the reader wants only the messages written since it began to follow.
     pub(crate) is_gap: bool,
 }
 
 impl Skipped {
-    /// The range with the line before a position.
+    /// Returns the range that contains the message just before `end`.
     pub(crate) fn find(&self, end: Position) -> Option<&SkippedRange> {
         self.0.iter().find(|range| range.has(end))
     }
@@ -34,6 +39,7 @@ impl Skipped {
         size_of_val(&self.0[..])
     }
 
+    /// Adds a range, or extends an existing range that it continues.
     pub(crate) fn insert(&mut self, new: SkippedRange) {
         let author = new.author;
         let continues = |old: &&mut SkippedRange| {
@@ -48,7 +54,7 @@ impl Skipped {
         self.bound(author);
     }
 
-    /// So many lines before a position are read, or are not wanted.
+    /// Removes the `lines` messages before `end`, because they were read or are not wanted.
     pub(crate) fn remove(&mut self, end: Position, lines: u32) {
         let Some(at) = self.0.iter().position(|range| range.has(end)) else { return };
         let later = SkippedRange { numbers: end.next.number..self.0[at].numbers.end, ..self.0[at].clone() };
@@ -58,7 +64,8 @@ impl Skipped {
         self.bound(end.author);
     }
 
-    /// Replaces the ranges of an author. Unchanged ranges keep their places, so that the broker's journal need not repeat them.
+    /// Replaces the ranges of an author. If they are unchanged, they keep their order, so that the MQTT
+    /// broker's journal need not repeat them.
     pub(super) fn set(&mut self, author: Author, ranges: &Skipped) {
         if !self.0.iter().filter(|range| range.author == author).eq(&ranges.0) {
             self.0.retain(|range| range.author != author);
@@ -66,7 +73,8 @@ impl Skipped {
         }
     }
 
-    /// An author has one range more. If that is one too many, the oldest range goes, but no gap while there is another range.
+    /// Enforces the limits after `author` has gained a range. Evicts the oldest range, preferring those that
+    /// are not gaps.
     fn bound(&mut self, author: Author) {
         let has_many =
             self.0.iter().filter(|range| range.author == author).count() > limits::CURSOR_AUTHOR_RANGES;
@@ -80,7 +88,7 @@ impl Skipped {
 }
 
 impl SkippedRange {
-    /// In a cursor's text, a range has the form of a position.
+    /// Decodes a range from a cursor's text, where it has the form of a position.
     pub(super) fn from_word(Position { author, time, next, .. }: Position) -> Self {
         let numbers = (time.bits() >> 1) as u32..next.number;
         SkippedRange { author: author & !0b11, run: next.run, numbers, is_gap: time.bits() & 1 == 1 }
@@ -91,13 +99,14 @@ impl SkippedRange {
         Position::new(self.author | 0b11, first, Place { run: self.run, number: self.numbers.end })
     }
 
+    /// Whether the range contains the message just before `end`.
     fn has(&self, end: Position) -> bool {
         (self.author, self.run) == (end.author, end.next.run)
             && self.numbers.contains(&end.next.number.wrapping_sub(1))
     }
 }
 
-/// With a space before each range.
+/// Writes each range with a leading space.
 impl fmt::Display for Skipped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|range| write!(f, " {}", range.to_word()))

@@ -1,4 +1,4 @@
-//! The secret part of an invitation, behind its `#`: base64url of 54 bytes.
+//! The secret of an invitation to a private room, which follows the `#`. It is 54 bytes in base64url:
 //!
 //! ```text
 //!   1   what its holder becomes: 0 a leaf, 1 a member, 2 an owner, 3 a keeper
@@ -8,38 +8,39 @@
 //!   14  the beginning of the SHA-256 of the owners' public key, or for a leaf of the hub's peer ID
 //!   3   the beginning of the SHA-256 of all before it
 //! ```
-//! Pure.
 
 use std::{fmt, str::FromStr};
 
 use super::{InvitationError, terms::Lifetime};
 use crate::base::{base64, features, hash::sha256_of_secret, model::Role};
 
+/// Size of an encoded secret.
 const BYTES: usize = 54;
+/// Size of the fingerprint of the owners' public key.
 const OWNER_BYTES: usize = 14;
 
-/// A private room, for as long as it exists: a random number.
+/// The random ID that identifies a private room for as long as it exists.
 pub type RoomId = [u8; 16];
 
-/// What opens a private room once.
+/// The secret that admits the holder of an invitation to a private room.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
     pub(crate) role: Role,
-    /// It makes a leaf, and opens no room. The role then means nothing.
+    /// Whether the invitation enrols a leaf instead of a member. If so, `role` is meaningless.
     pub(crate) is_leaf: bool,
-    /// In seconds since 1970.
+    /// When the invitation was made, in seconds since 1970.
     pub(crate) issued: u32,
     pub(crate) room: RoomId,
     pub(crate) seed: Seed,
     owner: [u8; OWNER_BYTES],
-    /// A parameter of the invitation has it, since older nodes take no secret with further bytes.
+    /// Carried in a parameter of the invitation, since older nodes reject a longer secret.
     pub(crate) lifetime: Option<Lifetime>,
 }
 
-/// What the keys of an invitation follow from.
+/// The seed from which an invitation's keys are derived.
 pub(crate) type Seed = [u8; 16];
 
-/// The part of an invitation that a node needs for as long as the room does not list it.
+/// The part of an invitation that a node must keep until the room lists the node as a member.
 #[derive(Clone, Copy)]
 pub struct Ticket {
     pub(crate) role: Role,
@@ -57,7 +58,7 @@ impl Secret {
         Secret { role, is_leaf: false, issued, room, seed, owner: fingerprint(owner), lifetime: None }
     }
 
-    /// Until when it admits, in seconds since 1970. 0: a keeper's does not expire.
+    /// Returns the expiry time in seconds since 1970, or 0 for a keeper's invitation, which does not expire.
     pub(crate) fn expires(&self) -> u32 {
         let is_keeper = self.role == Role::Keeper;
         if is_keeper { 0 } else { self.issued.saturating_add(self.lifetime.unwrap_or_default().seconds()) }
@@ -67,7 +68,7 @@ impl Secret {
         Ticket { role: self.role, seed: self.seed }
     }
 
-    /// Whether the owners' public key is the right one.
+    /// Whether `owner`, the owners' public key, matches the fingerprint in this secret.
     pub(crate) fn is_of(&self, owner: &[u8]) -> bool {
         self.owner == fingerprint(owner)
     }
@@ -79,7 +80,7 @@ fn fingerprint<const LENGTH: usize>(bytes: &[u8]) -> [u8; LENGTH] {
     first
 }
 
-/// Only an invitation shows it.
+/// Reveals the secret, for use in an invitation only.
 impl fmt::Display for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = vec![if self.is_leaf { 0 } else { self.role as u8 }];
@@ -90,7 +91,7 @@ impl fmt::Display for Secret {
     }
 }
 
-/// Without the secret: commands and configurations are logged.
+/// Omits the secret, because commands and configurations are logged.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secret").field("role", &self.role).finish_non_exhaustive()

@@ -1,26 +1,27 @@
-//! What an owner chooses for an invitation to a private room, and the ID by which it revokes one. Pure.
+//! The options that an owner chooses for an invitation to a private room, and the ID by which the owner
+//! revokes it.
 
 use std::{fmt, str::FromStr};
 
 use crate::base::model::{limits, spelling};
 
-/// By default, an invitation admits any number of devices for [`limits::INVITATION_AGE`].
+/// The options of an invitation. By default, it admits any number of devices for [`limits::INVITATION_AGE`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
     /// The invitation closes when it has admitted one device.
     pub(crate) is_once: bool,
-    /// Its holders become leaves of this node, and no members.
+    /// Whether the holders become leaves of this node instead of members.
     pub(crate) is_leaf: bool,
-    /// No owner lists its holders. They are members while they run and the invitation is open.
+    /// Whether the holders stay unlisted. They are members only while they run and the invitation is open.
     pub(crate) is_ephemeral: bool,
     pub(crate) lifetime: Option<Lifetime>,
 }
 
-/// How long an invitation admits: from a second to [`limits::INVITATION_YEARS`].
+/// How long an invitation is valid, in seconds: from one second to [`INVITATION_YEARS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lifetime(u32);
 
-/// The beginning of an invitation's public key, written as 8 hexadecimal digits. It is no secret.
+/// The first bytes of an invitation's public key, written as 8 hexadecimal digits. It is not secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct InvitationId(pub(crate) u32);
 
@@ -28,6 +29,7 @@ impl Terms {
     pub(crate) const ONCE: Terms =
         Terms { is_once: true, is_leaf: false, is_ephemeral: false, lifetime: None };
 
+    /// Whether any option differs from its default.
     pub(crate) fn are_chosen(self) -> bool {
         self != Terms::default()
     }

@@ -1,11 +1,14 @@
-//! Invitations that a program has taken for URLs: with slashes around the room's name, or percent-encoded. Pure.
+//! Repairs invitations that another program has treated as URLs, by percent-encoding them or by putting
+//! slashes around the room's name.
 
 use super::{SCHEME, decode_percent};
 
-/// How often a link may have been encoded: by a page, by a mail program, and by the scanner of links behind that.
+/// Maximum number of times that a link may have been encoded: by a web page, a mail program and a link
+/// scanner.
 const ENCODINGS: usize = 3;
 
-/// How the parameters begin once they are encoded. A room's name may have a question mark, too.
+/// The possible beginnings of encoded parameters. `%3f` alone is not enough, since a room's name may contain
+/// a `?`.
 const ENCODED_PARAMETERS: [&str; 8] =
     ["%3fp%", "%3fp&", "%3fp#", "%3fp=", "%3fa%3d", "%3fa=", "%3fm%3d", "%3fm="];
 
@@ -16,7 +19,7 @@ pub(super) fn has_encoded_scheme(text: &str) -> bool {
     rest.is_some_and(|(_, rest)| matches!(rest.trim_start_matches("25").as_bytes(), [b'3', b'a' | b'A', ..]))
 }
 
-/// A text in which the first invitation that is percent-encoded, wholly or in part, is decoded.
+/// Decodes the first invitation in a text that is wholly or partly percent-encoded.
 pub(super) fn decoded(mut text: String) -> String {
     for _ in 0..ENCODINGS {
         let lower = text.to_ascii_lowercase();
@@ -30,12 +33,12 @@ pub(super) fn decoded(mut text: String) -> String {
     text
 }
 
-/// The name of a room without the slashes of a URL. warren encodes those that belong to a name.
+/// Strips a URL's slashes from a room's name. Slashes that belong to the name are percent-encoded by warren.
 pub(super) fn without_slashes(name: &str, has_parameters: bool) -> &str {
     if has_parameters || name.starts_with("//") { name.trim_matches('/') } else { name }
 }
 
-/// `link` is in small letters.
+/// Whether `link`, which must be in lower case, starts with a percent-encoded invitation.
 fn is_encoded(link: &str) -> bool {
     let Some(rest) = link.strip_prefix(SCHEME) else { return has_encoded_scheme(link) };
     let (word, behind) = split_word(rest);
@@ -55,7 +58,7 @@ fn decode_once(link: &str) -> Option<String> {
     decode_percent(&link[..link.find('&').filter(is_outer).unwrap_or(link.len())])
 }
 
-/// Divides a text at its first question mark or colon.
+/// Splits a text before its first question mark or colon.
 fn split_word(text: &str) -> (&str, &str) {
     text.split_at(text.find(['?', ':']).unwrap_or(text.len()))
 }

@@ -1,7 +1,10 @@
-//! Invitations as they come out of a mail: broken into lines, behind quote marks, among other text.
+//! Finds invitations that were pasted from an email: wrapped over lines, quoted with `>`, or surrounded by
+//! other text. This serves both to join with such an invitation, and to keep its secret out of messages and
+//! logs.
 //!
-//! An invitation has neither white space nor quote marks, so a text is searched without them. A secret ends after
-//! [`LETTERS`] letters and has a checksum, so no text that follows is taken for a part of it. Pure.
+//! An invitation contains neither white space nor `>`, so a text is first *squeezed* by removing those. A
+//! secret has exactly [`LETTERS`] characters and a checksum, so the text that follows is never mistaken for a
+//! part of it.
 
 use std::time::Instant;
 
@@ -13,34 +16,36 @@ use crate::base::{
     scan,
 };
 
-/// Letters of a secret.
+/// Number of characters in a secret.
 const LETTERS: usize = 72;
 
-/// Fewer letters in a row are no secret, nor most of one.
+/// Minimum number of consecutive characters after a `#` that are hidden as possibly being most of a secret.
 const MOST_LETTERS: usize = 40;
 
-/// A wrapped line has at least so many characters, unless it is the last one: 20 columns less `> > `.
+/// Minimum length of a wrapped line other than the last: 20 columns less `> > `.
 const LINE_LETTERS: usize = 16;
 
-/// Recognises the parts of an invitation in texts that arrive one after the other.
+/// Reassembles an invitation whose lines arrive as separate texts.
 #[derive(Default)]
 pub(crate) struct Collector {
-    /// The invitation so far, squeezed. Otherwise the end of the latest texts, in which one may have begun.
+    /// The squeezed invitation so far. If none has begun, the end of the latest texts, in which one may be
+    /// starting.
     text: String,
-    /// An invitation has begun, and its rest is expected until then.
+    /// If an invitation has begun, the time until which its rest is expected.
     until: Option<Instant>,
-    /// It is to a public room, so that no secret marks its end.
+    /// Whether that invitation is to a public room, so that no secret marks its end.
     is_public: bool,
 }
 
 impl Collector {
-    /// If `text` has a part of an invitation, returns all that has arrived of it, for [`Invitation::from_str`].
-    /// `has_public`: an invitation without a secret counts, too.
+    /// If `text` contains a part of an invitation, returns all parts so far, for [`Invitation::from_str`].
+    /// Invitations without a secret count only if `has_public` is set.
     ///
     /// [`Invitation::from_str`]: std::str::FromStr::from_str
     pub(crate) fn feed(&mut self, text: &str, has_public: bool, now: Instant) -> Option<String> {
         if self.until.is_some_and(|until| until <= now) {
-            // The text stays, since the checksum still shows the last line of a secret that waited long for Enter.
+            // Keep the text: the checksum can still identify the last line of a secret that was sent much
+            // later.
             self.until = None;
             self.is_public = false;
         }
@@ -54,7 +59,7 @@ impl Collector {
         if self.text.len() == before {
             return None;
         }
-        // Most lines of a pipe end here.
+        // Fast path for most piped lines: no secret (`A`) and no parameters (`?`) can begin here.
         let end = &self.text.as_bytes()[before.saturating_sub(LETTERS)..];
         if !was_open && scan::plain_length(end, *b"A??", false) == end.len() {
             return None;
@@ -72,12 +77,12 @@ impl Collector {
         }
         let start = begun.map_or(if was_open { 0 } else { before }, |(start, _)| start);
         let is_part = begun.is_some() || was_open && is_fragment(text);
-        // No checksum shows that the right letters have completed an address, so a sentence must not do that.
+        // An address has no checksum, so an ordinary sentence must not be accepted as its end.
         let may_end_address = self.is_public && (is_part || !text.trim().contains(' '));
         let is_whole = secret_end(&self.text, before.saturating_sub(LETTERS - 1)).is_some()
             || may_end_address && self.text[start..].parse::<Invitation>().is_ok();
         if !is_whole && !is_part {
-            // Another client may speak between two lines of an invitation.
+            // Another client may send a message between two lines of an invitation.
             if was_open {
                 self.text.truncate(before);
             }
@@ -92,8 +97,9 @@ impl Collector {
     }
 }
 
-/// The last invitation with parameters in a text, or the one with the first secret, and whether it is to a public room.
-/// An invitation to a public room has no mark at its end, so the text that follows it is still there.
+/// Returns the invitation with the first secret in a text, or else the last invitation with parameters, and
+/// whether it is public. A public invitation has no end marker, so the result includes the text that follows
+/// it.
 pub(super) fn find(text: &str) -> Option<(String, bool)> {
     let mut found = String::new();
     squeeze(text, &mut found);
@@ -106,7 +112,7 @@ pub(super) fn find(text: &str) -> Option<(String, bool)> {
         None => beginning(&found, 0)?,
     };
     let end = found.floor_char_boundary(start + limits::INVITATION_BYTES);
-    // What HTML, twice too, and JSON make of an ampersand.
+    // The escapes of an ampersand in HTML (possibly applied twice) and JSON.
     let escapes = ["&amp;", "&amp;", "&#38;", "&#x26;", "\\u0026"];
     Some((
         escapes.iter().fold(found[start..end].into(), |line: String, escape| line.replace(escape, "&")),
@@ -121,7 +127,7 @@ pub(super) fn has_secret(text: &str) -> bool {
     secret_end(&squeezed, 0).is_some()
 }
 
-/// Replaces each secret by an ellipsis, also a wrapped one, and one that is cut short behind its `#`.
+/// Replaces each secret with an ellipsis, including wrapped secrets and truncated ones after a `#`.
 pub(super) fn hide(text: &str) -> String {
     let mut hidden = String::new();
     let mut rest = text;
@@ -143,14 +149,15 @@ pub(super) fn hide(text: &str) -> String {
     hidden
 }
 
-/// Whether a text may be further lines of an invitation, rather than a word that somebody says.
+/// Whether a text looks like further lines of an invitation, rather than an ordinary chat message.
 pub(crate) fn is_fragment(text: &str) -> bool {
     let line = text.trim_start_matches(is_filler);
     let is_marked = line.len() < text.len() || text.len() >= LINE_LETTERS;
     letters(line) >= LINE_LETTERS || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
 }
 
-/// Whether a text is nothing but wrapped lines, in which a secret begins. Links and most hashtags are not.
+/// Whether a text consists only of wrapped lines in which a secret begins. Links and most hashtags do not
+/// match.
 fn is_secret_line(text: &str, squeezed: &str) -> bool {
     let bytes = squeezed.as_bytes();
     (1..bytes.len()).any(|at| bytes[at - 1] == b'#' && has_head(&bytes[at..]))
@@ -158,7 +165,8 @@ fn is_secret_line(text: &str, squeezed: &str) -> bool {
         && capitals(text).is_some_and(|capitals| capitals >= 2)
 }
 
-/// The number of capital letters, if each line is one word that the parameters of an invitation may have.
+/// Counts the capital letters. Returns `None` unless each line is one word that could be part of an
+/// invitation's parameters.
 fn capitals(text: &str) -> Option<usize> {
     let mut capitals = 0;
     for line in text.split('\n') {
@@ -173,11 +181,13 @@ fn capitals(text: &str) -> Option<usize> {
     Some(capitals)
 }
 
-/// What mail programs put around the lines of a text, and the invisible marks at which others break a long word.
+/// Whether `c` is white space, a mail program's quote mark, or an invisible character inserted to break a
+/// long word.
 pub(crate) fn is_filler(c: char) -> bool {
     c.is_whitespace() || matches!(c, '>' | '|' | '\u{ad}') || !c.is_ascii() && unprintable(c)
 }
 
+/// Appends `text` to `squeezed`, without fillers and Markdown escapes.
 fn squeeze(mut text: &str, squeezed: &mut String) {
     loop {
         // Markdown escapes these.
@@ -195,7 +205,8 @@ fn squeeze(mut text: &str, squeezed: &mut String) {
     }
 }
 
-/// Where the last `warren:ROOM?p`, `?a=` or `?m=` begins whose `?` is not before `from`, and whether it is public.
+/// Finds the last `warren:ROOM?p`, `?a=` or `?m=` whose `?` is at or after `from`. Returns the start of the
+/// invitation, and whether it is public.
 fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
     let bytes = squeezed.as_bytes();
     for at in (from..bytes.len()).rev() {
@@ -216,11 +227,11 @@ fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
     None
 }
 
-/// The end of the first secret that does not begin before `from`.
+/// Returns the end of the first secret that begins at or after `from`.
 fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
     let bytes = squeezed.as_bytes();
     for at in from..bytes.len() {
-        // Few places pass this, so that a long text in base64 costs few hashes.
+        // Few positions pass this test, so a long base64 text costs few hashes.
         let is_likely =
             bytes[at] == b'A' && (has_head(&bytes[at..]) || matches!(bytes[..at], [.., b'#' | b'3']));
         if is_likely && squeezed.get(at..at + LETTERS).is_some_and(is_secret) {
@@ -230,20 +241,22 @@ fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
     None
 }
 
-/// Whether letters begin as a secret does: with the byte of a role, and a time from 2021 to 2046. One that a machine
-/// without a clock made is known by the `#` or `%23` before it.
+/// Whether `letters` start like a secret: with a role byte and a time from 2021 to 2046. A secret from a
+/// machine without a clock is instead recognized by the `#` or `%23` before it.
 fn has_head(letters: &[u8]) -> bool {
     matches!(letters, [b'A', b'G'..=b'I' | b'W'..=b'Y' | b'm'..=b'o' | b'2'..=b'4', ..])
 }
 
-/// Checks the sum without `Secret`, since a build without private rooms must not publish a secret either.
+/// Verifies the checksum of a secret. It avoids `Secret`, since a build without private rooms must not
+/// publish a secret either.
 fn is_secret(word: &str) -> bool {
     let bytes = if word.len() == LETTERS { decode_url(word) } else { None };
     let parts = bytes.as_ref().and_then(|bytes| bytes.split_last_chunk::<3>());
     parts.is_some_and(|(all, sum)| sha256_of_secret(all).starts_with(sum))
 }
 
-/// The letters that a secret at the beginning of a text would have, and the bytes of the text up to the last of them.
+/// Collects the characters of a possible secret at the start of a text, skipping fillers. Also returns the
+/// offset after the last of them.
 fn secret_letters(text: &str) -> (String, usize) {
     let mut word = String::new();
     let mut end = 0;

@@ -1,39 +1,43 @@
-//! How a chat line refers to other lines: as a reply, as a replacement, or as a correction. Pure.
+//! References between chat messages, for replies, edits and deletions.
 //!
-//! A **replacement** is a later version of a line, with the same author, timestamp and place. It takes the line's place in the
-//! history. A **correction** is a new line that carries replacements to the members, and says in words what has changed.
+//! A **replacement** is a later version of a message, with the same author, timestamp and sequence number. It
+//! replaces the message in the history. A **correction** is a new message that carries replacements to the
+//! members, and describes the change in words.
 
 use super::{Message, MessageId};
 use crate::base::features;
 
-/// The revision of a deleted line, which no edit exceeds.
+/// The revision of a deleted message, which no edit exceeds.
 pub(crate) const DELETED: u8 = u8::MAX;
 
-/// The text of a deleted line.
+/// The text of a deleted message.
 pub(crate) const DELETED_TEXT: &str = "(deleted)";
 
-/// The text of a correction that deletes a line.
+/// The text of a correction that deletes a message.
 pub(crate) const DELETION_TEXT: &str = "deleted a message";
 
-/// The text of a correction that edits a line. A colon, a space and the new text follow, until the line is deleted.
+/// The text of a correction that edits a message. A colon, a space and the new text follow, until the message
+/// is deleted.
 pub(crate) const EDIT_TEXT: &str = "edited a message";
 
-/// Names a line.
+/// A reference to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LineRef {
-    /// The ID of the line's first version.
+    /// The ID of the message's first version.
     pub(crate) id: MessageId,
-    /// The time that the line shows, by which the history finds it. 0: unknown.
+    /// The message's displayed time, by which the history finds it, or 0 if unknown.
     pub(crate) time_ms: u64,
 }
 
+/// The references of one message to others.
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
-    /// The line that this one answers.
+    /// The message to which this one replies.
     pub(crate) reply: Option<LineRef>,
-    /// An excerpt of that line, looked up for each reader. It is neither sent nor stored, so it cannot outlast a deletion.
+    /// An excerpt of the `reply` message, looked up for each reader. It is neither sent nor stored, so it
+    /// cannot outlast a deletion.
     pub(crate) quote: Option<Message>,
-    /// The line that this correction changes.
+    /// The message that this correction changes.
     pub(crate) corrects: Option<LineRef>,
     /// The number of edits, or [`DELETED`].
     pub(crate) revision: u8,
@@ -61,18 +65,19 @@ impl Message {
         self.revision() == DELETED
     }
 
-    /// The line that this message changes, if it is a correction. Small builds show a correction as any action.
+    /// If this message is a correction, returns the message that it changes. Builds without editing return
+    /// `None`, and show a correction like any other action.
     pub(crate) fn corrects(&self) -> Option<LineRef> {
         self.links.as_ref().filter(|_| features::HAS_EDITING)?.corrects
     }
 
-    /// The text that a correction gives to its line.
+    /// If this message is a correction that edits another message, returns the new text.
     pub(crate) fn new_text(&self) -> Option<&str> {
         self.corrects().and(edited_text(self.content.text().0))
     }
 }
 
-/// The new text of a line, within the text of its correction. `None`: the line is deleted.
+/// Extracts the new text from the text of a correction. Returns `None` if the message is deleted.
 pub(crate) fn edited_text(correction: &str) -> Option<&str> {
     correction.strip_prefix(EDIT_TEXT)?.strip_prefix(": ")
 }

@@ -1,17 +1,22 @@
-//! Decides which messages have a recovery code, or a part of one that is wrapped over several messages. Pure.
+//! Keeps users from sending a private room's recovery code by accident.
+//!
+//! [`CodeGuard`] checks outgoing messages for a code, including one that is wrapped over several messages. It
+//! uses a [`Scanner`] for each channel, does no I/O, and takes the time as an argument.
 
 use std::time::Instant;
 
 use super::{DIGITS, GROUP, Head, RecoveryCode, Scanner, words};
 use crate::base::model::{Room, limits};
 
-/// Two for each room, and one for direct messages.
+/// Maximum number of tracked channels: two for each room, and one for direct messages.
 const CHANNELS: usize = 2 * limits::ROOMS + 1;
 
-/// Bytes of a note with a code and some words. The batches of a fast pipe are longer, and are only scanned.
+/// Maximum size of a *note*: a short text that may hold a code and a few words, and gets a more thorough
+/// check. The batches of a fast pipe are longer, and only go through the [`Scanner`].
 const NOTE_BYTES: usize = 512;
 
-/// Messages that may continue each other. A slip in the chat must not hold up a sensor's values.
+/// A sequence of messages that may continue each other. Chat and data are separate, so that a mistake in the
+/// chat does not block a device's data.
 #[derive(PartialEq)]
 pub(crate) enum Channel {
     Chat(Room),
@@ -19,26 +24,29 @@ pub(crate) enum Channel {
     Direct,
 }
 
-/// Remembers the latest messages for each channel. All clients share it, since a script may start one for each line.
+/// Tracks the end of the text sent on each channel. All clients share one guard, since a script may start a
+/// client for each line.
 #[derive(Default)]
 pub(crate) struct CodeGuard {
-    /// At most [`CHANNELS`], the latest last.
+    /// At most [`CHANNELS`] streams, the most recently used last.
     streams: Vec<Stream>,
 }
 
+/// The state of one channel.
 struct Stream {
     channel: Channel,
     scanner: Scanner,
-    /// Digits of a refused code that have yet to come.
+    /// Number of digits of a rejected code that are still expected.
     rest: u64,
     /// When those digits are no longer expected.
     until: Instant,
-    /// The refused line was in capitals, so the rest will be, too.
+    /// Whether the rejected line was in capitals, in which case the rest will be too.
     is_in_capitals: bool,
 }
 
 impl CodeGuard {
-    /// Whether a text has a code, whatever was sent before it.
+    /// Whether a text contains a code, regardless of earlier messages. `heads` identify the codes of known
+    /// rooms.
     pub(crate) fn has_code(text: &[u8], heads: &[Head]) -> bool {
         if heads.is_empty() && text.len() < DIGITS {
             return false;
@@ -48,14 +56,15 @@ impl CodeGuard {
             || Self::is_note_with_code(&[text])
     }
 
-    /// Whether some short lines have a code. Unlike the [`Scanner`], this also finds one that is spelt like base32 or base64.
+    /// Whether a few short lines contain a code. Unlike the [`Scanner`], this also finds a code that is spelt
+    /// like base32 or base64.
     pub(crate) fn is_note_with_code(lines: &[&[u8]]) -> bool {
         (DIGITS..=NOTE_BYTES).contains(&lines.iter().map(|line| line.len()).sum())
             && RecoveryCode::find(&String::from_utf8_lossy(&lines.join(&b'\n'))).is_some()
     }
 
-    /// The indices of the lines that must not be sent, in order. `stops`: no line is sent behind the first of them, so the
-    /// client may offer the later ones again.
+    /// Returns the indices of the lines that must not be sent, in order. If `stops` is set, the caller sends
+    /// nothing after the first such line, so the client may offer the later lines again.
     pub(crate) fn refused(
         &mut self,
         channel: Channel,
@@ -116,7 +125,7 @@ impl Stream {
     }
 }
 
-/// Whether a line begins with further groups of a code, rather than with a word that somebody says between two of them.
+/// Whether a line starts with further groups of a code, rather than being an ordinary message in between.
 fn may_continue(line: &[u8], is_in_capitals: bool) -> bool {
     let line = String::from_utf8_lossy(line);
     // A line break may have cut the first group.

@@ -1,45 +1,51 @@
-//! Finds recovery codes in a stream of text, however it is cut into lines and pieces. Pure.
+//! Finds the recovery codes of private rooms in a stream of text, however it is split into lines and chunks.
 //!
-//! A code begins with the ID of its room. So a code of a room that the node knows is found by its [`Head`], in any spelling
-//! and before its secret has begun. Other data has a given head at one place in 2^60.
+//! A code begins with the ID of its room. So the code of a known room is found by its [`Head`], in any
+//! spelling and before its secret part begins. Other data matches a given head at one position in 2^60.
 //!
-//! Any other code is found by its checksum, which one in 2^24 passages has by chance. A pipe of 100,000 lines a second would
-//! get there in three minutes, so the checksum counts only for [passages that look like a code](Scanner::is_candidate).
+//! Any other code is found by its checksum, which one in 2^24 passages matches by chance. A pipe of 100,000
+//! lines a second would hit that in three minutes, so the checksum counts only for [passages that look like a
+//! code](Scanner::is_candidate).
 
 use zeroize::Zeroizing;
 
 use super::{ALPHABET, DIGITS, GROUP, GROUP_LENGTHS, RecoveryCode};
 
-/// Digits of a [`Head`]: as many as fit 64 bits.
+/// Number of digits in a [`Head`]: as many as fit into 64 bits.
 const HEAD_DIGITS: usize = 12;
 
-/// A code has 28 of the letters behind F on average, and one in 7 million has fewer than these. Numbers and hashes have none.
+/// Minimum number of letters after F in a candidate. A code has 28 on average, and one in 7 million has fewer
+/// than this. Numbers and hashes have none.
 const LATE_LETTERS: u32 = 10;
 
-/// A code has 27 different digits on average, and one in 7 million has fewer than these.
+/// Minimum number of distinct digits in a candidate. A code has 27 on average, and one in 7 million has fewer
+/// than this.
 const DIFFERENT_DIGITS: u32 = 18;
 
-/// Within the groups of a code, every third pair of neighbours is a letter and a numeral. Logs keep words and numbers apart,
-/// so a passage with uneven groups needs one such pair among so many.
+/// A candidate with uneven groups needs one letter next to a numeral for this many pairs of adjacent
+/// characters. In a code every third pair is mixed, whereas logs keep words and numbers apart.
 const PAIRS_PER_MIXED: usize = 16;
 
-/// A word of so many characters may be base32 or base64. People copy a code in shorter groups, or as it is written.
+/// Length from which a word may be base32 or base64. People copy a code in shorter groups, or as it is
+/// written.
 const ENCODED_WORD: usize = 2 * GROUP;
 
-/// Characters that are remembered: a code's, rounded up to the bits of a mask.
+/// Size of the ring buffer: a code's length, rounded up to the width of a mask.
 const RING: usize = u64::BITS as usize;
 
 /// The bit of a mask for the first digit of a code that ends at the latest one.
 const FIRST: u64 = 1 << (DIGITS - 1);
 
+/// The entry in [`VALUES`] for a byte that may separate the groups of a code. Digits have lower values.
 const SEPARATOR: u8 = 32;
 
-/// The letter U, which no code has, or a control character, which shows binary data.
+/// The entry for a byte that cannot occur within a code: the letter U, or a control character of binary data.
 const BARRIER: u8 = 33;
 
+/// The entry for a newline.
 const LINE_END: u8 = 34;
 
-/// The value of each byte as a digit, or its other meaning. Zero is a separator, since `recover` reads UTF-16.
+/// Maps each byte to its value as a digit, or to its class. NUL is a separator, since `recover` reads UTF-16.
 static VALUES: [u8; 256] = {
     let mut values = [SEPARATOR; 256];
     let mut at = 0;
@@ -61,11 +67,11 @@ static VALUES: [u8; 256] = {
     values
 };
 
-/// The first digits of all codes of one room.
+/// The first digits of a code, which are the same for all codes of one room.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Head(u64);
 
-/// The end of a stream. Bit 0 of each mask is for the latest digit.
+/// A sliding window over the digits of a stream. In each bit mask, bit 0 represents the latest digit.
 pub(crate) struct Scanner {
     /// The latest digits as they were written, each at its position modulo the size.
     ring: Zeroizing<[u8; RING]>,
@@ -73,11 +79,11 @@ pub(crate) struct Scanner {
     position: u64,
     /// The values of the latest digits, with five bits each.
     values: u64,
-    /// The digits since the last barrier that begin a word.
+    /// Mask of the digits since the last barrier that begin a word.
     word_starts: u64,
-    /// The digits since the last barrier that begin a line.
+    /// Mask of the digits since the last barrier that begin a line.
     line_starts: u64,
-    /// The digits that are letters behind F.
+    /// Mask of the digits that are letters after F.
     late_letters: u64,
     is_in_word: bool,
     is_in_line: bool,
@@ -103,13 +109,13 @@ impl Scanner {
         }
     }
 
-    /// How many digits the stream has had.
+    /// Returns the number of digits read so far.
     pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Reads the next bytes, and returns the position at which each code that they reveal ends, or will end. A code at the very
-    /// end of the bytes may only show with the next separator.
+    /// Scans the next bytes, and returns the position at which each detected code ends or will end. A code at
+    /// the very end of `bytes` may be detected only with the next separator.
     pub(crate) fn feed(&mut self, bytes: &[u8], heads: &[Head]) -> Vec<u64> {
         let mut ends = Vec::new();
         let last_bits = heads.iter().fold(0u64, |set, head| set | 1 << (head.0 % 64));
@@ -146,8 +152,9 @@ impl Scanner {
         ends
     }
 
-    /// Reads up to a code's length of the digits with which `bytes` begins, and returns how many. It stops where a head may end:
-    /// `last_bits` is the set of the heads' lowest six bits. Nearly all bytes of a pipe pass only through this loop.
+    /// Consumes the leading digits of `bytes`, at most a code's length, and returns their number. It stops
+    /// where a head may end: `last_bits` is a bit set of the values of the heads' lowest six bits. This is
+    /// the hot loop for piped input.
     fn read_digits(&mut self, bytes: &[u8], last_bits: u64) -> usize {
         let ring = &mut *self.ring;
         let mut values = self.values;
@@ -175,8 +182,9 @@ impl Scanner {
         count
     }
 
-    /// Whether the latest digits, which are whole words, are grouped like a code and as random as one. `fills_lines`: their
-    /// lines have nothing else, so `recover` takes any grouping.
+    /// Whether the latest digits, which are whole words, are grouped like a code and look as random as one.
+    /// `fills_lines` means that their lines contain nothing else, in which case `recover` accepts any
+    /// grouping.
     fn is_candidate(&self, fills_lines: bool) -> bool {
         if (self.late_letters % (2 * FIRST)).count_ones() < LATE_LETTERS {
             return false;
@@ -222,6 +230,7 @@ impl Scanner {
         str::from_utf8(&*self.passage()).is_ok_and(|text| text.parse::<RecoveryCode>().is_ok())
     }
 
+    /// Returns the latest [`DIGITS`] digits as they were written.
     fn passage(&self) -> Zeroizing<[u8; DIGITS]> {
         let first = (self.position as usize).wrapping_sub(DIGITS) % RING;
         Zeroizing::new(std::array::from_fn(|at| self.ring[(first + at) % RING]))
