@@ -37,5 +37,7 @@ pub(crate) fn are_errors_blocked() -> bool {
 
 /// Waits briefly for queued lines to be written. Called before the process exits.
 pub(crate) fn flush_errors() {
-    ERRORS.get().inspect(|errors| errors.wait());
+    if let Some(errors) = ERRORS.get() {
+        errors.wait();
+    }
 }

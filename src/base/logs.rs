@@ -65,9 +65,10 @@ impl Format {
             Format::Journal => format!("<{}>", priority(level)),
         };
         for c in Invitation::hide_secrets(text).chars() {
-            match unprintable(c) {
-                true => line.extend(c.escape_default()),
-                false => line.push(c),
+            if unprintable(c) {
+                line.extend(c.escape_default());
+            } else {
+                line.push(c);
             }
         }
         line.push('\n');

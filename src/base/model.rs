@@ -157,7 +157,9 @@ fn check(what: &'static str, word: &str, most: usize, bad: impl Fn(char) -> bool
     if word.is_empty() {
         return Err(NameError::Empty { what });
     }
-    if let Some(bad) = word.chars().find(|c| bad(*c)).filter(|_| word.len() <= limits::COMMAND_WORD_BYTES) {
+    if word.len() <= limits::COMMAND_WORD_BYTES
+        && let Some(bad) = word.chars().find(|c| bad(*c))
+    {
         return Err(NameError::Character { what, word: word.into(), bad });
     }
     if word.len() > most {

@@ -43,9 +43,10 @@ pub fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
 pub fn print_error(message: &str) {
     let mut line = String::from("warren: ");
     for c in Invitation::hide_secrets(&os_text::shown(message)).chars() {
-        match unprintable(c) {
-            true => line.extend(c.escape_default()),
-            false => line.push(c),
+        if unprintable(c) {
+            line.extend(c.escape_default());
+        } else {
+            line.push(c);
         }
     }
     line.push('\n');

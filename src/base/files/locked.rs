@@ -30,9 +30,10 @@ impl Drop for Locked {
 
 /// Returns an error if the file is locked. Call this before opening a path that a user has chosen.
 pub(crate) fn check(path: &Path) -> io::Result<&Path> {
-    match identity(path).is_some_and(|file| LOCKED.lock().contains(&file)) {
-        true => Err(io::Error::other("it is this node's open history; 'warren backup' makes a copy")),
-        false => Ok(path),
+    if identity(path).is_some_and(|file| LOCKED.lock().contains(&file)) {
+        Err(io::Error::other("it is this node's open history; 'warren backup' makes a copy"))
+    } else {
+        Ok(path)
     }
 }
 

@@ -83,18 +83,20 @@ impl Packer {
         self.marks.clear();
         let mut done = 0;
         while done < most {
-            let Some(mut current) = self.unfinished()? else { break };
-            let of_head = (most - done).min(current.encoded.len() as u64) as usize;
-            let of_contents = (most - done - of_head as u64).min(current.left);
+            let Some(mut current) = self.take_unfinished_entry()? else { break };
+            let head_bytes = (most - done).min(current.encoded.len() as u64) as usize;
+            let content_bytes = (most - done - head_bytes as u64).min(current.left);
             if !buffer.is_empty() {
-                let (head, rest) = buffer[done as usize..].split_at_mut(of_head);
-                head.copy_from_slice(&current.encoded[..of_head]);
-                self.fill(&mut current, &mut rest[..of_contents as usize])?;
-                self.marks.extend(current.spoiled.map(|reason| (done as usize, reason)));
+                let (head, rest) = buffer[done as usize..].split_at_mut(head_bytes);
+                head.copy_from_slice(&current.encoded[..head_bytes]);
+                self.fill(&mut current, &mut rest[..content_bytes as usize])?;
+                if let Some(reason) = current.spoiled {
+                    self.marks.push((done as usize, reason));
+                }
             }
-            current.encoded.drain(..of_head);
-            current.left -= of_contents;
-            done += of_head as u64 + of_contents;
+            current.encoded.drain(..head_bytes);
+            current.left -= content_bytes;
+            done += head_bytes as u64 + content_bytes;
             self.current = Some(current);
         }
         Ok(done)
@@ -106,7 +108,7 @@ impl Packer {
     }
 
     /// Takes the current entry, or the next entry if the current one is complete. Returns `None` at the end.
-    fn unfinished(&mut self) -> io::Result<Option<Current>> {
+    fn take_unfinished_entry(&mut self) -> io::Result<Option<Current>> {
         let mut file = None;
         let head = match (self.current.take(), &mut self.heads) {
             (Some(current), _) if !current.encoded.is_empty() || current.left > 0 => {
@@ -119,9 +121,9 @@ impl Packer {
             (_, Heads::Listed(heads)) => Head::read(heads)?,
             (_, Heads::Bundle(paths)) => {
                 let Some(path) = paths.pop() else { return Ok(None) };
-                let about = file.insert(super::open(&os_text::decode(&path))?).metadata()?;
+                let metadata = file.insert(super::open(&os_text::decode(&path))?).metadata()?;
                 let path = format!("{} {}", paths.len(), name_of(&path)).into();
-                Some(Head { entry: Entry::Present(Traits::of(&about)), size: about.len(), path })
+                Some(Head { entry: Entry::Present(Traits::of(&metadata)), size: metadata.len(), path })
             }
         };
         if let Some(Head { entry: Entry::LeftOut(reason), path, .. }) = &head {
@@ -142,7 +144,9 @@ impl Packer {
             }
             // If the whole folder is gone, fail instead of omitting every file: its disk may come back.
             fs::read_dir(&self.root)?;
-            self.exceptions.on_left_out(&current.head.path, *current.spoiled.insert(reason_of(e)?));
+            let reason = reason_of(e)?;
+            current.spoiled = Some(reason);
+            self.exceptions.on_left_out(&current.head.path, reason);
         }
         if current.spoiled.is_some() {
             buffer.fill(0);
@@ -164,8 +168,8 @@ impl Packer {
             }
         };
         let read = file.read_exact_at(buffer, head.size - *left);
-        let about = file.metadata()?;
-        let is_same = about.len() == head.size && Entry::Present(Traits::of(&about)) == head.entry;
+        let metadata = file.metadata()?;
+        let is_same = metadata.len() == head.size && Entry::Present(Traits::of(&metadata)) == head.entry;
         if is_same { read } else { Err(changed()) }
     }
 }

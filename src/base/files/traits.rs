@@ -37,13 +37,13 @@ impl Kind {
 }
 
 impl Traits {
-    pub(crate) fn of(about: &Metadata) -> Self {
-        let kind = match (about.is_dir(), about.mode() & 0o100) {
+    pub(crate) fn of(metadata: &Metadata) -> Self {
+        let kind = match (metadata.is_dir(), metadata.mode() & 0o100) {
             (true, _) => Kind::Folder,
             (false, 0) => Kind::File,
             (false, _) => Kind::Executable,
         };
-        let modified = about.mtime().saturating_mul(1_000_000_000).saturating_add(about.mtime_nsec());
+        let modified = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
         Traits { kind, modified: Some(modified) }
     }
 

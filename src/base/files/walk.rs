@@ -89,8 +89,8 @@ impl Walk {
         let kind = entry.file_type()?;
         let is_own = is_working_file(&entry.path());
         if kind.is_file() && !is_own {
-            let about = super::open(&entry.path())?.metadata()?;
-            return Ok(Some((Entry::Present(Traits::of(&about)), about.len())));
+            let metadata = super::open(&entry.path())?.metadata()?;
+            return Ok(Some((Entry::Present(Traits::of(&metadata)), metadata.len())));
         }
         if !kind.is_dir() || is_own {
             if self.skipped == 0 {

@@ -190,7 +190,7 @@ impl Cursor {
     /// position.
     pub(crate) fn horizon(&self, author: Author) -> Option<&Position> {
         let earliest = self.of_author(author).filter(|read| read.time > Timestamp::default()).last();
-        earliest.filter(|_| self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS)
+        if self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS { earliest } else { None }
     }
 
     /// Returns how many positions an author can have before its earliest is evicted, assuming that other

@@ -122,7 +122,10 @@ impl Invitation {
 
 /// Returns the peer if an address is a mark. A build without the mainline DHT recognizes no marks.
 fn marked(addr: &Multiaddr) -> Option<PeerId> {
-    match features::MAINLINE.is_built.then(|| addr.iter().next())? {
+    if !features::MAINLINE.is_built {
+        return None;
+    }
+    match addr.iter().next() {
         Some(Protocol::P2p(peer)) => Some(peer),
         _ => None,
     }

@@ -137,7 +137,10 @@ pub(crate) fn read_short<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// Returns the encoded reference if a payload starts with this process's marker.
 pub(crate) fn reference_in(bytes: &[u8]) -> Option<&[u8]> {
-    let (first, rest) = bytes.split_first_chunk().filter(|_| features::HAS_LARGE)?;
+    if !features::HAS_LARGE {
+        return None;
+    }
+    let (first, rest) = bytes.split_first_chunk()?;
     (u128::from_ne_bytes(*first) == mark()).then_some(rest)
 }
 

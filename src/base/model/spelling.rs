@@ -31,9 +31,10 @@ const TIMES: &[(&str, u64)] = &[
 
 /// Returns a value as an error should quote it. An oversized value is cut too short to reveal a secret.
 pub(crate) fn shortened(text: &str) -> String {
-    match text.len() > limits::COMMAND_WORD_BYTES {
-        true => [&text[..text.floor_char_boundary(16)], "…"].concat(),
-        false => text.into(),
+    if text.len() > limits::COMMAND_WORD_BYTES {
+        [&text[..text.floor_char_boundary(16)], "…"].concat()
+    } else {
+        text.into()
     }
 }
 
@@ -50,14 +51,18 @@ pub(crate) fn size(text: &str, unit: u64) -> Option<u64> {
 pub(crate) fn time(text: &str, unit_ms: u64) -> Option<Duration> {
     let text = bare(text);
     let text = text.strip_suffix("ago").unwrap_or(&text);
-    quantity(text, TIMES, unit_ms).filter(|_| !may_be_months(text)).map(Duration::from_millis)
+    if may_be_months(text) {
+        return None;
+    }
+    quantity(text, TIMES, unit_ms).map(Duration::from_millis)
 }
 
 /// Returns a hint to append to an error about an ambiguous size or duration, or an empty string.
 pub(crate) fn ambiguity(text: &str) -> &'static str {
-    match text.contains(',') {
-        true => "; a comma before three digits has two meanings, so write 1500 or 1.5",
-        false => "",
+    if text.contains(',') {
+        "; a comma before three digits has two meanings, so write 1500 or 1.5"
+    } else {
+        ""
     }
 }
 
@@ -85,7 +90,7 @@ fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
     let text = keyword(text);
     let mut rest = text.strip_prefix('+').unwrap_or(&text);
     let mut sum = 0u64;
-    let mut above = u64::MAX;
+    let mut previous_unit = u64::MAX;
     loop {
         let (number, word);
         (number, rest) = take(rest, |c| c.is_ascii_digit() || c == '.' || c == ',');
@@ -95,23 +100,23 @@ fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
             return None;
         }
         let singular = word.strip_suffix('s').filter(|singular| singular.len() > 1).unwrap_or(word);
-        let mut unit = 1;
-        let is_known = units.iter().any(|(names, factor)| {
-            unit = *factor;
-            names.split(' ').any(|name| name == singular)
-        });
-        if !is_known {
-            let is_alone = word.is_empty() && rest.is_empty() && above == u64::MAX;
-            unit = Some(plain).filter(|_| is_alone && (plain > 0 || number == "0"))?;
+        let is_alone = word.is_empty() && rest.is_empty() && previous_unit == u64::MAX;
+        let unit = match units.iter().find(|(names, _)| names.split(' ').any(|name| name == singular)) {
+            Some((_, factor)) => *factor,
+            None if is_alone && (plain > 0 || number == "0") => plain,
+            None => return None,
+        };
+        if unit >= previous_unit {
+            return None;
         }
-        let digits: u64 = [whole, fraction].concat().parse().ok().filter(|_| unit < above)?;
+        let digits: u64 = [whole, fraction].concat().parse().ok()?;
         sum = sum.checked_add(digits.checked_mul(unit)? / 10u64.checked_pow(fraction.len() as u32)?)?;
         if rest.is_empty() {
             return Some(sum);
         }
         rest = rest.strip_prefix(", ").unwrap_or(rest);
         rest = rest.strip_prefix("and").unwrap_or(rest).trim_start();
-        above = unit;
+        previous_unit = unit;
     }
 }
 
@@ -132,7 +137,7 @@ pub(crate) fn peer(text: &str) -> Option<PeerId> {
         || (before.ends_with("p2p/") || before.ends_with("ipfs/")) && !before.contains([' ', ','])
         || before.ends_with('(') && before.len() < limits::NICK_BYTES + 16;
     // The time to decode base58 grows with the square of the length.
-    (is_one && id.len() <= limits::PEER_ID_CHARS).then(|| id.parse().ok())?
+    if is_one && id.len() <= limits::PEER_ID_CHARS { id.parse().ok() } else { None }
 }
 
 /// Parses an IP address and a port. The host defaults to loopback, so that nothing is exposed by mistake.
@@ -161,10 +166,12 @@ pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
     let has_accents =
         |name: &str| name.contains(|c| matches!(c, '\u{300}'..='\u{36f}' | '\u{3099}' | '\u{309a}'));
     let why = if has_accents(name) { ", with accents as characters of their own" } else { "" };
-    let (other, advice) = match has_accents(&meant) {
-        true => ("the name as keyboards write it".into(), "type it anew"),
-        false if meant.is_empty() || meant == name => return None,
-        false => (["'", &meant, "'"].concat(), "write it so"),
+    let (other, advice) = if has_accents(&meant) {
+        ("the name as keyboards write it".into(), "type it anew")
+    } else if meant.is_empty() || meant == name {
+        return None;
+    } else {
+        (["'", &meant, "'"].concat(), "write it so")
     };
     Some(format!("the {what} '{name}' is used as written{why}; if you mean {other}, {advice}"))
 }

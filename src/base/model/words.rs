@@ -59,7 +59,7 @@ fn folded(bytes: &[u8]) -> String {
                 'ı' | 'İ' => text.push('i'),
                 // The keyboards of phones write this apostrophe.
                 '’' => text.push('\''),
-                _ => c.to_lowercase().for_each(|lower| text.push(lower)),
+                _ => text.extend(c.to_lowercase()),
             }
         }
     }

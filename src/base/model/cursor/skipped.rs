@@ -51,7 +51,7 @@ impl Skipped {
             Some(old) => old.numbers.end = new.numbers.end,
             None => self.0.push(new),
         }
-        self.bound(author);
+        self.evict_excess(author);
     }
 
     /// Removes the `lines` messages before `end`, because they were read or are not wanted.
@@ -61,7 +61,7 @@ impl Skipped {
         self.0[at].numbers.end = end.next.before(lines).number;
         self.0.insert(at + 1, later);
         self.0.retain(|range| !range.numbers.is_empty());
-        self.bound(end.author);
+        self.evict_excess(end.author);
     }
 
     /// Replaces the ranges of an author. If they are unchanged, they keep their order, so that the MQTT
@@ -69,13 +69,15 @@ impl Skipped {
     pub(super) fn set(&mut self, author: Author, ranges: &Skipped) {
         if !self.0.iter().filter(|range| range.author == author).eq(&ranges.0) {
             self.0.retain(|range| range.author != author);
-            ranges.0.iter().for_each(|range| self.insert(range.clone()));
+            for range in &ranges.0 {
+                self.insert(range.clone());
+            }
         }
     }
 
     /// Enforces the limits after `author` has gained a range. Evicts the oldest range, preferring those that
     /// are not gaps.
-    fn bound(&mut self, author: Author) {
+    fn evict_excess(&mut self, author: Author) {
         let has_many =
             self.0.iter().filter(|range| range.author == author).count() > limits::CURSOR_AUTHOR_RANGES;
         let candidates = (0..self.0.len()).filter(|at| !has_many || self.0[*at].author == author);

@@ -20,7 +20,7 @@ use crate::base::{
 const LETTERS: usize = 72;
 
 /// Minimum number of consecutive characters after a `#` that are hidden as possibly being most of a secret.
-const MOST_LETTERS: usize = 40;
+const MIN_HIDDEN_LETTERS: usize = 40;
 
 /// Minimum length of a wrapped line other than the last: 20 columns less `> > `.
 const LINE_LETTERS: usize = 16;
@@ -89,9 +89,10 @@ impl Collector {
             return None;
         }
         let found = self.text[start..].to_owned();
-        match is_whole {
-            true => *self = Self::default(),
-            false => self.text.clone_from(&found),
+        if is_whole {
+            *self = Self::default();
+        } else {
+            self.text.clone_from(&found);
         }
         Some(found)
     }
@@ -133,7 +134,8 @@ pub(super) fn hide(text: &str) -> String {
     let mut rest = text;
     let mut is_behind_mark = false;
     while let Some(first) = rest.chars().next() {
-        let mut end = if hidden.ends_with('#') && letters(rest) >= MOST_LETTERS { letters(rest) } else { 0 };
+        let mut end =
+            if hidden.ends_with('#') && letters(rest) >= MIN_HIDDEN_LETTERS { letters(rest) } else { 0 };
         if first == 'A' {
             let (word, length) = secret_letters(rest);
             let is_likely =

@@ -68,7 +68,7 @@ impl Message {
     /// If this message is a correction, returns the message that it changes. Builds without editing return
     /// `None`, and show a correction like any other action.
     pub(crate) fn corrects(&self) -> Option<LineRef> {
-        self.links.as_ref().filter(|_| features::HAS_EDITING)?.corrects
+        if features::HAS_EDITING { self.links.as_ref()?.corrects } else { None }
     }
 
     /// If this message is a correction that edits another message, returns the new text.

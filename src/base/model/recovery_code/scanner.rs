@@ -167,7 +167,7 @@ impl Scanner {
             ring[(first + count) % RING] = bytes[count];
             values = values << 5 | value;
             late = late << 1 | value >> 4;
-            count = count + 1;
+            count += 1;
             if last_bits >> (values % 64) & 1 != 0 {
                 break;
             }
@@ -193,8 +193,8 @@ impl Scanner {
         let mut lengths = 0u64;
         while starts != 0 {
             let length = starts.trailing_zeros() + 1;
-            starts = starts >> length;
-            lengths = lengths | 1 << length;
+            starts >>= length;
+            lengths |= 1 << length;
         }
         // Line breaks may cut the usual groups anywhere.
         if !fills_lines && lengths.count_ones() > GROUP_LENGTHS && lengths >> (GROUP + 1) != 0 {
