@@ -122,6 +122,10 @@ pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, Ident
     decode(&bytes, path)
 }
 
+/// Number of decoded public keys that are cached. Each takes about 300 bytes, and few members of a room send
+/// at once.
+const DECODED_KEYS: usize = 32;
+
 /// Decodes the public key in a message. Recent keys are cached, since decompressing the curve point takes a
 /// tenth as long as verifying a signature.
 pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
@@ -131,10 +135,10 @@ pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
         return Some(key.clone());
     }
     let key = PublicKey::try_decode_protobuf(bytes).ok()?;
-    if latest.len() >= limits::DECODED_KEYS {
+    if latest.len() >= DECODED_KEYS {
         // Evict an arbitrary entry. A random number would make seeded simulations depend on what the process
         // has decoded before.
-        latest.swap_remove(usize::from(*bytes.last()?) % limits::DECODED_KEYS);
+        latest.swap_remove(usize::from(*bytes.last()?) % DECODED_KEYS);
     }
     latest.push((bytes.into(), key.clone()));
     Some(key)
@@ -254,8 +258,7 @@ mod tests {
 
     #[test]
     fn a_public_key_is_decoded_alike_whether_it_is_remembered_or_not() {
-        let keys: Vec<_> =
-            (0..3 * limits::DECODED_KEYS as u64).map(|seed| from_seed(seed).public()).collect();
+        let keys: Vec<_> = (0..3 * DECODED_KEYS as u64).map(|seed| from_seed(seed).public()).collect();
         for key in keys.iter().chain(&keys).flat_map(|key| [key, key]) {
             let bytes = key.encode_protobuf();
             assert_eq!(decode_public(&bytes).as_ref(), Some(key));

@@ -16,10 +16,6 @@ pub const CONTROL_LOCK_TRIES: usize = 20;
 /// kB.
 pub const KEY_FILE_BYTES: u64 = 16 * 1024;
 
-/// Number of decoded public keys that are cached. Each takes about 300 bytes, and few members of a room send
-/// at once.
-pub(crate) const DECODED_KEYS: usize = 32;
-
 /// How long a command waits silently before it prints what it is waiting for.
 pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);
 
@@ -30,13 +26,6 @@ pub(crate) const REMEMBERED_FILE_BYTES: u64 = 32 * 1024;
 /// Maximum length of a file name in UTF-8 bytes. File systems allow 255, and a number is added if the name is
 /// taken.
 pub const FILE_NAME_BYTES: usize = 240;
-
-/// Maximum length of an extension, with its dot, that is preserved when a name is shortened or numbered.
-pub(crate) const FILE_EXTENSION_BYTES: usize = 24;
-
-/// Maximum length of the stem in a [`plain`] name. With all additions, the name fits in the 143 bytes of
-/// eCryptfs.
-pub(crate) const PLAIN_STEM_BYTES: usize = 80;
 
 /// Maximum length of the text that lists a folder's omitted and renamed files: about 70 files. Each listed
 /// transfer keeps this text in memory.

@@ -3,6 +3,13 @@
 
 use crate::base::{limits, model::is_invisible};
 
+/// Maximum length of an extension, with its dot, that is preserved when a name is shortened or numbered.
+const FILE_EXTENSION_BYTES: usize = 24;
+
+/// Maximum length of the stem in a [`plain`] name. With all additions, the name fits in the 143 bytes of
+/// eCryptfs.
+const PLAIN_STEM_BYTES: usize = 80;
+
 /// Sanitizes a file name that a peer has sent.
 ///
 /// The result is a single path component that is valid even on FAT, is not hidden, cannot be mistaken for a
@@ -30,12 +37,12 @@ pub(crate) fn plain(name: &str) -> String {
     let name = name.trim_end_matches('.').replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "_");
     let (stem, extension) = split(&name);
     // Windows reserves names such as `aux.c`.
-    ["_", &stem[..stem.len().min(limits::PLAIN_STEM_BYTES)], extension].concat()
+    ["_", &stem[..stem.len().min(PLAIN_STEM_BYTES)], extension].concat()
 }
 
 /// Splits a name into its stem and an extension such as `.pdf` or `.tar.gz`.
 pub(crate) fn split(name: &str) -> (&str, &str) {
-    let dot = name.rfind('.').filter(|dot| name.len() - dot <= limits::FILE_EXTENSION_BYTES);
+    let dot = name.rfind('.').filter(|dot| name.len() - dot <= FILE_EXTENSION_BYTES);
     let stem = &name[..dot.unwrap_or(name.len())];
     name.split_at(stem.strip_suffix(".tar").unwrap_or(stem).len())
 }

@@ -26,6 +26,10 @@ use self::floors::Floors;
 pub(crate) use self::skipped::{Skipped, SkippedRange};
 use super::{Timestamp, dating::Steady, limits};
 
+/// While a cursor has fewer positions than this, an author may have more than [`limits::CURSOR_RUNS`]. The
+/// remaining positions stay free for other authors.
+const CURSOR_SPARE: usize = limits::CURSOR_AUTHORS / 4;
+
 /// A short ID of an author: 62 bits of its peer ID, too many to find a second key that matches. The lowest
 /// two bits are 0, so that the text form can use them to tag the kind of word.
 pub(crate) type Author = u64;
@@ -196,14 +200,14 @@ impl Cursor {
     /// Returns how many positions an author can have before its earliest is evicted, assuming that other
     /// authors add `taken` more.
     pub(crate) fn capacity_for(&self, author: Author, taken: usize) -> usize {
-        let spare = limits::CURSOR_SPARE.saturating_sub(self.positions.len() + taken);
+        let spare = CURSOR_SPARE.saturating_sub(self.positions.len() + taken);
         limits::CURSOR_RUNS.max(self.of_author(author).count() + spare)
     }
 
     /// Protects the position in a run from eviction until [`Self::unpin`] is called.
     pub(crate) fn pin(&mut self, run: (Author, u64)) {
         if !self.pinned.contains(&run) {
-            self.pinned.truncate(limits::CURSOR_SPARE - 1);
+            self.pinned.truncate(CURSOR_SPARE - 1);
             self.pinned.insert(0, run);
         }
     }

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use super::limits::RETAINED_SPARED_BYTES;
+/// Maximum part of `--keep-bytes` that retained messages cannot use. Below this cap, that part is a quarter.
+///
+/// A router then has 3 MB for retained messages, of which an MQTT server holds a copy. A machine with 512 MB
+/// has 12 MB or more: 2,800 messages that a private room pads to 4 kB.
+const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
 
 /// Limits on the age and total size of the messages that a node keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -39,12 +39,15 @@ pub(crate) fn list(names: &[&str], count: usize) -> String {
     }
 }
 
+/// Maximum number of characters that are kept of a peer's version.
+const VERSION_CHARS: usize = 24;
+
 /// Reduces the version that a peer has reported to one word that is safe in a file, a terminal and a metric.
 pub(crate) fn version(told: &str) -> Option<String> {
     let word: String = told
         .chars()
         .take_while(|c| c.is_ascii_alphanumeric() || ".-+".contains(*c))
-        .take(super::limits::VERSION_CHARS)
+        .take(VERSION_CHARS)
         .collect();
     (!word.is_empty()).then_some(word)
 }

@@ -60,27 +60,13 @@ pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
 /// Maximum length of a position as text, including the leading space.
 pub(crate) const CURSOR_WORD_CHARS: usize = 60;
 
-/// Maximum part of `--keep-bytes` that retained messages cannot use. Below this cap, that part is a quarter.
-///
-/// A router then has 3 MB for retained messages, of which an MQTT server holds a copy. A machine with 512 MB
-/// has 12 MB or more: 2,800 messages that a private room pads to 4 kB.
-pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
-
 /// Default lifetime of an invitation. After that the room has a new key, which the invitation does not
 /// unlock.
 pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Maximum lifetime of an invitation, in years of 365 days. It outlasts a device's image, and keeps the
-/// expiry within the 32 bits of seconds that a room's signed notice has for it.
-pub(crate) const INVITATION_YEARS: u64 = 20;
-
 /// Number of runs (one for each start of an author) for which a cursor keeps an author's positions. The last
 /// messages of an earlier run may arrive after a later run has begun.
 pub(crate) const CURSOR_RUNS: usize = 8;
-
-/// While a cursor has fewer positions than this, an author may have more than [`limits::CURSOR_RUNS`]. The
-/// remaining positions stay free for other authors.
-pub(crate) const CURSOR_SPARE: usize = CURSOR_AUTHORS / 4;
 
 /// Maximum number of skipped ranges that a cursor lists for one author. A node requests as many missing
 /// ranges of a run from its neighbours.
@@ -103,6 +89,3 @@ pub(crate) const CLOCKS_AGREE: Duration = Duration::from_secs(60);
 
 /// If an author's timestamps go back by this much, its clock is assumed to have been set back.
 pub(crate) const SET_BACK: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// Maximum number of characters that are kept of a peer's version.
-pub(super) const VERSION_CHARS: usize = 24;

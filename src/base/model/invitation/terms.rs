@@ -5,6 +5,10 @@ use std::{fmt, str::FromStr};
 
 use crate::base::model::{limits, spelling};
 
+/// Maximum lifetime of an invitation, in years of 365 days. It outlasts a device's image, and keeps the
+/// expiry within the 32 bits of seconds that a room's signed notice has for it.
+const INVITATION_YEARS: u64 = 20;
+
 /// The options of an invitation. By default, it admits any number of devices for [`limits::INVITATION_AGE`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
@@ -42,9 +46,7 @@ impl Terms {
 
 impl Lifetime {
     pub(crate) fn new(seconds: u64) -> Option<Self> {
-        (1..=limits::INVITATION_YEARS * 365 * 24 * 60 * 60)
-            .contains(&seconds)
-            .then_some(Lifetime(seconds as u32))
+        (1..=INVITATION_YEARS * 365 * 24 * 60 * 60).contains(&seconds).then_some(Lifetime(seconds as u32))
     }
 
     pub(crate) fn seconds(self) -> u32 {
@@ -66,7 +68,7 @@ impl FromStr for Lifetime {
             format!(
                 "'{text:.0$}' is no time for an invitation; give one from 1s to {1}y with its unit, as 10min, 2d or 1y{2}",
                 limits::PEER_ID_CHARS,
-                limits::INVITATION_YEARS,
+                INVITATION_YEARS,
                 spelling::ambiguity_of_time(text)
             )
         })
