@@ -1,26 +1,31 @@
-//! What an owner chooses for an invitation to a private room, and the ID by which it revokes one. Pure.
+//! The options that an owner chooses for an invitation to a private room, and the ID by which the owner
+//! revokes it.
 
 use std::{fmt, str::FromStr};
 
 use crate::base::model::{limits, spelling};
 
-/// By default, an invitation admits any number of devices for [`limits::INVITATION_AGE`].
+/// Maximum lifetime of an invitation, in years of 365 days. It outlasts a device's image, and keeps the
+/// expiry within the 32 bits of seconds that a room's signed notice has for it.
+const INVITATION_YEARS: u64 = 20;
+
+/// The options of an invitation. By default, it admits any number of devices for [`limits::INVITATION_AGE`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
     /// The invitation closes when it has admitted one device.
     pub(crate) is_once: bool,
-    /// Its holders become leaves of this node, and no members.
+    /// Whether the holders become leaves of this node instead of members.
     pub(crate) is_leaf: bool,
-    /// No owner lists its holders. They are members while they run and the invitation is open.
+    /// Whether the holders stay unlisted. They are members only while they run and the invitation is open.
     pub(crate) is_ephemeral: bool,
     pub(crate) lifetime: Option<Lifetime>,
 }
 
-/// How long an invitation admits: from a second to [`limits::INVITATION_YEARS`].
+/// How long an invitation is valid, in seconds: from one second to [`INVITATION_YEARS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lifetime(u32);
 
-/// The beginning of an invitation's public key, written as 8 hexadecimal digits. It is no secret.
+/// The first bytes of an invitation's public key, written as 8 hexadecimal digits. It is not secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct InvitationId(pub(crate) u32);
 
@@ -28,6 +33,7 @@ impl Terms {
     pub(crate) const ONCE: Terms =
         Terms { is_once: true, is_leaf: false, is_ephemeral: false, lifetime: None };
 
+    /// Whether any option differs from its default.
     pub(crate) fn are_chosen(self) -> bool {
         self != Terms::default()
     }
@@ -40,9 +46,7 @@ impl Terms {
 
 impl Lifetime {
     pub(crate) fn new(seconds: u64) -> Option<Self> {
-        (1..=limits::INVITATION_YEARS * 365 * 24 * 60 * 60)
-            .contains(&seconds)
-            .then_some(Lifetime(seconds as u32))
+        (1..=INVITATION_YEARS * 365 * 24 * 60 * 60).contains(&seconds).then_some(Lifetime(seconds as u32))
     }
 
     pub(crate) fn seconds(self) -> u32 {
@@ -64,7 +68,7 @@ impl FromStr for Lifetime {
             format!(
                 "'{text:.0$}' is no time for an invitation; give one from 1s to {1}y with its unit, as 10min, 2d or 1y{2}",
                 limits::PEER_ID_CHARS,
-                limits::INVITATION_YEARS,
+                INVITATION_YEARS,
                 spelling::ambiguity_of_time(text)
             )
         })
