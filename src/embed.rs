@@ -1,9 +1,9 @@
-//! The documented interface: what the crate's front page shows, and how any node is started.
+//! The documented interface of the library, and the code that starts any node.
 //!
-//! These types are clients of a node, as frontends are. Each wraps its internal counterpart, so that the inside can change
-//! without breaking a program.
+//! The public types are clients of a node, like the program's frontends: they send it commands and read its events.
+//! Each type wraps an internal counterpart, so that the internals can change without breaking an application.
 //!
-//! It may use `base`, `net` and `engine`.
+//! This module may use `base`, `net` and `engine`.
 #![warn(missing_docs, missing_debug_implementations)]
 
 mod builder;

@@ -1,9 +1,9 @@
 //! Rooms between machines behind home routers, without a server.
 //!
-//! A [`Warren`] is a node of a peer-to-peer network. Nodes meet in [rooms](Room), where each one's signed messages reach
-//! all members. A node can also open a [byte stream](Stream) to one peer, or leave it a [direct message](DirectMessage). It
-//! finds its peers, gets through their NATs, and reconnects by itself. It speaks [libp2p](https://libp2p.io), and runs on
-//! Linux. Nodes of this library and of the `warren` program are in the same rooms.
+//! A [`Warren`] is a node of a peer-to-peer network. Nodes meet in [rooms](Room), where each member's signed messages
+//! reach all other members. A node can also open a [byte stream](Stream) to one peer, or send that peer a
+//! [direct message](DirectMessage). Nodes find their peers, traverse NATs and reconnect automatically. warren speaks
+//! [libp2p](https://libp2p.io), and runs on Linux. Nodes of this library and of the `warren` program can share rooms.
 //!
 //! The public registry's crate `warren` is another program. Depend on this one by `cargo add warren --git URL`, with the
 //! address of its repository, or by `--path`. The examples also need `cargo add smol`.
@@ -45,19 +45,19 @@
 //!
 //! # Finding peers
 //!
-//! Members of a room in one local network find each other by themselves. An invitation has the addresses of the node that
-//! made it. Nodes in different homes need one node that all can reach: a member whose router opens a port for it, or a
-//! `warren relay` that you run. Give its address to [`bootstrap`](Builder::bootstrap). There are no public relays, and only the
-//! program can meet through BitTorrent's DHT.
+//! Members of a room in one local network find each other automatically. An invitation contains the addresses of the
+//! node that created it. Nodes in different homes need one node that all can reach: a member whose router opens a port
+//! for it, or a `warren relay` that you run. Pass its address to [`bootstrap`](Builder::bootstrap). There are no public
+//! relays. Finding peers through BitTorrent's DHT is available only in the program.
 //!
 //! # Messages
 //!
 //! A room is **public** unless it was [created as private](Warren::create_private): anybody who knows its name can read and
 //! write there. [`publish`](Room::publish) sends up to 16 MiB under a subject, and [`subscribe`](Room::subscribe) selects
-//! subjects as MQTT does. A [`Subscription`] gets each author's messages once and in order, or a [`Gap`] that says how many
-//! are lost. A gap is an error that you can skip.
+//! subjects as MQTT does. A [`Subscription`] receives each author's messages once and in order. Lost messages are
+//! reported as a [`Gap`], an error after which the subscription continues.
 //!
-//! A subscription can also [start](Start) with the retained value of each subject, or where an earlier one ended:
+//! A subscription can also [start](Start) with the retained message of each subject, or resume an earlier subscription:
 //!
 //! ```
 //! # smol::block_on(async {
@@ -82,7 +82,7 @@
 //!
 //! [`listen`](Warren::listen) offers a service to the peers that you [allow](Allow), and [`connect`](Warren::connect) opens a
 //! [`Stream`] to it. A stream survives a change of address, and moves from a relay to a direct connection when there is
-//! one. It needs both nodes to run. A direct message instead waits in an outbox until its recipient is there:
+//! one. Both nodes must be running. A direct message instead waits in an outbox until its recipient is reachable:
 //!
 //! ```
 //! # smol::block_on(async {
@@ -101,8 +101,8 @@
 //! # State
 //!
 //! By default a node writes no file, so it has a new [`PeerId`] at each start, and forgets its private rooms. With
-//! [`state_dir`](Builder::state_dir) it keeps both. Messages outlast a restart only at other members, or in a
-//! [`history_dir`](Builder::history_dir).
+//! [`state_dir`](Builder::state_dir) it keeps its identity and those rooms. Messages survive a restart only at other
+//! members, or in a [`history_dir`](Builder::history_dir).
 //!
 //! ```no_run
 //! # async fn example(invitation: &str) -> warren::Result<()> {
@@ -114,13 +114,13 @@
 //!
 //! # Errors
 //!
-//! Calls return an [`Error`] with an [`ErrorKind`] to match on. Beside those that a method names, each can fail with
-//! [`Stopped`](ErrorKind::Stopped), and each of a room with [`NotInRoom`](ErrorKind::NotInRoom).
+//! Calls return an [`Error`] with an [`ErrorKind`] to match on. Besides the kinds that a method documents, every call can
+//! fail with [`Stopped`](ErrorKind::Stopped), and every call on a room with [`NotInRoom`](ErrorKind::NotInRoom).
 //!
 //! # Cargo features
 //!
-//! All are on by default. Without them, a node has public rooms over TCP. Private rooms need `private`, direct messages
-//! `mail`, and streams `control`; without its feature, a call returns an error.
+//! All features are on by default. Without them, a node has public rooms over TCP. Private rooms need `private`, direct
+//! messages `mail`, and streams `control`; without its feature, a call returns an error.
 //! `quic`, `dns`, `mdns`, `kad`, `stun`, `portmap` and `autonat` find and reach peers.
 //!
 //! # More
@@ -128,7 +128,7 @@
 //! [`transport`] has TCP, QUIC and DNS for a libp2p swarm of your own on smol. The folder `examples` of the source has a
 //! chat, a sensor, an echo service and such a swarm.
 #![forbid(unsafe_code)]
-// Unused code is looked for in the full build: a smaller one does not need all that its parts share.
+// Only the full build checks for unused code, because a smaller build leaves some shared code unused.
 #![cfg_attr(not(feature = "default"), allow(dead_code, unused_imports))]
 
 // The unit tests include harnesses of `tests/fuzz`, which use this crate by its name.

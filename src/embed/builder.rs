@@ -1,4 +1,6 @@
-//! The settings of a node, and its thread.
+//! [`Builder`], which collects the settings of an embedded node and starts the node on its own thread.
+//!
+//! The settings are validated into the same [`Config`] that the program uses, and a [`Host`] runs the node.
 
 use std::{
     fmt,
@@ -56,13 +58,15 @@ pub struct Builder {
     key: Option<Keypair>,
     state_dir: Option<PathBuf>,
     history_dir: Option<PathBuf>,
+    /// Maximum age and size in bytes of the history in memory.
     history: Option<(Duration, usize)>,
     disk_bytes: Option<u64>,
+    /// The argument of [`Self::history_sync`], if it was called.
     syncs: Option<bool>,
 }
 
 impl Builder {
-    /// The name that members see: 1 to 32 bytes. It proves nothing. The default is the end of the peer ID.
+    /// Sets the nickname that members see: 1 to 32 bytes. It is not authenticated. The default is the end of the peer ID.
     pub fn nick(mut self, nick: impl Into<String>) -> Self {
         self.settings.nick = Some(nick.into());
         self
@@ -87,14 +91,14 @@ impl Builder {
         self
     }
 
-    /// Listens at this address, and no longer at all interfaces. Call it once for each address. Port 0 is any free port.
+    /// Listens on this address instead of on all interfaces. Call it once for each address. Port 0 is any free port.
     pub fn listen(mut self, addr: impl ToString) -> Self {
         self.settings.listen.push(addr.to_string());
         self
     }
 
-    /// Listens at 127.0.0.1 only, and neither searches the local network nor asks the router. This is for tests, and for
-    /// nodes on one machine.
+    /// Listens on 127.0.0.1 only, and neither searches the local network nor asks the router to open ports. This is for
+    /// tests, and for nodes on one machine.
     pub fn loopback(self) -> Self {
         self.listen("/ip4/127.0.0.1/tcp/0")
     }
@@ -113,14 +117,14 @@ impl Builder {
         self
     }
 
-    /// Tells peers an address at which they can dial this node, such as a port that you have forwarded.
+    /// Announces an address at which peers can dial this node, such as a port that you have forwarded.
     pub fn external(mut self, addr: impl ToString) -> Self {
         self.settings.external.push(addr.to_string());
         self
     }
 
-    /// Has a peer hold direct messages while this node is off. The address ends with `/p2p/PEER`, and that peer runs with
-    /// `--mailbox-for` and the ID of this node.
+    /// Sets the peer that stores direct messages for this node while it is offline. The address ends with `/p2p/PEER`.
+    /// That peer must run with `--mailbox-for` and the ID of this node.
     pub fn mailbox(mut self, addr: impl ToString) -> Self {
         self.settings.mailbox = Some(addr.to_string());
         self
@@ -132,7 +136,7 @@ impl Builder {
         self
     }
 
-    /// Whether to dial peers that you have not named, but that mDNS, the DHT or members tell of. The default is `true`.
+    /// Whether to dial peers that were discovered through mDNS, the DHT or other members. The default is `true`.
     pub fn discovery(mut self, is_on: bool) -> Self {
         self.settings.no_discovery = !is_on;
         self
@@ -150,14 +154,14 @@ impl Builder {
         self
     }
 
-    /// Lets chat that is ready together share a signature in a room, as data always does. Nodes of warren 0.1 and 0.2 cannot
-    /// read such lines. Call it once for each room.
+    /// Lets chat messages in `room` that are ready at the same time share one signature, as data always does. Nodes of
+    /// warren 0.1 and 0.2 cannot read such batches. Call it once for each room.
     pub fn batch_texts(mut self, room: impl Into<String>) -> Self {
         self.settings.batch_texts.push(room.into());
         self
     }
 
-    /// How long the node remembers the messages of its rooms, and in how many bytes of memory, up to 256 MiB.
+    /// Sets how long the node keeps the messages of its rooms, and in how many bytes of memory, up to 256 MiB.
     /// Slow readers and members that were away catch up from this history. The default is 72 hours and a 32nd of the
     /// machine's memory. [`Duration::MAX`] keeps messages for as long as they fit.
     pub fn history(mut self, age: Duration, bytes: usize) -> Self {
@@ -165,27 +169,27 @@ impl Builder {
         self
     }
 
-    /// Also writes the history and retained values to a directory, so that they outlast a restart of all members.
+    /// Stores the history and retained messages in a directory as well, so that they survive a restart of all members.
     pub fn history_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.history_dir = Some(dir.into());
         self
     }
 
-    /// Bytes that the history may take in its [directory](Self::history_dir), at least 1 MiB. Values of more than 16 KiB
-    /// may take as much again. The default is that of the previous start, or 1 GiB.
+    /// Sets the maximum size of the history in its [directory](Self::history_dir), at least 1 MiB. Payloads of more than
+    /// 16 KiB may use the same amount again. The default is the value of the previous start, or 1 GiB.
     pub fn history_disk(mut self, bytes: u64) -> Self {
         self.disk_bytes = Some(bytes);
         self
     }
 
-    /// Whether a message is in the [directory](Self::history_dir) before it is acknowledged. Otherwise the node writes
-    /// every 10 minutes, to spare flash memory. The default is `true`, except on raw flash and on OpenWrt's overlay.
+    /// Whether each message is written to the [directory](Self::history_dir) before it is acknowledged. Otherwise the node
+    /// writes every 10 minutes, to spare flash memory. The default is `true`, except on raw flash and on OpenWrt's overlay.
     pub fn history_sync(mut self, is_on: bool) -> Self {
         self.syncs = Some(is_on);
         self
     }
 
-    /// Starts the node on a thread of its own, and returns when it listens. It is in no room yet.
+    /// Starts the node on its own thread, and returns once it is listening. The node is not in any room yet.
     ///
     /// # Errors
     /// [`Invalid`](ErrorKind::Invalid) for a setting, [`InUse`](ErrorKind::InUse) or [`Storage`](ErrorKind::Storage) for
@@ -193,18 +197,18 @@ impl Builder {
     pub async fn spawn(self) -> Result<Warren> {
         let (started, start) = async_channel::bounded(1);
         let run = move || {
-            // Dropped last: whoever waits for the end may then use the directory and the ports.
+            // Dropped last, so that the directory and the ports are free when `shutdown` sees the channel close.
             let (_running, over) = async_channel::bounded(1);
             let was_orderly = Arc::new(OnceLock::new());
             match self.start(Ending { over, was_orderly: was_orderly.clone() }) {
                 Ok((host, node, warren)) => {
-                    // If the caller has given up, no handle is left, and the node ends at once.
+                    // If the caller has dropped its future, no handle is left, and the node stops at once.
                     drop((started.try_send(Ok(warren)), started));
                     host.run(Box::pin(node.run()));
                     host.finish();
                     was_orderly.get_or_init(|| ());
                 }
-                // The caller may have given up.
+                // Sending fails only if the caller has dropped its future.
                 Err(error) => drop(started.try_send(Err(error))),
             }
         };
@@ -212,13 +216,14 @@ impl Builder {
         start.recv().await.unwrap_or_else(|_| Err(Error::crashed()))
     }
 
+    /// Creates the node and opens its listeners. Runs on the node's thread.
     fn start(self, ending: Ending) -> Result<(Host, Box<Node>, Warren)> {
         let mut config = self.config()?;
         if let Some(dir) = &self.history_dir {
-            // The program only warns, since it has a terminal or a log.
+            // An unusable directory is an error here. The program only warns, since it has a terminal or a log.
             let owned = dir.clone();
             let made = errands::within(DISK_SILENCE, move || files::make_private_dir(&owned));
-            // The node starts without a disk that hangs, and reports a fault.
+            // A timeout is no error: if the disk hangs, the node starts without it and reports a fault.
             made.unwrap_or(Ok(())).map_err(|why| {
                 let dir = dir.display();
                 Error::new(
@@ -248,6 +253,7 @@ impl Builder {
         }
     }
 
+    /// Validates the settings, and converts them to the node's configuration.
     fn config(&self) -> Result<Config> {
         match &self.key {
             Some(_) if self.state_dir.is_some() => {
@@ -286,7 +292,7 @@ impl Builder {
         let mut config = Config { history, disk, is_sync_named: self.syncs.is_some(), ..common };
         if let Some(dir) = state_dir {
             let kept = Kept::in_dir(&dir);
-            // Unlike the program, this node does not go on with a temporary identity if another node has that key.
+            // Unlike the program, an embedded node does not fall back to a temporary identity if the key is in use.
             config.identity = IdentitySource::File(dir.join("identity.key"));
             config.needs_key_file = true;
             config.private_rooms = Some(kept.private_rooms.clone());
@@ -295,6 +301,7 @@ impl Builder {
         Ok(config)
     }
 
+    /// Returns the limits of the history in memory.
     fn keep(&self) -> Result<Keep> {
         let Some((age, bytes)) = self.history else { return keep::keep(None, None).map_err(of_setting) };
         if bytes as u64 > limits::HISTORY_BYTES_MOST {
@@ -318,6 +325,7 @@ impl fmt::Debug for Builder {
     }
 }
 
+/// Checks that the path given for `setting`, if any, is non-empty UTF-8.
 fn path(setting: &str, path: Option<&PathBuf>) -> Result<Option<PathBuf>> {
     let Some(path) = path else { return Ok(None) };
     match path.to_str() {
@@ -336,7 +344,7 @@ fn no_thread(why: std::io::Error) -> Error {
 }
 
 impl Warren {
-    /// The default settings of a node.
+    /// Returns a builder with the default settings of a node.
     pub fn builder() -> Builder {
         Builder::default()
     }

@@ -1,4 +1,6 @@
-//! The commands of one room, for [`Room`](super::Room) and for the MQTT server.
+//! A client of the node that is bound to one room, used by [`Room`](super::Room) and by the MQTT server.
+//!
+//! Its methods wrap those of [`Handle`]. They return boxed futures that borrow nothing, so callers can store them.
 
 use std::sync::Arc;
 
@@ -15,10 +17,10 @@ use crate::{
     },
 };
 
-/// The answer to a command. The command is given when this is first polled.
+/// The future answer to a command. The command is not sent until the future is first polled.
 pub(crate) type Reply<T = Answer> = Boxed<Result<T, Refusal>>;
 
-/// One client of the node, whose commands are handled in their order. A clone is the same client.
+/// One client of the node, whose commands are handled in order. Clones count as the same client.
 #[derive(Clone)]
 pub(crate) struct RoomClient {
     node: Arc<Handle>,
@@ -30,12 +32,13 @@ impl RoomClient {
         RoomClient { node: Arc::new(node), room }
     }
 
-    /// The handle of this client. A clone of the handle would be another client.
+    /// Returns the handle of this client. A clone of the handle would count as another client.
     pub(crate) fn handle(&self) -> &Handle {
         &self.node
     }
 
-    /// Sends a message in two steps. The first ends when the command is queued, and the next one may follow.
+    /// Sends a message in two steps. The outer future resolves once the command is queued, so that the caller can
+    /// queue the next one. It yields the future of the answer.
     pub(crate) fn enqueue(&self, content: Content) -> Boxed<Result<Reply, Refusal>> {
         let node = self.node.clone();
         let command = Command::Send { room: Some(self.room.clone()), content };
@@ -50,7 +53,7 @@ impl RoomClient {
         Box::pin(async move { node.join(room).await })
     }
 
-    /// The reader of [`Self::envelopes`] gets the room's messages from here on.
+    /// Starts delivering the room's messages from `start` to the reader that [`Self::envelopes`] returned.
     pub(crate) fn follow(&self, start: Start) -> Reply<Cursor> {
         let RoomClient { node, room } = self.clone();
         Box::pin(async move { node.follow(room, start, false).await })
@@ -68,14 +71,17 @@ impl RoomClient {
         Box::pin(async move { node.payloads(room, subjects).await })
     }
 
+    /// Whether the node is in the room, and the room is public.
     pub(crate) fn is_public(&self) -> bool {
         matches!(self.node.room(Some(&self.room)), Some((_, false)))
     }
 
+    /// See [`Handle::leaf`].
     pub(crate) fn leaf(&self) -> Option<LeafRoom> {
         self.node.leaf(&self.room)
     }
 
+    /// See [`Handle::take_links`].
     pub(crate) fn take_links(&self) -> Option<Vec<LinkState>> {
         self.node.take_links()
     }
@@ -84,14 +90,15 @@ impl RoomClient {
         self.node.stop();
     }
 
-    /// The node's events, with whole envelopes, the client's own ones, and those from before. While the reader exists,
-    /// other clients can send to this room without a peer.
+    /// Returns a reader of the node's events that receives whole envelopes (signed messages as they travel), including
+    /// this client's own and earlier ones. While it exists, other clients can send to this room without a peer.
     pub(crate) fn envelopes(&self) -> EventReader {
         let events = self.node.subscribe();
         events.attend(self.room.clone());
         events
     }
 
+    /// Sends a command, and returns its answer.
     pub(crate) fn ask(&self, command: Command) -> Reply {
         let node = self.node.clone();
         Box::pin(async move { node.request(command).await })

@@ -1,4 +1,6 @@
-//! Direct messages: texts to one peer, which wait until it is there.
+//! Direct messages: texts for one peer, which wait in an outbox until that peer is reachable.
+//!
+//! The engine stores and delivers them, and calls them "mail". This module wraps its commands and events.
 
 use std::{
     fmt,
@@ -27,13 +29,13 @@ pub struct DirectMessage(Direct);
 #[must_use = "an inbox does nothing until it is read"]
 pub struct Inbox {
     node: Warren,
-    /// Tells when to look again.
+    /// Mail events, each of which prompts another query for unread messages.
     changes: EventReader,
-    /// `None`: the node had no unread message at the last look.
+    /// The query for the next unread message, or `None` if the last query found none.
     look: Option<Boxed<Result<Option<Direct>, Refusal>>>,
 }
 
-/// A direct message in the outbox, from [`Warren::send_direct`]. The node delivers the message also if you drop this.
+/// A direct message in the outbox, from [`Warren::send_direct`]. Dropping the receipt does not cancel the delivery.
 #[derive(Clone, Debug)]
 pub struct Receipt {
     node: Warren,
@@ -45,8 +47,8 @@ impl Warren {
     /// Puts a text of up to 16 KiB for one peer into the outbox. The node delivers it when it reaches that peer or its
     /// [mailbox](crate::Builder::mailbox), with a [state directory](crate::Builder::state_dir) also after a restart.
     ///
-    /// A peer takes direct messages from members of its rooms, and from peers that it has written to: 64 at once, and
-    /// then one a second. For more, use a stream.
+    /// A peer accepts direct messages from members of its rooms, and from peers that it has written to: a burst of 64,
+    /// and then one per second. For higher rates, use a stream.
     ///
     /// # Errors
     /// [`Invalid`](ErrorKind::Invalid), [`TooLarge`](ErrorKind::TooLarge), and [`Limit`](ErrorKind::Limit) if the outbox
@@ -62,7 +64,7 @@ impl Warren {
         }
     }
 
-    /// The direct messages that are unread, and those that arrive from now on.
+    /// Returns an inbox with the unread direct messages, followed by those that arrive from now on.
     pub fn inbox(&self) -> Inbox {
         Inbox { changes: self.mail_events(), look: Some(self.take_unread()), node: self.clone() }
     }
@@ -78,7 +80,7 @@ impl Warren {
 }
 
 impl Inbox {
-    /// Waits for the next message, which counts as read then. `None`: the node has ended.
+    /// Waits for the next message, and marks it as read. Returns `None` once the node has stopped.
     ///
     /// Dropping the future loses nothing as long as you keep the inbox, so you can use it in a `select!`.
     pub async fn next(&mut self) -> Option<DirectMessage> {
@@ -96,7 +98,7 @@ impl futures::Stream for Inbox {
                 self.look = None;
                 match found {
                     Ok(Some(direct)) => {
-                        // It begins when it is polled, so no message is taken before it is wanted.
+                        // The query starts only when polled, so no message is marked as read before it is wanted.
                         self.look = Some(self.node.take_unread());
                         return Poll::Ready(Some(DirectMessage(direct)));
                     }
@@ -120,12 +122,12 @@ impl fmt::Debug for Inbox {
 }
 
 impl Receipt {
-    /// Waits until the peer, or its mailbox, has stored the message. That takes as long as both are away, or as the peer
-    /// takes none from this node, which an [`Event::Warning`](crate::Event::Warning) tells.
+    /// Waits until the peer, or its mailbox, has stored the message. The wait lasts for as long as both are offline, or
+    /// the peer rejects messages from this node. An [`Event::Warning`](crate::Event::Warning) reports such a rejection.
     ///
     /// # Errors
-    /// [`Undelivered`](ErrorKind::Undelivered) if the message has made way in a full outbox, or if the node no longer
-    /// remembers it because 128 KiB of others have followed.
+    /// [`Undelivered`](ErrorKind::Undelivered) if the message was evicted from a full outbox, or if the node no longer
+    /// remembers it because 128 KiB of other messages have followed.
     pub async fn delivered(&self) -> Result<()> {
         let changes = self.node.mail_events();
         loop {
@@ -143,34 +145,34 @@ impl Receipt {
         }
     }
 
-    /// The hash that the recipient sees as [`DirectMessage::id`].
+    /// Returns the hash that the recipient sees as [`DirectMessage::id`].
     pub fn id(&self) -> [u8; 32] {
         self.id
     }
 }
 
 impl DirectMessage {
-    /// The peer that has signed it.
+    /// Returns the peer that signed the message.
     pub fn author(&self) -> PeerId {
         self.0.peer
     }
 
-    /// The name that its author has given itself. Anybody can use any name.
+    /// Returns the nickname that the author has chosen. Anybody can use any nickname.
     pub fn nick(&self) -> &str {
         self.0.nick.as_ref().map_or("", Nick::as_str)
     }
 
-    /// Its text. It may contain control characters, so escape it before you show it at a terminal.
+    /// Returns the text. It may contain control characters, so escape it before you show it at a terminal.
     pub fn text(&self) -> &str {
         &self.0.text
     }
 
-    /// When it was sent, by its author's clock.
+    /// Returns when the message was sent, by its author's clock.
     pub fn time(&self) -> SystemTime {
         time(self.0.time_ms)
     }
 
-    /// A hash that is the same at both peers.
+    /// Returns a hash that identifies the message, and is the same at both peers.
     pub fn id(&self) -> [u8; 32] {
         self.0.id
     }

@@ -1,4 +1,4 @@
-//! One error for all calls, with a kind to match on.
+//! The library's single error type, and the conversions from the engine's errors to it.
 
 use std::{fmt, io};
 
@@ -40,15 +40,15 @@ pub struct Error {
 pub enum ErrorKind {
     /// A name, address, invitation, message or setting cannot be used as it is.
     Invalid,
-    /// Chat has more than 16 KiB, or data more than 16 MiB or than the node has room for.
+    /// A chat message exceeds 16 KiB, or a payload exceeds 16 MiB or the space that the node has for it.
     TooLarge,
-    /// A state directory, or the name of a room or a service, is taken.
+    /// A state directory, or the name of a room or a service, is already in use.
     InUse,
     /// The node is not in the room.
     NotInRoom,
     /// No other member was reached in time, so the message was not sent.
     NoMembers,
-    /// The node lacks the right: it is no owner, was removed, has an expired invitation, or may not use a service.
+    /// The node lacks permission: it is not an owner, was removed, has an expired invitation, or may not use a service.
     Denied,
     /// A peer does not answer.
     Unreachable,
@@ -64,7 +64,7 @@ pub enum ErrorKind {
     Network,
     /// This build lacks a Cargo feature, or the peer is too old.
     Unsupported,
-    /// The node has ended.
+    /// The node has stopped.
     Stopped,
     /// An [`io::Error`] that `?` has converted.
     Io(io::ErrorKind),
@@ -73,11 +73,12 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    /// What went wrong, for programs.
+    /// Returns the kind of the error, for a program to match on.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
 
+    /// Creates an error, and hides the secret of any invitation in its message.
     pub(super) fn new(kind: ErrorKind, message: impl ToString) -> Self {
         Error { kind, message: Invitation::hide_secrets(&message.to_string()) }
     }
@@ -168,7 +169,7 @@ impl From<NoKey> for Error {
     fn from(why: NoKey) -> Self {
         match why {
             NoKey::File(error) => {
-                // What follows may name an option of the program.
+                // Drop the hint at a command-line option, which does not apply to the library.
                 let text = error.to_string();
                 Error::new(ErrorKind::Storage, text.trim_end_matches("; --identity names another one"))
             }
@@ -180,7 +181,8 @@ impl From<NoKey> for Error {
     }
 }
 
-/// The methods of the builder have the names of the program's options, without their dashes.
+/// Converts an error in the settings. The builder's methods are named after the program's options, so the message
+/// only has to lose its leading dashes.
 pub(super) fn of_setting(error: ConfigError) -> Error {
     let kind =
         if matches!(error, ConfigError::NotBuilt(_)) { ErrorKind::Unsupported } else { ErrorKind::Invalid };

@@ -1,4 +1,6 @@
-//! What happens to a node, beside messages.
+//! The events of a node other than messages: changes of connections, members and owners, and warnings.
+//!
+//! The public [`Event`] is a stable subset of the engine's events.
 
 use std::{
     fmt,
@@ -24,16 +26,16 @@ pub struct Events {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
-    /// The node listens at another address, such as one at a relay.
+    /// The node has started listening on an address, such as one at a relay.
     #[non_exhaustive]
     Listening {
-        /// It ends with the ID of this node.
+        /// The address, which ends with the ID of this node.
         addr: Multiaddr,
     },
     /// The first connection to a peer is established.
     #[non_exhaustive]
     Connected {
-        /// That peer.
+        /// The connected peer.
         peer: PeerId,
         /// Whether the connection goes through a relay.
         is_relayed: bool,
@@ -41,13 +43,13 @@ pub enum Event {
     /// The last connection to a peer is closed.
     #[non_exhaustive]
     Disconnected {
-        /// That peer.
+        /// The disconnected peer.
         peer: PeerId,
     },
     /// A private room that the node has joined can be read from now on, since a member was reached.
     #[non_exhaustive]
     RoomOpened {
-        /// Its name.
+        /// The name of the room.
         room: String,
     },
     /// A private room has gained or lost an owner, or its recovery code was used.
@@ -55,7 +57,7 @@ pub enum Event {
     OwnersChanged {
         /// The name of the room.
         room: String,
-        /// What has changed, for people. [`Room::roster`](crate::Room::roster) lists the owners.
+        /// A human-readable description of the change. [`Room::roster`](crate::Room::roster) lists the owners.
         text: String,
     },
     /// A member of a room is online.
@@ -63,7 +65,7 @@ pub enum Event {
     MemberJoined {
         /// The name of the room.
         room: String,
-        /// Its nickname may not be known yet.
+        /// The member, whose nickname may not be known yet.
         member: Peer,
     },
     /// A member has a new nickname, or its first known one.
@@ -71,7 +73,7 @@ pub enum Event {
     MemberRenamed {
         /// The name of the room.
         room: String,
-        /// With that nickname.
+        /// The member, with its new nickname.
         member: Peer,
     },
     /// A member has left a room, or is offline.
@@ -79,25 +81,25 @@ pub enum Event {
     MemberLeft {
         /// The name of the room.
         room: String,
-        /// That member.
+        /// The member that has left.
         member: Peer,
     },
     /// There is a problem that the operator should know, such as that this node was removed from a room.
     #[non_exhaustive]
     Warning {
-        /// For people.
+        /// A human-readable description of the problem.
         text: String,
     },
     /// The reader was too slow, and events were dropped here.
     #[non_exhaustive]
     Lagged {
-        /// How many.
+        /// The number of dropped events.
         count: usize,
     },
 }
 
 impl Events {
-    /// Waits for the next event. `None`: the node has ended.
+    /// Waits for the next event. Returns `None` once the node has stopped.
     ///
     /// Dropping the future loses nothing, so you can use it in a `select!`.
     pub async fn next(&mut self) -> Option<Event> {
@@ -115,7 +117,7 @@ impl futures::Stream for Events {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
         Poll::Ready(ready!(pin!(self.events.recv()).poll(cx)).and_then(|item| match item {
-            // The queue has only those that convert.
+            // This is never `None`, because the filter in `new` admits only events that convert.
             Item::Event(event) => convert(&event),
             Item::Missed(count) => Some(Event::Lagged { count }),
         }))
@@ -128,6 +130,7 @@ impl fmt::Debug for Events {
     }
 }
 
+/// Returns the public form of an engine event, or `None` if the library does not expose it.
 fn convert(event: &api::Event) -> Option<Event> {
     Some(match event {
         api::Event::Listening(addr) => Event::Listening { addr: addr.clone() },
@@ -155,7 +158,7 @@ fn convert(event: &api::Event) -> Option<Event> {
 }
 
 impl Warren {
-    /// What happens to connections and members from now on.
+    /// Subscribes to the events about connections and members that occur from now on.
     pub fn events(&self) -> Events {
         Events::new(self.clone())
     }

@@ -1,4 +1,4 @@
-//! Messages that a subscription will never get.
+//! [`Gap`], the error by which a subscription reports lost messages.
 
 use std::fmt;
 
@@ -6,30 +6,33 @@ use libp2p::PeerId;
 
 use crate::base::model;
 
-/// Messages that a subscription will never get, because no reachable member has them. `?` converts it to an [`Error`](crate::Error).
+/// Messages that a subscription will never receive, because no reachable member has them. `?` converts a gap to an
+/// [`Error`](crate::Error).
 ///
-/// A lost message has no subject, so the gap may be one in subjects that you have not subscribed to.
+/// The subject of a lost message is unknown, so a gap may concern subjects that you have not subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub(super) room: model::Room,
     pub(super) author: Option<PeerId>,
+    /// Number of lost messages, or 0 if unknown.
     pub(super) count: u32,
-    /// Of a large value: its subject, and why it cannot be had.
+    /// For a large payload that could not be fetched: its subject and the reason, as a suffix for `Display`.
     pub(super) detail: Option<String>,
 }
 
 impl Gap {
-    /// Whose messages are lost. `None`: of authors that run warren 0.2 or earlier, which do not number theirs.
+    /// Returns the author of the lost messages, or `None` for authors that run warren 0.2 or earlier, which do not
+    /// number their messages.
     pub fn author(&self) -> Option<PeerId> {
         self.author
     }
 
-    /// Whether nobody can tell how many are lost, if any, as after a crash of their author.
+    /// Whether the number of lost messages is unknown, as after a crash of their author. Possibly none were lost.
     pub fn is_unknown(&self) -> bool {
         self.count == 0
     }
 
-    /// How many are lost; 0 if that [is unknown](Self::is_unknown).
+    /// Returns the number of lost messages, or 0 if it [is unknown](Self::is_unknown).
     pub fn count(&self) -> u64 {
         self.count.into()
     }

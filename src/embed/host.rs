@@ -1,4 +1,7 @@
-//! The start of a node, for the program and for [`Builder`](super::Builder) alike.
+//! Starts a node and drives it on one thread. Both the program and [`Builder`](super::Builder) use this module.
+//!
+//! A [`Host`] owns the node's key and executor, and divides the thread's time between the node's main loop and the
+//! executor's tasks.
 
 use std::{
     fs::File,
@@ -25,9 +28,9 @@ use crate::{
     },
 };
 
-/// What a node needs for as long as it runs.
+/// The resources that a node needs for as long as it runs.
 pub(crate) struct Host {
-    /// For the tasks of the node, and of its frontends.
+    /// Runs the tasks of the node and of its frontends.
     pub(crate) executor: Arc<Executor<'static>>,
     pub(crate) key: Keypair,
     /// Keeps a second node from using the same peer ID and files.
@@ -35,12 +38,13 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Loads the key that `config` names, and locks it. `patience`: how long another node may take to release it.
+    /// Loads the key that `config` names, and locks it. Waits up to `patience` for another node to release the lock.
     pub(crate) fn open(config: &mut Config, patience: Duration) -> Result<Self, NoKey> {
         state_dir::open_directory(config, patience).map(|(key, lock)| Self::new(key, lock))
     }
 
-    /// For a key without a file. The files of `config` belong to another identity, so the node gets none.
+    /// Creates a host for a key that has no file. The state files in `config` belong to another identity, so they are
+    /// removed from `config`.
     pub(crate) fn with_key(config: &mut Config, key: Keypair) -> Self {
         config.kept = None;
         Self::new(key, None)
@@ -50,17 +54,18 @@ impl Host {
         Host { executor: Arc::new(Executor::new()), key, _lock: lock }
     }
 
+    /// Creates the node and its first handle. The caller then drives the node with [`Self::run`].
     pub(crate) fn start(&self, config: &Config) -> Result<(Node, Handle), StartFault> {
         let _entered = Account::Node.enter();
         seed_this_thread();
         Node::from_config(config, self.key.clone(), self.executor.clone())
     }
 
-    /// Runs `work` and all tasks on this thread. It is on the heap, since a move of a node over the stack would touch half
-    /// a megabyte of that, which stays resident.
+    /// Runs `work` and the executor's tasks on this thread until `work` completes. `work` is boxed because moving a
+    /// node across the stack would touch half a megabyte of stack, which then stays resident.
     pub(crate) fn run(&self, mut work: Pin<Box<dyn Future<Output = ()> + '_>>) {
         seed_this_thread();
-        // `Executor::run` would pause only after 200 tasks, and until then the node would have no turn.
+        // `Executor::run` would yield only after 200 tasks, and the node would not be polled in the meantime.
         let tasks = async {
             loop {
                 self.executor.tick().await;
@@ -73,11 +78,12 @@ impl Host {
                 }
             }
         };
-        // While `async_io::block_on` runs, the reactor's thread polls: it wakes about ten times after each event.
+        // Not `async_io::block_on`: while that runs, the reactor's thread wakes about ten times after each event.
         future::block_on(in_turns([WhenWoken::new(work.as_mut()), WhenWoken::new(pin!(tasks))]));
     }
 
-    /// Lets the tasks of a node that has ended close their sockets, for a process that goes on.
+    /// Runs the remaining tasks of a stopped node for up to [`GOODBYE`], so that they close their sockets. This matters
+    /// if the process keeps running.
     pub(super) fn finish(self) {
         let finished = async {
             while !self.executor.is_empty() {
@@ -93,20 +99,21 @@ impl Host {
     }
 }
 
-/// Seeds `fastrand`, which draws the IDs that tell the starts of a node apart. By itself it takes its seed from the time since
-/// the boot, and on a board with a coarse clock two boots can agree on that.
+/// Seeds `fastrand`, which generates the IDs that distinguish the starts of a node. Its default seed comes from the time
+/// since boot, which can be equal for two boots on a device with a coarse clock.
 fn seed_this_thread() {
-    // Without random numbers the node can make no connection either, and reports that.
+    // Without a source of randomness the node cannot make connections either, and reports that error.
     if let Ok(seed) = random::bytes() {
         fastrand::seed(u64::from_ne_bytes(seed));
     }
 }
 
-/// Polls two futures until one ends. While both have work, they get equal time. On a router, one turn of the node or of a task
-/// can take a hundred times as long as the next, so turn by turn either would starve the other.
+/// Polls two futures until one completes. While both have work, they get equal time. On a router, one poll of the node or
+/// of a task can take a hundred times as long as the next, so simply alternating would let one starve the other.
 fn in_turns(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
     let mut spent = [Duration::ZERO; 2];
     future::poll_fn(move |cx| {
+        // When the previous poll ended. Reusing it saves one reading of the clock per poll.
         let mut clock = None;
         loop {
             let (own, other) = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
@@ -114,7 +121,7 @@ fn in_turns(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
                 (true, has_rival) if !has_rival || spent[0] <= spent[1] => (0, 1),
                 _ => (1, 0),
             };
-            // A side that is idle saves up no time.
+            // An idle side does not accumulate credit.
             spent[other] = spent[other].max(spent[own]);
             let began = clock.unwrap_or_else(Instant::now);
             if Pin::new(&mut sides[own]).poll(cx).is_ready() {

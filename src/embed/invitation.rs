@@ -1,12 +1,13 @@
-//! An invitation, as a value and as a line of text.
+//! [`Invitation`], the public wrapper of the internal invitation type, and its text form.
 
 use std::{fmt, str::FromStr};
 
 use super::Error;
 use crate::base::model;
 
-/// A room and the ways to it, on one line that begins with `warren:`. [`Room::invite`](crate::Room::invite) makes one, and
-/// [`Warren::join`](crate::Warren::join) takes it, or its text. The program and the web pages take the same text.
+/// The name of a room and the means to reach it, as one line of text that begins with `warren:`.
+/// [`Room::invite`](crate::Room::invite) creates an invitation, and [`Warren::join`](crate::Warren::join) accepts it or
+/// its text. The program and the web pages accept the same text.
 ///
 /// An invitation to a private room contains a secret, so send it over a channel that you trust. `Display` shows the
 /// secret, and `Debug` does not.
@@ -23,12 +24,12 @@ pub struct Invitation {
 }
 
 impl Invitation {
-    /// The name of its room.
+    /// Returns the name of the room.
     pub fn room(&self) -> &str {
         self.parts.room.as_str()
     }
 
-    /// Whether it opens a private room.
+    /// Whether the invitation is to a private room.
     pub fn is_private(&self) -> bool {
         self.parts.secret.is_some()
     }
@@ -41,7 +42,7 @@ impl Invitation {
 impl FromStr for Invitation {
     type Err = Error;
 
-    /// Also takes an invitation that a mail program has wrapped or quoted.
+    /// Parses an invitation, even if a mail program has wrapped or quoted it.
     fn from_str(text: &str) -> Result<Self, Error> {
         text.parse().map(Invitation::new).map_err(Error::invalid)
     }

@@ -1,4 +1,7 @@
-//! Puts the bytes of a large value in place of its reference.
+//! Fetches large payloads for subscriptions and for `Room::retained`.
+//!
+//! A message with more than 16 KiB of data carries only a reference to its payload. The library replaces that reference
+//! with the bytes before it returns the message.
 
 use std::fmt;
 
@@ -10,7 +13,8 @@ use crate::{
     engine::api::{Handle, limits},
 };
 
-/// The message with its whole value, or the gap that it leaves.
+/// Returns the message with its complete payload, or a gap if the payload cannot be fetched. A message without a large
+/// payload is returned unchanged.
 pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message, Gap>> {
     let model::Message { room, content, .. } = &message.inner;
     let body = content.data().and_then(|data| data.large()).map(|large| node.body(room.clone(), &large));
@@ -21,7 +25,7 @@ pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message
         while bytes.len() < body.len() {
             let part = body.read(bytes.len(), limits::PART_BYTES).await;
             bytes.extend(part.map_err(|why| Gap::of_value(&message, &why))?);
-            // The program's executor may have other tasks.
+            // Let the other tasks of the application's executor run.
             future::yield_now().await;
         }
         if let Content::Data(data) = &mut message.inner.content {
@@ -32,7 +36,7 @@ pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message
 }
 
 impl Gap {
-    /// In place of a large value that cannot be had.
+    /// Creates the gap that replaces a message whose large payload cannot be fetched.
     pub(super) fn of_value(message: &Message, why: &dyn fmt::Display) -> Self {
         let detail = Some(format!(" (under '{}': {why})", message.subject()));
         Gap { room: message.inner.room.clone(), author: Some(message.author), count: 1, detail }

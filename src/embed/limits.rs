@@ -1,13 +1,13 @@
-//! Limits of a node that runs inside another program.
+//! Limits that the library shares with `warren pub`.
 
 use std::time::Duration;
 
 use crate::engine::tunnels::limits::TUNNEL_OPEN;
 
-/// How long `warren pub` waits until another member is in the room.
+/// How long `warren pub`, and by default a [`Room`](crate::Room), waits for another member before sending fails.
 pub const PUBLISH_WAIT: Duration = Duration::from_secs(30);
 
-/// How often it tries again meanwhile.
+/// Minimum pause between attempts to send during [`PUBLISH_WAIT`].
 pub const PUBLISH_RETRY: Duration = Duration::from_millis(100);
 
 /// Bytes of stack for the thread of a node: as many as a main thread has, since debug builds need them.

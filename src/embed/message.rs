@@ -1,4 +1,4 @@
-//! A message of a room.
+//! [`Message`], the public view of a chat or data message that a subscription returns.
 
 use std::{
     fmt,
@@ -17,68 +17,70 @@ pub struct Message {
 }
 
 impl Message {
-    /// The peer that has signed it.
+    /// Returns the peer that signed the message.
     pub fn author(&self) -> PeerId {
         self.author
     }
 
-    /// The name that its author has given itself. Anybody can use any name.
+    /// Returns the nickname that the author has chosen. Anybody can use any nickname.
     pub fn nick(&self) -> &str {
         self.inner.nick.as_ref().map_or("", Nick::as_str)
     }
 
-    /// The name of its room.
+    /// Returns the name of the room.
     pub fn room(&self) -> &str {
         self.inner.room.as_str()
     }
 
-    /// The subject of data. That of chat is empty.
+    /// Returns the subject of a data message, or an empty string for chat.
     pub fn subject(&self) -> &str {
         self.inner.content.data().map_or("", |data| data.subject.as_str())
     }
 
-    /// The data, or the text of chat.
+    /// Returns the bytes of a data message, or the text of a chat message.
     pub fn payload(&self) -> &[u8] {
         self.inner.content.data().map_or(self.inner.content.text().0.as_bytes(), |data| &data.bytes)
     }
 
-    /// The payload as text, with `�` for bytes that are not UTF-8. It may contain control characters, so escape it
-    /// before you show it at a terminal.
+    /// Returns the payload as text, with `�` for bytes that are not UTF-8. It may contain control characters, so escape
+    /// it before you show it at a terminal.
     pub fn text(&self) -> std::borrow::Cow<'_, str> {
         String::from_utf8_lossy(self.payload())
     }
 
-    /// Whether members keep it as the last value of its subject.
+    /// Whether members retain the message as the latest one of its subject.
     pub fn is_retained(&self) -> bool {
         self.inner.content.data().is_some_and(|data| data.is_retained)
     }
 
-    /// Whether it is chat that describes what its author does, as after `/me`.
+    /// Whether this is a chat message that describes what its author does, as after `/me`.
     pub fn is_action(&self) -> bool {
         matches!(self.inner.content, Content::Action(_))
     }
 
-    /// When it was sent, by its author's clock.
+    /// Returns when the message was sent, by its author's clock.
     pub fn time(&self) -> SystemTime {
         time(self.inner.time_ms)
     }
 
-    /// The name of the leaf that has published it, if its author is a hub. See [`Room::invite_leaves`](crate::Room::invite_leaves).
+    /// Returns the name of the leaf that published the message, if its author is a hub. A leaf is a device that takes part
+    /// in a room only through one member, its hub. See [`Room::invite_leaves`](crate::Room::invite_leaves).
     pub fn device(&self) -> Option<&str> {
         self.inner.device()
     }
 
-    /// When it was first published. That is before [`time`](Self::time) if it has waited between a leaf and its hub.
+    /// Returns when the message was first published. That is before [`time`](Self::time) if the message was queued
+    /// between a leaf and its hub.
     pub fn taken(&self) -> SystemTime {
         time(self.inner.taken_ms.as_ref().and_then(|all| all.first().copied()).unwrap_or(self.inner.time_ms))
     }
 
-    /// A hash that is the same at all members.
+    /// Returns a hash that identifies the message, and is the same at all members.
     pub fn id(&self) -> [u8; 32] {
         self.inner.id
     }
 
-    /// `None`: it is unsigned, which only a node with `--plain` accepts.
+    /// Returns `None` for an unsigned message, which only a node with `--plain` accepts.
     pub(super) fn new(inner: model::Message) -> Option<Self> {
         Some(Message { author: inner.author?, inner })
     }
@@ -95,7 +97,7 @@ impl fmt::Debug for Message {
     }
 }
 
-/// A time of an envelope, which has 48 bits and so cannot overflow.
+/// Converts a message's time in milliseconds since 1970. It has 48 bits on the wire, so the addition cannot overflow.
 pub(super) fn time(ms: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(ms)
 }

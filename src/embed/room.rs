@@ -1,4 +1,8 @@
-//! The handle of a room.
+//! [`Room`], the handle through which an application publishes, subscribes and invites, and the methods of [`Warren`]
+//! that join or create a room.
+//!
+//! The methods send commands to the node through a [`RoomClient`]. If the node refuses a message because no member is
+//! reachable, this module retries it.
 
 use std::{
     fmt,
@@ -43,24 +47,26 @@ pub struct Room {
     client: RoomClient,
     is_private: bool,
     pub(super) is_new: bool,
+    /// How long sending waits for another member.
     patience: Duration,
     mode: SendMode,
-    /// Messages that this handle and its clones have sent since the last flush.
+    /// Number of messages that this handle and its clones have sent since the last flush.
     unconfirmed: Arc<AtomicU32>,
 }
 
 impl Room {
-    /// Its name at this node.
+    /// Returns the name that the room has at this node.
     pub fn name(&self) -> &str {
         self.client.room.as_str()
     }
 
-    /// Whether it is encrypted, and only for invited peers.
+    /// Whether the room is encrypted, and open only to invited peers.
     pub fn is_private(&self) -> bool {
         self.is_private
     }
 
-    /// Whether [`Warren::create_private`] has made the room for this handle. If not, it may have members already.
+    /// Whether the call to [`Warren::create_private`] that returned this handle created the room. If not, the room may
+    /// already have members.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
@@ -73,8 +79,8 @@ impl Room {
     }
 
     /// Sets whether this handle sends without waiting for another member. The node then keeps each message in its
-    /// [history](crate::Builder::history), from which members fetch it when they come. Only with a
-    /// [directory](crate::Builder::history_dir) does that outlast the node. With a history of 0 bytes, sending fails as
+    /// [history](crate::Builder::history), from which members fetch it when they come online. The messages survive a
+    /// restart only with a [directory](crate::Builder::history_dir). With a history of 0 bytes, sending fails with
     /// [`Unsupported`](crate::ErrorKind::Unsupported).
     #[must_use]
     pub fn with_queue(mut self, is_on: bool) -> Self {
@@ -84,12 +90,13 @@ impl Room {
 
     /// Sends data to all members.
     ///
-    /// A subject has levels with a slash between them, as `cellar/temp`: up to 256 bytes without `+` and `#`. The payload
-    /// may have 16 MiB, or half of the [history's](crate::Builder::history) bytes if that is less. Members fetch one of more
-    /// than 16 KiB after this call, so [`flush`](Self::flush) before the node ends. Those that run warren 0.2 do not get it.
+    /// A subject consists of levels separated by slashes, such as `cellar/temp`: up to 256 bytes without `+` and `#`. The
+    /// payload may have 16 MiB, or half of the [history's](crate::Builder::history) bytes if that is less. Members fetch a
+    /// payload of more than 16 KiB after this call, so [`flush`](Self::flush) before the node stops. Members that run
+    /// warren 0.2 do not receive such a payload.
     ///
-    /// It returns when the message is on its way. Until then it waits for a first member, and for slow ones, so a loop
-    /// cannot flood the room. If you drop the future, the message may or may not be sent.
+    /// The call returns when the message is on its way. Until then it waits for a first member, and for slow members, so
+    /// a loop cannot flood the room. If you drop the future, the message may or may not be sent.
     ///
     /// # Errors
     /// [`NoMembers`](crate::ErrorKind::NoMembers) if no other member is reached [in time](Self::with_patience),
@@ -100,8 +107,8 @@ impl Room {
         self.send(data(subject.as_ref(), payload.into(), false)?).await
     }
 
-    /// Sends many payloads under one subject, in their order. They share signatures, so this is many times as fast as a loop
-    /// around [`publish`](Self::publish), which waits for each. Calls that run at the same time share them, too.
+    /// Sends many payloads under one subject, in order. They share signatures, so this is many times as fast as a loop
+    /// around [`publish`](Self::publish), which waits for each payload. Concurrent calls share signatures, too.
     ///
     /// # Errors
     /// Those of [`publish`](Self::publish). The payloads before the one that fails are sent, and no later one. Only
@@ -118,15 +125,17 @@ impl Room {
         .await
     }
 
-    /// The same for chat, which shares signatures in the rooms of [`batch_texts`](crate::Builder::batch_texts).
+    /// Sends many chat messages in order, like [`publish_all`](Self::publish_all). They share signatures in the rooms
+    /// given to [`batch_texts`](crate::Builder::batch_texts).
     pub async fn say_all(&self, texts: impl IntoIterator<Item = impl Into<String>>) -> Result<()> {
         self.send_all(texts.into_iter().map(|text| Content::Text(text.into()))).await
     }
 
-    /// The same as [`publish`](Self::publish), but members keep the value as the last one of its subject, for
-    /// [`Start::Retained`]. An empty payload deletes it.
+    /// Sends data like [`publish`](Self::publish), and has members retain it as the latest message of its subject, for
+    /// [`Start::Retained`]. An empty payload deletes the retained message.
     ///
-    /// It does not wait for a member of a room that is open, since this node hands the value to those that come later.
+    /// Once the room is open, this does not wait for a member, since this node passes the message on to members that
+    /// come later.
     pub async fn publish_retained(
         &self,
         subject: impl AsRef<str>,
@@ -140,47 +149,48 @@ impl Room {
         self.send(Content::Text(text.into())).await
     }
 
-    /// Waits until the connections to all neighbours have taken what this handle and its clones have sent. It knows
-    /// nothing of members that are offline, or that are reached only through others.
+    /// Waits until the connections to all neighbours have accepted what this handle and its clones have sent. This says
+    /// nothing about members that are offline, or that are reached only through other members.
     ///
     /// # Errors
     /// [`Undelivered`](crate::ErrorKind::Undelivered) if a neighbour was too slow, and has not caught up in 20 seconds.
     pub async fn flush(&self) -> Result<()> {
         let lines = self.unconfirmed.load(Relaxed);
         self.ask(Command::Confirm { room: Some(self.id()), lines }).await?;
-        // Another flush may have counted the same ones.
+        // The subtraction saturates, because a concurrent flush may have confirmed the same messages.
         let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |now| Some(now.saturating_sub(lines)));
         Ok(())
     }
 
-    /// Receives the data that is published from now on under the subjects of a pattern.
+    /// Subscribes to the data that is published from now on under the subjects that match a pattern.
     ///
     /// As in MQTT, `+` matches one level and `#` at the end matches all others: `+/temp`, `cellar/#`, `#`.
     pub async fn subscribe(&self, pattern: impl AsRef<str>) -> Result<Subscription> {
         self.subscribe_from(pattern, Start::Now).await
     }
 
-    /// The same as [`subscribe`](Self::subscribe), beginning with retained values or with earlier messages.
+    /// Subscribes like [`subscribe`](Self::subscribe), but can begin with retained or earlier messages.
     pub async fn subscribe_from(&self, pattern: impl AsRef<str>, start: Start) -> Result<Subscription> {
         let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
         Subscription::new(self.node.clone(), self.id(), Some(pattern), start).await
     }
 
-    /// Receives what is said from now on.
+    /// Subscribes to the chat messages that are sent from now on.
     pub async fn chat(&self) -> Result<Subscription> {
         self.chat_from(Start::Now).await
     }
 
-    /// The same as [`chat`](Self::chat), beginning with earlier messages.
+    /// Subscribes like [`chat`](Self::chat), but can begin with earlier messages.
     pub async fn chat_from(&self, start: Start) -> Result<Subscription> {
         Subscription::new(self.node.clone(), self.id(), None, start).await
     }
 
-    /// The retained values under the subjects of a pattern that this node has now. Just after joining it has none yet;
-    /// [`Start::Retained`] also delivers those that it fetches later.
+    /// Returns the retained messages that this node currently has for the subjects that match a pattern. Just after
+    /// joining it has none yet; [`Start::Retained`] also delivers those that the node fetches later.
     ///
     /// # Errors
-    /// [`Gap`](crate::ErrorKind::Gap) if a value of more than 16 KiB cannot be had. [`Start::Retained`] goes on after one.
+    /// [`Gap`](crate::ErrorKind::Gap) if a payload of more than 16 KiB cannot be fetched. A subscription with
+    /// [`Start::Retained`] continues after such a gap.
     pub async fn retained(&self, pattern: impl AsRef<str>) -> Result<Vec<Message>> {
         let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
         let wanted = Earlier::Last(pattern);
@@ -193,7 +203,8 @@ impl Room {
         Ok(messages)
     }
 
-    /// The other members that are online, as far as this node knows. A private room also has a [`roster`](Self::roster).
+    /// Returns the other members that are online, as far as this node knows. A private room also has a
+    /// [`roster`](Self::roster).
     pub async fn members(&self) -> Result<Vec<Peer>> {
         let rooms = self.node.new_client().rooms().await?;
         let room = rooms.into_iter().find(|info| info.room == self.client.room);
@@ -201,9 +212,9 @@ impl Room {
         Ok(members.into_iter().map(|(id, nick)| Peer::new(id, nick)).collect())
     }
 
-    /// Makes an invitation, which has the addresses at which this node can be dialled now.
+    /// Creates an invitation, which contains the addresses at which this node can currently be dialled.
     ///
-    /// To a private room only an owner can invite. Any number of peers can use that invitation for 7 days, and each of
+    /// Only an owner can invite to a private room. Any number of peers can use that invitation for 7 days, and each of
     /// them has to meet an owner once in that time to stay a member.
     ///
     /// # Errors
@@ -223,13 +234,13 @@ impl Room {
         self.invitation(Some(Role::Keeper), None).await
     }
 
-    /// As an owner, ends all open invitations to a private room. Members stay.
+    /// As an owner, revokes all open invitations to a private room. Existing members stay.
     pub async fn revoke_invitations(&self) -> Result<()> {
         self.ask(Command::Revoke { room: Some(self.id()), keepers: false }).await
     }
 
     /// As an owner, removes a member of a private room. The room gets a new key, and the invitation that the member used
-    /// ends. The removal of an owner fails if members are known to run warren 0.2 or 0.3: see
+    /// is revoked. The removal of an owner fails if members are known to run warren 0.2 or 0.3: see
     /// [`remove_named`](Self::remove_named).
     pub async fn remove(&self, member: PeerId) -> Result<()> {
         self.ask(Command::Remove { room: Some(self.id()), peer: PeerName::Id(member), is_forced: false })
@@ -262,18 +273,19 @@ impl Room {
         self.client.room.clone()
     }
 
-    /// The handle of the client that this room and its clones are.
+    /// Returns the client handle that this `Room` shares with its clones.
     pub(super) fn handle(&self) -> &Handle {
         self.client.handle()
     }
 
-    /// Gives a command of which only the success matters.
+    /// Sends a command, and discards the answer unless it is an error.
     pub(super) async fn ask(&self, command: Command) -> Result<()> {
         self.client.ask(command).await?;
         Ok(())
     }
 
-    /// The node may have left this room, and joined a public one of the same name since, or the other way round.
+    /// Fails unless the node is still in this room. The name is not enough to tell: the node may have left a private
+    /// room and joined a public one of the same name, or the other way round.
     fn check_joined(&self) -> Result<()> {
         match self.node.handle().room(Some(&self.client.room)) {
             Some((_, is_private)) if is_private == self.is_private => Ok(()),
@@ -281,9 +293,10 @@ impl Room {
         }
     }
 
+    /// Sends messages in order, and batches the small ones.
     async fn send_all(&self, all: impl Iterator<Item = Content>) -> Result<()> {
         let mut all = all.peekable();
-        // The first one waits for a member, and may be large.
+        // The first message of each round is sent alone, because it has to wait for a member and may be large.
         while let Some(first) = all.next() {
             self.send(first).await?;
             let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
@@ -297,6 +310,7 @@ impl Room {
             {
                 return Err((*refusal).into());
             }
+            // Send what the node did not accept one by one, which waits for a member again.
             for line in lines.into_iter().skip(count) {
                 self.send(line).await?;
             }
@@ -304,16 +318,18 @@ impl Room {
         Ok(())
     }
 
-    /// The mode for a message that has waited so long. The node must not hold the message beyond this handle's patience.
+    /// Returns the send mode for a message that has already waited for `waited`. The node must not hold the message
+    /// beyond this handle's patience.
     fn mode_after(&self, waited: Duration) -> SendMode {
         SendMode { is_impatient: self.patience.saturating_sub(waited) < PUBLISH_PATIENCE, ..self.mode }
     }
 
     fn count(&self, sent: u32) {
-        // It cannot fail.
+        // The update cannot fail, since the closure always returns `Some`.
         let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
     }
 
+    /// Sends one message. While no member is reachable, retries until this handle's patience has run out.
     async fn send(&self, content: Content) -> Result<()> {
         let began = Instant::now();
         loop {
@@ -323,7 +339,7 @@ impl Room {
             match self.client.ask(self.mode_after(began.elapsed()).apply(command)).await {
                 Ok(_) => break,
                 Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
-                    // Each try of a large value keeps the node busy.
+                    // Each attempt with a large payload keeps the node busy, so the pause grows with its duration.
                     let pause = limits::PUBLISH_RETRY + 2 * tried.elapsed();
                     Delay::new(pause.min(self.patience.saturating_sub(began.elapsed()))).await;
                 }
@@ -362,10 +378,10 @@ impl Warren {
     ///
     /// A name has 1 to 64 bytes and no white space. **It leads to a public room, which anybody can read**, unless this
     /// node has the key of a private room of that name: because it has joined that by an invitation or created it, now or
-    /// earlier with the same [state directory](crate::Builder::state_dir). [`Room::is_private`] tells which it is. Check that
-    /// after an invitation, too: one that is cut off behind the room's name is that of a public room.
+    /// earlier with the same [state directory](crate::Builder::state_dir). [`Room::is_private`] reports which it is. Check
+    /// that after an invitation, too: an invitation that is truncated after the room's name leads to a public room.
     ///
-    /// Only members know that an invitation was revoked, so you learn it later, from [`Room::publish`].
+    /// Only members know that an invitation was revoked, so you learn of that later, from [`Room::publish`].
     ///
     /// # Errors
     /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired invitation,
@@ -384,7 +400,7 @@ impl Warren {
     /// Creates an encrypted room of which this node is the owner. Others need an [invitation](Room::invite) to join it.
     ///
     /// If the node has a private room of this name already, it joins that one. So a program with a
-    /// [state directory](crate::Builder::state_dir) can call this at each start. [`Room::is_new`] tells which it was.
+    /// [state directory](crate::Builder::state_dir) can call this at each start. [`Room::is_new`] reports which happened.
     ///
     /// # Errors
     /// [`InUse`](crate::ErrorKind::InUse) if the node is in a public room of this name,

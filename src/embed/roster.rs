@@ -1,4 +1,6 @@
-//! Who may read a private room, and the names that owners give.
+//! The roster of a private room, which lists its devices and open invitations.
+//!
+//! This module also has the methods of [`Room`] with which owners invite, name and remove devices by name.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +18,7 @@ use crate::{
     },
 };
 
-/// Who may read a private room, as far as this node knows, from [`Room::roster`].
+/// The list of who may read a private room, as far as this node knows, from [`Room::roster`].
 #[derive(Clone, Debug)]
 pub struct Roster {
     devices: Vec<Device>,
@@ -33,20 +35,20 @@ pub struct Device(roster::Device);
 #[derive(Clone, Debug)]
 pub struct OpenInvitation(roster::OpenInvitation);
 
-/// What a node may do in a private room.
+/// The role of a node in a private room, which determines its permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Role {
-    /// It reads and writes.
+    /// Reads and writes messages.
     Member,
-    /// It also invites, names and removes others.
+    /// Reads and writes messages, and also invites, names and removes other nodes.
     Owner,
-    /// It stores the history, and cannot read it.
+    /// Stores the history, but cannot read it.
     Keeper,
 }
 
 impl Room {
-    /// All devices of a private room, also those that are offline, and its open invitations.
+    /// Returns all devices of a private room, including those that are offline, and its open invitations.
     ///
     /// # Errors
     /// [`Invalid`](crate::ErrorKind::Invalid) for a public room, and [`NoMembers`](crate::ErrorKind::NoMembers) until a
@@ -59,8 +61,8 @@ impl Room {
         Ok(Roster { devices, removed, invitations, has_recovery_code: roster.has_recovery_code })
     }
 
-    /// Invites to a private room under a name. An invitation for a person, as `ada`, admits any number of devices, and
-    /// names each after its nickname. One for a device, as `ada/phone`, is for one use.
+    /// Creates an invitation to a private room under a name. An invitation for a person, such as `ada`, admits any number
+    /// of devices, and names each after its nickname. An invitation for a device, such as `ada/phone`, can be used once.
     ///
     /// # Errors
     /// Those of [`invite`](Self::invite), and [`Invalid`](crate::ErrorKind::Invalid) for a name with a space, `@` or `:`.
@@ -79,18 +81,18 @@ impl Room {
         self.ask_roster(RosterCommand::Rename(PeerName::Id(member), name)).await.map(drop)
     }
 
-    /// As an owner, removes a device by its name or peer ID, or all devices of a person but this node.
+    /// As an owner, removes a device by its name or peer ID, or all devices of a person except this node.
     ///
-    /// Members that run warren 0.2 or 0.3 cannot follow the removal of an owner, and stay in a room with it. If this node
-    /// knows of any, the call fails and names them, unless it `is_forced`.
+    /// Members that run warren 0.2 or 0.3 cannot process the removal of an owner, and stay in a room with that owner. If
+    /// this node knows of such members, the call fails and names them, unless `is_forced` is set.
     pub async fn remove_named(&self, name: impl AsRef<str>, is_forced: bool) -> Result<()> {
         let peer = name.as_ref().parse().map_err(Error::invalid)?;
         self.ask(Command::Remove { room: Some(self.id()), peer, is_forced }).await
     }
 
-    /// As an owner, makes the code with which `warren recover` regains the room. Whoever has it can read the room and
-    /// take it over. **No node stores it, and a second call fails.** So it is returned even if the state directory cannot be
-    /// written.
+    /// As an owner, creates the code with which `warren recover` regains the room. Whoever has the code can read the room
+    /// and take it over. **No node stores the code, and a second call fails.** It is therefore returned even if the state
+    /// directory cannot be written.
     pub async fn make_recovery_code(&self) -> Result<String> {
         match self.ask_roster(RosterCommand::MakeCode).await?.change {
             RosterChange::Code { code, .. } => Ok(code.to_string()),
@@ -98,10 +100,11 @@ impl Room {
         }
     }
 
-    /// An invitation that makes its holders leaves of this node, which needs a [`history_dir`](crate::Builder::history_dir).
+    /// Creates an invitation that makes its holders leaves of this node: devices that take part in the room only through
+    /// this node, their hub. This node needs a [`history_dir`](crate::Builder::history_dir).
     ///
-    /// A leaf gives the invitation to [`Warren::join`](crate::Warren::join). It publishes below its nickname, and gets only the
-    /// subjects below `all` and `to/NICKNAME`. It is no member, so the [`roster`](Self::roster) does not list it.
+    /// A leaf passes the invitation to [`Warren::join`](crate::Warren::join). It publishes under its nickname, and receives
+    /// only the subjects under `all` and `to/NICKNAME`. It is not a member, so the [`roster`](Self::roster) does not list it.
     ///
     /// # Errors
     /// The room is public, this node has no history on disk, or `group` or `valid_for` is out of range.
@@ -121,17 +124,17 @@ impl Room {
 }
 
 impl Roster {
-    /// The members, this node among them, and the keepers that it has met. A person's devices follow each other.
+    /// Returns the members, including this node, and the keepers that it has met. A person's devices are adjacent.
     pub fn devices(&self) -> &[Device] {
         &self.devices
     }
 
-    /// The devices that owners have removed.
+    /// Returns the devices that owners have removed.
     pub fn removed(&self) -> &[Device] {
         &self.removed
     }
 
-    /// The open invitations. Their holders can read without being listed.
+    /// Returns the open invitations. Their holders can read the room without being listed.
     pub fn invitations(&self) -> &[OpenInvitation] {
         &self.invitations
     }
@@ -143,54 +146,54 @@ impl Roster {
 }
 
 impl Device {
-    /// Its identity.
+    /// Returns the device's identity.
     pub fn id(&self) -> PeerId {
         self.0.peer
     }
 
-    /// The name that an owner gave it, as `ada/phone`.
+    /// Returns the name that an owner gave the device, such as `ada/phone`.
     pub fn name(&self) -> Option<&str> {
         self.0.name.as_ref().map(|name| name.whole().as_str())
     }
 
-    /// The person of that name, as `ada`.
+    /// Returns the part of the [`name`](Self::name) that names the person, such as `ada`.
     pub fn person(&self) -> Option<&str> {
         self.0.name.as_ref().map(|name| name.person().as_str())
     }
 
-    /// What it called itself when this node last heard it. That proves nothing.
+    /// Returns the nickname that the device used when this node last heard from it. Anybody can use any nickname.
     pub fn nick(&self) -> Option<&str> {
         self.0.nick.as_ref().map(Nick::as_str)
     }
 
-    /// What it may do.
+    /// Returns the device's role.
     pub fn role(&self) -> Role {
         role(self.0.role)
     }
 
-    /// Whether it is in the room now.
+    /// Whether the device is currently in the room.
     pub fn is_online(&self) -> bool {
         self.0.is_online
     }
 
-    /// When this node last heard it.
+    /// Returns when this node last heard from the device.
     pub fn last_seen(&self) -> Option<SystemTime> {
         self.0.last_seen.map(time)
     }
 }
 
 impl OpenInvitation {
-    /// The person or the device that it is for.
+    /// Returns the name of the person or device that the invitation is for.
     pub fn name(&self) -> Option<&str> {
         self.0.name.as_ref().map(|name| name.whole().as_str())
     }
 
-    /// What it makes of its holder.
+    /// Returns the role that the invitation grants.
     pub fn role(&self) -> Role {
         role(self.0.role)
     }
 
-    /// When it ends. That of a keeper lasts until it is revoked.
+    /// Returns when the invitation expires. A keeper's invitation lasts until it is revoked.
     pub fn expires(&self) -> Option<SystemTime> {
         self.0.expires.map(time)
     }

@@ -1,4 +1,8 @@
-//! Streams to a peer: channels of a tunnel, whose local ends are pairs of Unix sockets.
+//! Byte streams to a peer: [`Stream`], [`Listener`] and [`Allow`].
+//!
+//! The engine carries each stream as a channel of a tunnel, which is a session with one peer that survives
+//! reconnections. Locally a stream is a pair of Unix sockets: the application has one end, and the engine the other. The
+//! engine's word for an incoming stream is "call".
 
 use std::{
     fmt, io,
@@ -28,11 +32,11 @@ use crate::{
 
 /// A reliable byte stream with one peer, from [`Warren::connect`] or [`Listener::accept`]. It is encrypted from end to end.
 ///
-/// It outlasts connections: when one breaks, or a better one is found, the stream goes on over the next without losing a
-/// byte. It fails if there is no connection for 5 minutes, if either node ends, or if the caller loses its right. A read
-/// then returns an error, so the end of the data always means that the peer has finished.
+/// A stream outlives connections: when one breaks, or a better one is found, the stream continues over the next without
+/// losing a byte. It fails if there is no connection for 5 minutes, if either node stops, or if the caller loses its
+/// permission. A read then returns an error, so the end of the data always means that the peer has finished.
 ///
-/// [`finish`](Self::finish) ends one direction, and dropping the stream ends both. What was written is still delivered
+/// [`finish`](Self::finish) closes one direction, and dropping the stream closes both. What was written is still delivered
 /// while the node runs. Before a [shutdown](Warren::shutdown), wait for the peer's answer.
 ///
 /// It implements [`AsyncRead`] and [`AsyncWrite`] of `futures`, also through `&Stream`, so that one task can read while
@@ -43,11 +47,12 @@ pub struct Stream {
     _node: Warren,
     peer: PeerId,
     socket: Async<UnixStream>,
+    /// Set by the engine if the channel fails.
     failure: Arc<Failure>,
 }
 
-/// A service that peers can open streams to, from [`Warren::listen`]. Dropping it ends the service, but not the streams that
-/// it has accepted.
+/// A service that peers can open streams to, from [`Warren::listen`]. Dropping the listener stops the service, but does
+/// not close the streams that it has accepted.
 #[must_use = "dropping a listener ends the service"]
 pub struct Listener {
     node: Warren,
@@ -71,7 +76,7 @@ pub struct Allow(Vec<Grantee>);
 #[derive(Debug)]
 struct Backlog {
     calls: Sender<(Call, Arc<Failure>)>,
-    /// One for each channel, which lives as long as that does.
+    /// One entry for each channel. An entry can be upgraded for as long as its channel exists.
     channels: Mutex<Vec<Weak<Failure>>>,
 }
 
@@ -90,6 +95,7 @@ impl Warren {
             return Err(Refusal::Itself(peer).into());
         }
         let began = Instant::now();
+        // A denial is retried briefly. While no owner has listed this node yet, the deadline keeps moving.
         let mut give_up = began + limits::STREAM_REFUSED;
         loop {
             let was_newcomer = self.new_client().is_newcomer().await?;
@@ -129,6 +135,7 @@ impl Warren {
         }
     }
 
+    /// Makes one attempt to open a stream.
     async fn open(&self, peer: PeerId, service: &Service) -> Result<Stream> {
         let (ours, theirs) = UnixStream::pair()?;
         let stream = Stream::new(self.clone(), peer, ours, Arc::default())?;
@@ -139,7 +146,7 @@ impl Warren {
             (Ok(()), _) => return Ok(stream),
             (Err(Refusal::Ended), _) => return Err(Refusal::Ended.into()),
             (_, Some(reason)) => explain(reason),
-            // This node has refused it.
+            // Without a reason from the channel, the local node has refused to open the stream.
             (_, None) => explain(Reason::Busy),
         };
         Err(Error::new(kind, format!("cannot open '{service}' at {peer}: {why}")))
@@ -147,23 +154,23 @@ impl Warren {
 }
 
 impl Listener {
-    /// Waits for the next stream. Up to 128 wait to be accepted, and further callers are refused.
+    /// Waits for the next stream. Up to 128 streams wait to be accepted, and further callers are refused.
     ///
     /// Dropping the future loses nothing, so you can use it in a `select!`.
     ///
     /// # Errors
-    /// [`Stopped`](ErrorKind::Stopped) when the node has ended.
+    /// [`Stopped`](ErrorKind::Stopped) once the node has stopped.
     pub async fn accept(&self) -> Result<Stream> {
         let (Call { peer, socket, .. }, failure) = self.calls.recv().await.map_err(|_| Refusal::Ended)?;
         Ok(Stream::new(self.node.clone(), peer, OwnedFd::from(socket).into(), failure)?)
     }
 }
 
-/// Its queue is never pinned.
+// The receiver is never pinned, so the listener may move.
 impl Unpin for Listener {}
 
 impl Drop for Listener {
-    /// The queue outlives this, and would keep the callers in it waiting.
+    /// Closes and drains the queue, which outlives the listener and would keep the queued callers waiting.
     fn drop(&mut self) {
         self.calls.close();
         while self.calls.try_recv().is_ok() {}
@@ -177,6 +184,7 @@ impl fmt::Debug for Listener {
 }
 
 impl Backlog {
+    /// Locks the list of channels, and removes the entries of closed ones.
     fn channels(&self) -> MutexGuard<'_, Vec<Weak<Failure>>> {
         let mut channels = self.channels.lock();
         channels.retain(|channel| channel.strong_count() > 0);
@@ -202,7 +210,7 @@ impl Calls for Backlog {
 }
 
 impl Allow {
-    /// Also allows another peer, or the members of another room.
+    /// Adds another peer, or the members of another room, to the allowed peers.
     #[must_use]
     pub fn and(mut self, other: impl Into<Allow>) -> Self {
         self.0.extend(other.into().0);
@@ -229,17 +237,17 @@ impl FromIterator<PeerId> for Allow {
 }
 
 impl Stream {
-    /// The peer at the other end. The connection has proven its identity.
+    /// Returns the peer at the other end. The connection has authenticated its identity.
     pub fn peer(&self) -> PeerId {
         self.peer
     }
 
-    /// Reads some bytes, and returns their number. It is 0 when the peer has finished.
+    /// Reads some bytes, and returns their number, which is 0 once the peer has finished.
     pub async fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         AsyncReadExt::read(self, buffer).await
     }
 
-    /// Fills the buffer.
+    /// Reads exactly enough bytes to fill the buffer.
     pub async fn read_exact(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         AsyncReadExt::read_exact(self, buffer).await
     }
@@ -249,7 +257,7 @@ impl Stream {
         AsyncReadExt::read_to_end(self, buffer).await
     }
 
-    /// The same for text.
+    /// Reads like [`read_to_end`](Self::read_to_end), but appends to a string.
     pub async fn read_to_string(&mut self, text: &mut String) -> io::Result<usize> {
         AsyncReadExt::read_to_string(self, text).await
     }
@@ -259,8 +267,8 @@ impl Stream {
         AsyncWriteExt::write_all(self, bytes).await
     }
 
-    /// Tells the peer that no more bytes follow, as [`AsyncWrite::poll_close`] does. You can still read its answer, unless
-    /// it stays silent for 5 minutes.
+    /// Signals to the peer that no more bytes follow, as [`AsyncWrite::poll_close`] does. You can still read the peer's
+    /// answer, unless it stays silent for 5 minutes.
     pub fn finish(&self) -> io::Result<()> {
         self.socket.get_ref().shutdown(Shutdown::Write)
     }
@@ -269,7 +277,8 @@ impl Stream {
         Ok(Stream { _node: node, peer, socket: Async::new(socket)?, failure })
     }
 
-    /// A Unix socket cannot tell why it was closed, so the tunnel leaves the reason beside it.
+    /// Returns the error with which the stream has failed, if any. A Unix socket cannot convey why it was closed, so the
+    /// tunnel stores the reason in `failure`.
     fn broken(&self) -> Option<io::Error> {
         let (kind, why) = match self.failure.get()? {
             Reason::Denied => (io::ErrorKind::PermissionDenied, "the right to use it has ended"),
@@ -329,7 +338,7 @@ impl fmt::Debug for Stream {
     }
 }
 
-/// Why a stream was not opened.
+/// Returns the error kind and the text for a stream that could not be opened.
 fn explain(reason: Reason) -> (ErrorKind, &'static str) {
     match reason {
         Reason::Denied | Reason::Refused => {

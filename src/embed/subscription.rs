@@ -1,4 +1,7 @@
-//! The messages of a room, in order, with the gaps between them.
+//! [`Subscription`], which yields the messages of a room in order and reports gaps, with [`Start`] and [`Cursor`].
+//!
+//! A subscription is a follower of the room: the engine sends it every message together with its position. This module
+//! filters the messages by subject, fetches large payloads, and advances the cursor.
 
 use std::{
     fmt,
@@ -23,10 +26,10 @@ use crate::{
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
 /// also a [`futures::Stream`].
 ///
-/// You get each author's messages once and in order, including those of this node. The node fetches from other members
-/// what the network has lost, and what was published while it was cut off. A reader that is slow reads on in the
-/// [history](crate::Builder::history), and never slows the room. Only what no history has any more is lost, and then you
-/// get a [`Gap`] in its place. The subscription goes on after a gap:
+/// You receive each author's messages once and in order, including those of this node. The node fetches from other
+/// members what the network has lost, and what was published while it was disconnected. A slow reader continues from the
+/// [history](crate::Builder::history), and never slows the room. A message is lost only if no history has it any more,
+/// and then you receive a [`Gap`] in its place. The subscription continues after a gap:
 ///
 /// ```no_run
 /// # async fn example(room: warren::Room) -> warren::Result<()> {
@@ -40,8 +43,8 @@ use crate::{
 /// # Ok(()) }
 /// ```
 ///
-/// A value of more than 16 KiB comes whole and in its turn, so the later messages of this subscription wait while the node
-/// fetches it. Give what is urgent a subscription of its own. A value that cannot be had is a [`Gap`], too.
+/// A payload of more than 16 KiB is delivered complete and in order, so the later messages of this subscription wait while
+/// the node fetches it. Use a separate subscription for urgent subjects. A payload that cannot be fetched is a [`Gap`], too.
 ///
 /// After a node has crashed without a [`history_dir`](crate::Builder::history_dir), it does not know how many messages it
 /// had published. Then you get a gap of [unknown size](Gap::is_unknown).
@@ -51,17 +54,17 @@ use crate::{
 pub struct Subscription {
     node: Warren,
     events: EventReader,
-    /// `None`: chat.
+    /// The subjects to deliver, or `None` for a subscription to chat.
     pattern: Option<Pattern>,
     cursor: cursor::Cursor,
     fetch: Option<Fetch>,
 }
 
-/// A large value whose turn it is.
+/// The fetch of a large payload, whose message is the next to be returned.
 struct Fetch {
     /// The lock only keeps the subscription `Sync`.
     whole: Mutex<Boxed<Result<Message, Gap>>>,
-    /// The cursor moves there when the value is returned.
+    /// The position to which the cursor advances when the message is returned.
     position: Option<cursor::Step>,
 }
 
@@ -69,28 +72,29 @@ struct Fetch {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Start {
-    /// With the next message.
+    /// Begins with the next message.
     Now,
-    /// With the [retained](crate::Room::publish_retained) value of each subject, however old, and then the next message.
+    /// Begins with the [retained](crate::Room::publish_retained) message of each subject, however old, and continues with
+    /// the next message.
     Retained,
-    /// With what was sent since this time, as far as the members' histories reach.
+    /// Begins with the messages sent since this time, as far back as the members' histories reach.
     Since(SystemTime),
-    /// Where an earlier subscription to the same room ended.
+    /// Resumes where an earlier subscription to the same room ended.
     Cursor(Cursor),
     /// See [`Start::with_late`].
     WithLate(Box<Start>),
 }
 
 impl Start {
-    /// The same start for a subscription that also gets the messages of a [`Gap`] if they arrive later. Each comes once, but
-    /// after later messages of its author. The subscription's [`Cursor`] lists what is still missing, so resume it with
+    /// Makes the subscription also receive the messages of a [`Gap`] if they arrive later. Each comes once, but after
+    /// later messages of its author. The subscription's [`Cursor`] lists what is still missing, so resume it with
     /// `Start::Cursor(cursor).with_late()`.
     #[must_use]
     pub fn with_late(self) -> Self {
         Start::WithLate(Box::new(self))
     }
 
-    /// Where the node begins, and whether the retained values come first.
+    /// Returns the engine's starting point, and whether the retained messages come first.
     fn for_node(self) -> (api::Start, bool) {
         match self {
             Start::Now => (api::Start::Now, false),
@@ -108,20 +112,21 @@ impl Start {
     }
 }
 
-/// How far a subscription has read, from [`Subscription::cursor`]. It holds after a restart, and at any member of the room.
-/// Store it as text, with `to_string` and `parse`. It does not name its room or pattern, so keep one for each subscription.
+/// The position up to which a subscription has read, from [`Subscription::cursor`]. It stays valid after a restart, and at
+/// any member of the room. Store it as text, with `to_string` and `parse`. It does not name its room or pattern, so keep
+/// one cursor for each subscription.
 #[derive(Clone)]
 pub struct Cursor(cursor::Cursor);
 
 impl Subscription {
-    /// Waits for the next message or gap. `None`: the node has left the room, or has ended.
+    /// Waits for the next message or gap. Returns `None` once the node has left the room, or has stopped.
     ///
     /// Dropping the future loses nothing, so you can use it in a `select!`.
     pub async fn next(&mut self) -> Option<Result<Message, Gap>> {
         StreamExt::next(self).await
     }
 
-    /// The place behind the last message or gap that [`next`](Self::next) has returned, for [`Start::Cursor`].
+    /// Returns the position after the last message or gap that [`next`](Self::next) has returned, for [`Start::Cursor`].
     pub fn cursor(&self) -> Cursor {
         Cursor(self.cursor.clone())
     }
@@ -145,12 +150,13 @@ impl Subscription {
         }
     }
 
+    /// Returns the message or gap that an event means for this subscription, if any.
     fn select(&self, event: &Event) -> Option<Result<Message, Gap>> {
         match event {
             Event::Message(message) | Event::Said(message) | Event::Data(message) => {
                 self.take(message).map(Ok)
             }
-            // A follower gets one at a time.
+            // A follower receives earlier messages one per event.
             Event::History(messages) => self.take(messages.first()?).map(Ok),
             Event::Gap { room, peer, count, .. } => {
                 Some(Err(Gap { room: room.clone(), author: *peer, count: *count, detail: None }))
@@ -159,6 +165,7 @@ impl Subscription {
         }
     }
 
+    /// Returns the message if it is signed, and is of the kind and subject that this subscription wants.
     fn take(&self, message: &model::Message) -> Option<Message> {
         let is_wanted = match (&self.pattern, message.content.data()) {
             (Some(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
@@ -181,7 +188,7 @@ impl futures::Stream for Subscription {
                 return Poll::Ready(Some(next));
             }
             let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
-            // The node tells a follower what it misses by gaps.
+            // `Item::Missed` can be ignored: the node reports a follower's losses as gaps.
             let Item::Event(event) = item else { continue };
             let Event::At(event, position) = &*event else { continue };
             let next = self.select(event);

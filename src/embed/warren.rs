@@ -1,4 +1,6 @@
-//! The handle of a node.
+//! [`Warren`], the handle of a running node, with its methods for addresses, peers and shutdown.
+//!
+//! Its methods for rooms, streams, direct messages and events are in the sibling modules of those topics.
 
 use std::{
     fmt,
@@ -20,8 +22,8 @@ use crate::{
 
 /// A running node. Clones are cheap, and control the same node.
 ///
-/// The node runs on a thread of its own until [`shutdown`](Self::shutdown), or until this and all rooms, subscriptions
-/// and streams that came from it are dropped.
+/// The node runs on its own thread until [`shutdown`](Self::shutdown), or until all clones of this handle, and all rooms,
+/// subscriptions and streams created from it, are dropped.
 #[derive(Clone)]
 pub struct Warren(Arc<Shared>);
 
@@ -31,11 +33,11 @@ struct Shared {
     ending: Ending,
 }
 
-/// How the thread of a node tells that it has ended.
+/// Signals that the node's thread has exited, and whether it did so without a panic.
 pub(super) struct Ending {
-    /// Is closed then.
+    /// Closed when the thread exits.
     pub(super) over: Receiver<()>,
-    /// Is set before, unless the thread panics.
+    /// Set before the thread exits, unless it panics.
     pub(super) was_orderly: Arc<OnceLock<()>>,
 }
 
@@ -47,17 +49,17 @@ pub struct Peer {
 }
 
 impl Warren {
-    /// The identity of this node: the hash of its public key.
+    /// Returns the identity of this node: the hash of its public key.
     pub fn id(&self) -> PeerId {
         self.0.id
     }
 
-    /// The addresses at which peers may dial this node now, each with its ID at the end. They are for another node's
-    /// [`dial`](Self::dial) or [`Builder::bootstrap`](crate::Builder::bootstrap).
+    /// Returns the addresses at which peers can currently dial this node, each ending with its ID. Pass them to another
+    /// node's [`dial`](Self::dial) or [`Builder::bootstrap`](crate::Builder::bootstrap).
     pub async fn addrs(&self) -> Result<Vec<Multiaddr>> {
         let me = self.new_client().who_am_i().await?;
         let mut addrs = Vec::new();
-        // Each reservation at a relay is among the external ones.
+        // The external addresses already include each reservation at a relay.
         let direct = me.listening.into_iter().filter(|addr| !scope::is_circuit(addr));
         for addr in me.external.into_iter().chain(direct).filter_map(|addr| addr.with_p2p(me.peer).ok()) {
             if !addrs.contains(&addr) {
@@ -67,7 +69,7 @@ impl Warren {
         Ok(addrs)
     }
 
-    /// Begins to dial an address, once. [`Event::Connected`](crate::Event::Connected) follows if that works. To stay
+    /// Starts one attempt to dial an address. [`Event::Connected`](crate::Event::Connected) follows on success. To stay
     /// connected to a peer, use [`Builder::bootstrap`](crate::Builder::bootstrap).
     pub async fn dial(&self, addr: impl ToString) -> Result<()> {
         let text = addr.to_string();
@@ -76,24 +78,25 @@ impl Warren {
         self.ask(Command::Connect(addr)).await
     }
 
-    /// The peers to which this node has a connection now.
+    /// Returns the peers that this node is currently connected to.
     pub async fn peers(&self) -> Result<Vec<Peer>> {
         let peers = self.new_client().peers().await?;
         Ok(peers.into_iter().map(|peer| Peer::new(peer.peer, peer.nick)).collect())
     }
 
-    /// Ends the node for all its handles. It waits up to 20 seconds until its neighbours have what it has just published,
-    /// saves its state, and says goodbye. Open streams are aborted. Afterwards the ports and the state directory are free.
+    /// Stops the node, for all its handles. The node waits up to 20 seconds until its neighbours have what it has just
+    /// published, saves its state, and announces its departure. Open streams are aborted. Afterwards the ports and the
+    /// state directory are free.
     ///
-    /// Call this before the process ends, which would otherwise cut the node off.
+    /// Call this before the process exits, which would otherwise stop the node abruptly.
     ///
     /// # Errors
     /// [`Stopped`](crate::ErrorKind::Stopped) if the node's thread has panicked, and
-    /// [`Storage`](crate::ErrorKind::Storage) if the node has ended without saving all. A second call is no error.
+    /// [`Storage`](crate::ErrorKind::Storage) if the node stopped without saving everything. A second call is no error.
     pub async fn shutdown(&self) -> Result<()> {
-        // Any other refusal means that the node ends already.
+        // Any error other than `Storage` means that the node is already stopping.
         let unsaved = self.ask(Command::Quit).await.err().filter(|e| e.kind() == crate::ErrorKind::Storage);
-        // Nothing is ever sent.
+        // Nothing is ever sent, so this waits until the node's thread closes the channel.
         let _ = self.0.ending.over.recv().await;
         self.0.ending.was_orderly.get().copied().ok_or_else(Error::crashed)?;
         unsaved.map_or(Ok(()), Err)
@@ -103,7 +106,7 @@ impl Warren {
         Warren(Arc::new(Shared { id, handle, ending }))
     }
 
-    /// Gives a command of which only the success matters.
+    /// Sends a command, and discards the answer unless it is an error.
     async fn ask(&self, command: Command) -> Result<()> {
         self.new_client().request(command).await?;
         Ok(())
@@ -126,12 +129,12 @@ impl fmt::Debug for Warren {
 }
 
 impl Peer {
-    /// Its identity, which signatures and connections prove.
+    /// Returns the peer's identity, which is authenticated by signatures and connections.
     pub fn id(&self) -> PeerId {
         self.id
     }
 
-    /// The name that it has given itself, once that is known. Anybody can use any name.
+    /// Returns the nickname that the peer has chosen, once it is known. Anybody can use any nickname.
     pub fn nick(&self) -> Option<&str> {
         self.nick.as_ref().map(Nick::as_str)
     }
