@@ -1,9 +1,11 @@
-//! The Rust paths that 0.2 published and 0.3 hid. Programs that use them keep compiling.
+//! Keeps programs compiling that use the Rust interface of release 0.2, which 0.3 hid from the documentation.
 //!
-//! It may use every other folder. Only `lib.rs` imports it, so the linker drops it from the binary.
+//! Every name and signature that is exported from here is frozen. This module may use every other folder, but only
+//! `lib.rs` imports it, so the linker drops it from the binary.
 //!
 //! - `paths`: the released tree of modules, as re-exports. When an item moves, change its line there.
-//! - `v0_2`: the types and functions that the program has outgrown or no longer needs.
+//! - `crate_limits`: the released constants that are defined in the other crates of the workspace.
+//! - `v0_2`: released types and functions that the rest of the crate has replaced or no longer needs.
 
 mod crate_limits;
 pub(crate) mod paths;

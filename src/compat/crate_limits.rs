@@ -1,4 +1,6 @@
-//! The released limits that are defined in the other crates. A glob would also export those that only warren may use.
+//! The released constants of `warren::limits` that are defined in the other crates of the workspace.
+//!
+//! They are listed by name, because a glob would also export constants that are `pub` only for warren's own use.
 
 pub use warren_base::limits::{CONTROL_LOCK, HISTORY_AGE, PIPE_WAIT, PRIVATE_SAVE_RETRY};
 pub use warren_gossip::internal::limits::{

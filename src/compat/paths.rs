@@ -1,4 +1,8 @@
-//! The hidden modules of the releases, each with the items that it had. Nothing is added here.
+//! The module tree that earlier releases published, rebuilt from re-exports. `lib.rs` exports it, hidden from the docs.
+//!
+//! Each module has exactly the items that it had when it was released, wherever they are defined today. Update a line
+//! when its item moves, and add nothing. Items from `compat::v0_2` are marked `#[cfg(not(test))]`, because the unit tests
+//! are built without that module.
 
 pub mod api {
     #[cfg(not(test))]

@@ -1,27 +1,55 @@
-//! The Rust interface of warren 0.2, where the program has outgrown it.
+//! Frozen copies of the types and functions of release 0.2 that have changed in the rest of the crate.
 //!
 //! 0.2 published exhaustive types, which cannot gain a variant or a field without breaking a program. So each of them
-//! exists twice: crate-private where it grows, and frozen here, from where `paths.rs` exports it under
-//! its old path. Functions that had such a type in their signature are here, too: they convert, and call their
-//! successors. Nothing else uses this folder, so the linker drops it from the binary.
+//! exists twice. The *live* type is crate-private and may grow; files here usually import its module as `live`. Its frozen
+//! *twin* is defined here, and `paths.rs` exports the twin under the old path. Functions that had such a type in their
+//! signature are here, too: they convert their arguments and call the live function. Nothing else uses this folder, so
+//! the linker drops it from the binary.
 //!
-//! | The program gains | What to do here |
+//! | The live code gains | What to do here |
 //! |---|---|
 //! | a variant, an option of a node, a subcommand or a command | nothing |
-//! | a field of a variant or of `Config`, an option of a client | give its value for programs of 0.2, behind the `;` in `twins!` |
-//! | a field of a struct that is still shared | make the struct crate-private, and export a twin from here |
+//! | a field of a variant or of `Config`, an option of a client | give its value for programs of 0.2, after the `;` in `twins!` |
+//! | a field of a struct that has no twin yet | make the struct crate-private, and export a twin from here |
 
-/// Conversions between a frozen type and its successor, from a list of what both have.
+/// Implements `From` in both directions between a frozen type and its live counterpart.
 ///
-/// Fields behind a `;` are those that only the successor has, with their values. The variants in brackets are tuples
-/// in 0.2, and have named fields now. The variants behind `lists` end with a list of twins.
-/// The variant behind `except` is one that the successor lacks, and converts to `None`.
-/// `else` handles the variants that only the successor has.
+/// # Structs
+///
+/// ```text
+/// twins! { struct Frozen, Live { shared_a, shared_b; added: value } }
+/// ```
+///
+/// Shared fields are converted with `into`. The fields after the `;` exist only in the live type: they get the given values
+/// in one direction, and are dropped in the other.
+///
+/// # Enums
+///
+/// ```text
+/// twins! {
+///     enum Frozen, Live { Unit, Tuple(a, b; added_value), Named { shared; added: value }, }
+///     [ Reshaped(first, second; added: value), ]
+///     lists Listing(head)
+///     except Removed => Option<Live>,
+///     else pattern => Target: expression
+/// }
+/// ```
+///
+/// - The braces list the variants that have the same shape in both types. Names such as `a` are arbitrary bindings, and
+///   `;` works as for structs.
+/// - The brackets (optional) list tuple variants whose live counterparts have named fields. Give those names.
+/// - `lists` (optional) names a tuple variant that ends with a `Vec` of twins, which are converted one by one. `head` binds
+///   the field before the `Vec`, if there is one.
+/// - `except` (optional) names a unit variant that the live type lacks. The frozen type then converts to the given
+///   `Option`, and that variant to `None`.
+/// - `else` is the match arm for variants that only the live type has. `Target` is what the live type converts to:
+///   `Frozen` or `Option<Frozen>`.
 macro_rules! twins {
+    // Internal rule that selects the first of one or two types: the `Option` of `except` if given, or else the live type.
     (@first $first:ty $(, $other:ty)?) => { $first };
     (struct $old:ident, $new:ty { $($field:ident),* $(,)? $(; $($added:tt)*)? }) => {
         impl From<$old> for $new {
-            // A `..` has nothing to fill until the successor grows.
+            // A caller's `..Self::default()` has no field to fill until the live type grows.
             #[allow(clippy::needless_update)]
             fn from(old: $old) -> Self {
                 Self { $($field: old.$field.into(),)* $($($added)*)? }
@@ -45,6 +73,7 @@ macro_rules! twins {
     ) => {
         impl From<$old> for twins!(@first $($into,)? $new) {
             fn from(old: $old) -> Self {
+                // A `ty` fragment cannot be followed by `::Variant`, but an alias can.
                 type New = $new;
                 let new = match old {$(
                     $old::$variant $(($($value),*))? $({ $($field),* })? => {
@@ -62,7 +91,7 @@ macro_rules! twins {
         }
 
         impl From<$new> for $to {
-            // The last arm has nothing to match until the successor grows.
+            // The last arm has nothing to match until the live type grows.
             #[allow(unreachable_patterns)]
             fn from(new: $new) -> Self {
                 type New = $new;

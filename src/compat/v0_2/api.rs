@@ -1,4 +1,7 @@
-//! The commands, answers and events of 0.2.
+//! The commands, answers, refusals and events of release 0.2, exported as `warren::api`.
+//!
+//! They are frozen copies of the types in `engine::api`, which is imported as `live`. The `twins!` calls at the end
+//! generate the conversions in both directions; the parent module explains their syntax.
 
 use std::{fmt, sync::Arc};
 
@@ -28,21 +31,21 @@ pub enum Command {
     Join(Room),
     /// Join the room of an invitation, and dial the members that it names.
     Accept(Invitation),
-    /// Return an invitation to a room, or to the first one joined. With a role to a private one, which is made if there is none
-    /// of that name.
+    /// Return an invitation to a room, or to the first room joined. With a role, the invitation is to a private room, which
+    /// is created if there is none of that name.
     Invite { room: Option<Room>, role: Option<Role> },
-    /// End all open invitations to a private room, or have no keeper keep it any more.
+    /// Revoke all open invitations to a private room or, with `keepers`, dismiss the nodes that store its history.
     Revoke { room: Option<Room>, keepers: bool },
     /// Remove a member of a private room.
     Remove { room: Option<Room>, peer: PeerName },
     /// Leave a room.
     Leave(Room),
-    /// Be in a room until the client that asks for it disconnects.
+    /// Join a room only until the requesting client disconnects.
     Visit(Room),
-    /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
-    /// it sends itself, as [`Event::Said`], in the order of all messages.
+    /// Declare that the client shows messages to a user, so a message that only this client receives counts as delivered.
+    /// With `own`, the client also receives its own messages, as [`Event::Said`], in order with all others.
     Listen { own: bool },
-    /// The client has disconnected. Not a command of users.
+    /// Report that the client has disconnected. Users cannot send this command.
     Disconnected,
     /// Dial an address once.
     Connect(Multiaddr),
@@ -50,11 +53,11 @@ pub enum Command {
     Disconnect(PeerId),
     /// Do not show the messages of a peer any more.
     Mute(PeerName),
-    /// Show them from now on.
+    /// Show the messages of a muted peer again.
     Unmute(PeerName),
     /// List the muted peers.
     Muted,
-    /// Write to one peer, or list such messages.
+    /// Send a direct message to one peer, or list direct messages.
     Mail(MailCommand),
     /// Send, accept or list files.
     File(FileCommand),
@@ -72,7 +75,7 @@ pub enum Command {
     WhoAmI,
     /// Return the counters.
     Stats,
-    /// [`Command::WhoAmI`] and [`Command::Stats`] in one, and what works and what does not.
+    /// Return the answers to [`Command::WhoAmI`] and [`Command::Stats`], with a diagnosis of what works and what does not.
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.
     Nat,
@@ -90,43 +93,43 @@ pub enum Answer {
     /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
     /// of the gossip data.
     Sent { room: Room, id: MessageId },
-    /// To [`Command::Peers`].
+    /// Answers [`Command::Peers`].
     Peers(Vec<PeerInfo>),
-    /// To [`Command::Rooms`].
+    /// Answers [`Command::Rooms`].
     Rooms(Vec<RoomInfo>),
-    /// To [`Command::History`], the oldest first.
+    /// Answers [`Command::History`], with the oldest message first.
     History(Room, Vec<Message>),
-    /// To [`Command::WhoAmI`].
+    /// Answers [`Command::WhoAmI`].
     WhoAmI(WhoAmI),
-    /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
+    /// Answers [`Command::File`] with the transfer concerned, or with all transfers, the oldest first.
     Transfers(Vec<Transfer>),
-    /// To [`Command::Stats`].
+    /// Answers [`Command::Stats`].
     Stats(Box<Stats>),
-    /// To [`Command::Status`].
+    /// Answers [`Command::Status`].
     Status(WhoAmI, Box<Stats>, Diagnosis),
-    /// To [`Command::Nat`].
+    /// Answers [`Command::Nat`].
     Nat(NatInfo),
-    /// To [`Command::Invite`].
+    /// Answers [`Command::Invite`].
     Invitation(Invitation),
-    /// To [`Command::Join`] and [`Command::Accept`]: the name that the room has here.
+    /// Answers [`Command::Join`] and [`Command::Accept`] with the name that the room has at this node.
     Joined { room: Room, is_private: bool },
-    /// To [`Command::Remove`]: the peer, and the others that came by the same invitation.
+    /// Answers [`Command::Remove`] with the removed peer, and the other peers that used the same invitation.
     Removed(PeerId, Vec<PeerId>),
-    /// To [`Command::Mute`] and [`Command::Unmute`]: the peer that was meant.
+    /// Answers [`Command::Mute`] and [`Command::Unmute`] with the peer that the name referred to.
     Peer(PeerId, Option<Nick>),
-    /// To [`MailCommand::Send`].
+    /// Answers [`MailCommand::Send`].
     Direct(Box<Direct>),
-    /// To [`MailCommand::Inbox`], the oldest first.
+    /// Answers [`MailCommand::Inbox`], with the oldest message first.
     Inbox(Vec<Direct>),
-    /// To [`TunnelCommand::Fleet`].
+    /// Answers [`TunnelCommand::Fleet`].
     Fleet(Vec<(PeerId, Option<Nick>)>),
-    /// To [`Command::Muted`].
+    /// Answers [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
-    /// To [`Command::Reload`].
+    /// Answers [`Command::Reload`].
     Reloaded(OptionChanges),
 }
 
-/// Why a command failed.
+/// The reason why a command failed. Each variant displays the text of the live variant of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     NoPeers(Room),
@@ -177,7 +180,7 @@ pub enum Event {
     PathChanged { peer: PeerId, addr: Multiaddr, is_relayed: bool },
     /// The last connection to a peer is closed.
     PeerDisconnected { peer: PeerId, cause: String },
-    /// A client has founded a private room, and the node is in it. The same clients receive it as [`Event::Said`].
+    /// A client has created a private room, and the node is in it. This goes to the same clients as [`Event::Said`].
     RoomFounded(Room),
     /// A private room can be read from now on: a member was reached.
     RoomOpened(Room),
@@ -196,9 +199,9 @@ pub enum Event {
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
-    /// An event about messages to one peer.
+    /// An event about direct messages.
     Mail(Box<MailEvent>),
-    /// A transfer is in a new state. `is_progress`: only its offset is new.
+    /// A file transfer has changed. `is_progress` means that only its offset has changed.
     Transfer { transfer: Box<Transfer>, is_progress: bool },
     /// The type of the node's NAT, as far as it is known now.
     Nat(NatSummary),
@@ -206,11 +209,11 @@ pub enum Event {
     Reachability { verdict: Reachability, addrs: Vec<Multiaddr> },
     /// A command failed after its answer, or there is a problem that the operator should know.
     Problem(String),
-    /// The node has ended. This is the last event.
+    /// The node has stopped. This is the last event.
     Stopped,
 }
 
-/// What a reader receives.
+/// An item that an event reader receives.
 #[derive(Clone, Debug)]
 pub enum Item {
     /// An event.
@@ -223,10 +226,11 @@ pub enum Item {
 #[derive(Debug)]
 pub struct Request {
     pub command: Command,
-    /// The receiver may be gone.
+    /// The channel for the answer. Its receiver may have been dropped.
     pub answer: Sender<Result<Answer, Refusal>>,
     pub client: u32,
-    /// From the page or an operator. These can neither name a path of this machine nor grant a right.
+    /// Whether the request comes from the web page or a remote operator, which may neither name a local path nor grant a
+    /// permission.
     pub is_remote: bool,
 }
 
@@ -239,13 +243,13 @@ impl fmt::Display for Refusal {
 /// A message for display.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// Its room.
+    /// The room of the message.
     pub room: Room,
-    /// Its author; unknown for unsigned messages of other programs in plain rooms.
+    /// The author, or `None` for unsigned messages of other programs in plain rooms.
     pub author: Option<PeerId>,
     /// The author's nickname; none in plain rooms.
     pub nick: Option<Nick>,
-    /// As the author wrote it: a text may contain anything a `String` can.
+    /// The content as the author wrote it. A text may contain anything that a `String` can.
     pub content: Content,
     /// Milliseconds since 1970 by the author's clock; in plain rooms by the clock of this node.
     pub time_ms: u64,
@@ -254,8 +258,8 @@ pub struct Message {
 }
 
 impl Message {
-    /// Calls `each` with a message for each value of a batch, or else with this one. The ID of a value is
-    /// that of the envelope, with its index XORed into the last two bytes.
+    /// Calls `each` with a message for each value if this is a batch, and otherwise with this message. The ID of a value
+    /// is that of the batch, with the value's index XORed into the last two bytes.
     pub fn unpack(&self, each: &mut dyn FnMut(&Message)) {
         model::Message::from(self.clone()).unpack(&mut |value| each(&value.clone().into()));
     }
@@ -265,7 +269,7 @@ twins! {
     struct Message, model::Message { room, author, nick, content, time_ms, id; links: None, taken_ms: None }
 }
 
-/// Why a command that is newer than 0.2 cannot be given to a program of 0.2.
+/// The error text for a command that was added after 0.2, and so cannot be passed to a program that uses these types.
 pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too old for this command";
 
 twins! {
@@ -299,6 +303,7 @@ twins! {
     else later => Answer: removal(&later).unwrap_or(Answer::Done)
 }
 
+/// Converts a roster answer that reports a removal to the `Removed` answer of 0.2, which names only the first device.
 fn removal(answer: &live::Answer) -> Option<Answer> {
     let live::Answer::Roster(answer) = answer else { return None };
     let live::roster::RosterChange::Removed { devices, companions, .. } = &answer.get()?.change else {
@@ -307,7 +312,7 @@ fn removal(answer: &live::Answer) -> Option<Answer> {
     Some(Answer::Removed(devices.first()?.peer, companions.clone()))
 }
 
-// `NotAdmitted` displays its text unchanged, so the sentence of a later refusal arrives.
+// A refusal that 0.2 lacks becomes `NotAdmitted`, because that variant displays its text unchanged.
 twins! {
     enum Refusal, live::Refusal {
         NoPeers(a), NotInRoom(a), NoRoom, TooManyRooms, TooLong(a), EmptyText, TextOnly, Dial { addr, why },

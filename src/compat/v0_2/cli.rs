@@ -1,4 +1,7 @@
-//! The command line of 0.2.
+//! The command line of release 0.2, exported as `warren::cli`.
+//!
+//! 0.2 published its argh types, so they are frozen here and in the submodules. The program parses its arguments with
+//! `app::cli`, which is imported as `live`. argh turns the doc comments of these types into help text.
 
 mod client;
 mod ctl;
@@ -156,24 +159,25 @@ pub fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
 }
 
 impl NodeOptions {
-    /// No option is given.
+    /// Returns the options of an empty command line.
     pub fn new(mode: Mode) -> Self {
         Self { mode, ..Self::default() }
     }
 
-    /// Puts `later` options over these. The values of an option that may be repeated add up.
+    /// Overrides these options with `later` ones. The values of a repeatable option are appended.
     pub fn merge(&mut self, later: &Self) {
         let mut all = self.to_live();
         all.merge(&later.to_live());
         *self = all.into();
     }
 
-    /// Returns the names of the options that differ from `before`, and need this to have an effect.
+    /// Returns the names of the options that differ from `before`, among those that take effect by `needs`: a restart
+    /// or a reload.
     pub fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
         self.to_live().differences(&before.to_live(), needs)
     }
 
-    /// Refuses the first given option that this build cannot serve.
+    /// Returns an error for the first given option whose feature is missing from this build.
     pub fn check_built(&self) -> Result<(), NotBuilt> {
         self.to_live().check_built()
     }
@@ -198,7 +202,7 @@ impl<const IS_RELAY: bool> FromArgs for NodeCommand<IS_RELAY> {
             Ok(options) => Ok(Self(without_loss(&options)?)),
             Err(Exit::Help(output)) => Err(EarlyExit { output, status: Ok(()) }),
             Err(Exit::Usage(mut output)) => {
-                // The caller knows its own program, and so the help to name.
+                // Remove the hint at warren's help. The caller knows which program's help to name.
                 output.truncate(output.rfind("; see 'warren").unwrap_or(output.len()));
                 Err(output.into())
             }
@@ -212,7 +216,8 @@ impl<const IS_RELAY: bool> ArgsInfo for NodeCommand<IS_RELAY> {
     }
 }
 
-/// Refuses a later option as 0.2 did. To drop it would leave the user in the belief that it has an effect.
+/// Converts live options to frozen ones, and rejects an option that was added after 0.2, as 0.2 did. Dropping it silently
+/// would let the user believe that it has an effect.
 fn without_loss(given: &live::NodeOptions) -> Result<Box<NodeOptions>, String> {
     let options = NodeOptions::from(given.clone());
     let lost = [Needs::Start, Needs::Reload].map(|needs| given.differences(&options.to_live(), needs));

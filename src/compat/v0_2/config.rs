@@ -1,4 +1,7 @@
-//! The configuration of 0.2.
+//! The frozen `Config` of release 0.2, and the released functions that create or return one.
+//!
+//! The live configuration is in `engine::settings`. The `twins!` call converts between the two, and gives the values of
+//! the settings that were added after 0.2.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -29,7 +32,7 @@ use crate::{
 pub struct Config {
     /// Addresses to listen on.
     pub listen: Vec<Multiaddr>,
-    /// The operator named them. Otherwise they are all interfaces, and a machine without IPv6 is fine.
+    /// Whether the operator chose `listen`. Otherwise it covers all interfaces, and a machine without IPv6 is no error.
     pub is_listen_named: bool,
     /// The transports to use.
     pub transports: TransportSet,
@@ -43,7 +46,7 @@ pub struct Config {
     pub external: Vec<Multiaddr>,
     /// Rooms to join. A message without a room goes to the first.
     pub rooms: Vec<Room>,
-    /// What opens the private ones among them.
+    /// The secrets of the private rooms among `rooms`.
     pub secrets: Vec<(Room, Secret)>,
     /// The nickname. The default is the end of the peer ID.
     pub nick: Option<Nick>,
@@ -55,29 +58,29 @@ pub struct Config {
     pub portmap: bool,
     /// Dial only the peers that the operator named.
     pub no_discovery: bool,
-    /// If there are some, only these peers may connect, and those that the operator named.
+    /// If not empty, only these peers and those that the operator named may connect.
     pub allow: Vec<PeerId>,
     /// Peers that may not connect, and whose messages are ignored.
     pub deny: Vec<PeerId>,
-    /// Messages a second that are accepted from each author.
+    /// Maximum number of messages per second that are accepted from each author.
     pub author_rate: Option<u32>,
-    /// Messages to one peer.
+    /// The settings for direct messages.
     pub mail: MailConfig,
     /// The peers that may send files.
     pub file_rules: Vec<FileRule>,
-    /// What peers may use through tunnels, and the fleet.
+    /// The services that peers may use through tunnels, and the fleet of nodes that this node manages.
     pub tunnels: TunnelConfig,
     /// Run as a relay.
     pub is_relay: bool,
     /// Limits on what a relay gives to its peers.
     pub relay_limits: RelayLimits,
-    /// The files beside the key; none for a temporary identity.
+    /// The paths of the state files next to the key, or `None` for a temporary identity.
     pub kept: Option<Kept>,
-    /// Where the private rooms are that this user has, also if another node uses the files.
+    /// The path of this user's stored private rooms. It is set even if another node uses the state files.
     pub private_rooms: Option<PathBuf>,
     /// Where the key comes from.
     pub identity: IdentitySource,
-    /// The node does not start without a file for its key: others have its address, or its directory was named.
+    /// Whether the node refuses to start without a key file, because peers know its address or its directory was named.
     pub needs_key_file: bool,
     /// Where to write a copy of the key.
     pub identity_out: Option<PathBuf>,
@@ -89,9 +92,9 @@ pub struct Config {
     pub json: bool,
     /// Send bare text in StrictSign messages instead of envelopes.
     pub plain: bool,
-    /// How much of what is said in its rooms the node remembers.
+    /// The limits of the history in memory.
     pub keep: Keep,
-    /// Where it also writes that. `None`: to memory only.
+    /// The directory in which the history is also stored, if any.
     pub history: Option<PathBuf>,
     /// Use mDNS, in a build that has it.
     pub mdns: bool,
@@ -99,7 +102,7 @@ pub struct Config {
     pub log: LogConfig,
     /// Where the control socket is.
     pub control: ControlSocket,
-    /// The options that this was made of.
+    /// The options from which this configuration was built.
     pub source: ConfigSource,
     /// Where to serve metrics, if anywhere.
     pub metrics: Option<SocketAddr>,
@@ -115,7 +118,7 @@ impl Config {
     /// Checks the options of a command line, and those of the configuration file that it names.
     pub fn new(given: NodeOptions) -> Result<Self, ConfigError> {
         let config = live::Config::new(given.into())?;
-        // This type cannot say that the server has to wait for its certificate.
+        // The frozen type cannot express that the MQTT server has to wait for its certificate.
         match config.mqtt_files.obstacle() {
             Some(why) => Err(ConfigError::Mqtt(why)),
             None => Ok(config.into()),
@@ -133,7 +136,7 @@ impl ConfigSource {
         ReadOptions::of(self).given.config.is_some()
     }
 
-    /// Compares with the configuration `before` this one, and options that need a restart with those of the `start`.
+    /// Returns the options that differ from `before`. Options that need a restart are compared with `start` instead.
     pub fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {
         ReadOptions::of(self).changes(before, start)
     }
@@ -141,7 +144,8 @@ impl ConfigSource {
     /// Reads the file from the disk again. The options of the command line still take precedence.
     ///
     /// # Errors
-    /// Those of a start; and there is no file, or it is not a regular one, which may never end.
+    /// The same errors as at startup. It also fails if there is no file, or if the file is not a regular one, since
+    /// reading it might never end.
     pub fn reread(&self) -> Result<Config, ConfigError> {
         if !self.has_file() {
             return Err(ConfigError::NoFile);
@@ -167,14 +171,14 @@ twins! {
 }
 
 impl IdConfig {
-    /// `warren id`.
+    /// Checks the options of `warren id`.
     pub fn new(options: Id) -> Result<Self, ConfigError> {
         Self::check(options.into())
     }
 }
 
 impl NatConfig {
-    /// `warren nat`.
+    /// Checks the options of `warren nat`.
     pub fn new(options: Nat) -> Result<Self, ConfigError> {
         Self::check(options.into())
     }

@@ -1,4 +1,7 @@
-//! The clients of a control socket, with the types of 0.2.
+//! The released functions of `face::ctl`: the subcommands that talk to a node through its control socket.
+//!
+//! They take the frozen option structs of [`super::cli`], and call the live client. `warren ctl` has no such structs any
+//! more, so [`run`] turns its command back into command-line words, and parses those with the live grammar.
 
 use std::os::unix::net::UnixStream;
 
@@ -15,9 +18,10 @@ use crate::{
     engine::settings::AddressError,
 };
 
+/// Starts a node for a client that finds none running, and returns the connection to it.
 type Start = fn(OwnNode) -> Result<UnixStream, String>;
 
-/// Runs a command.
+/// Runs a subcommand of `warren ctl`.
 ///
 /// # Errors
 /// See [`CtlError`].
@@ -38,7 +42,7 @@ pub fn run(args: Ctl) -> Result<(), CtlError> {
     }
 }
 
-/// Fails with the variants that 0.2 had for invalid words. Its successor has `Usage` for all of them.
+/// Validates the arguments, to return the specific error variants of 0.2. The live parser returns `Usage` for all of them.
 fn check(command: &CtlCommand) -> Result<(), CtlError> {
     let room = |word: &Option<String>| word.as_deref().map(Room::read).transpose().map(drop);
     let peer = |word: &Option<String>| word.as_deref().map(str::parse::<PeerName>).transpose().map(drop);
@@ -72,7 +76,7 @@ fn check(command: &CtlCommand) -> Result<(), CtlError> {
     Ok(())
 }
 
-/// The name of a command, and the words behind it on a command line.
+/// Returns the name of a command, and the arguments that follow the name on a command line.
 fn words(command: CtlCommand) -> (&'static str, Vec<String>) {
     fn option(name: &str, values: impl IntoIterator<Item = String>) -> Vec<String> {
         values.into_iter().flat_map(|value| [name.into(), value]).collect()
@@ -146,7 +150,7 @@ pub fn subscribe(args: Subscribe, start: Start) -> Result<(), CtlError> {
     ctl::print_room(args.into(), &start)
 }
 
-/// Forwards a port until the node ends, or standard input and output until the peer closes.
+/// Forwards a port until the node stops, or standard input and output until the peer closes.
 ///
 /// # Errors
 /// See [`CtlError`].
@@ -154,7 +158,7 @@ pub fn forward(args: Forward, start: Start) -> Result<(), CtlError> {
     ctl::forward_port(args.into(), &start)
 }
 
-/// The command line of an `ssh` that reaches the peer through `warren forward --stdio`.
+/// Returns the command line of an `ssh` that reaches the peer through `warren forward --stdio`.
 ///
 /// # Errors
 /// See [`CtlError`].
@@ -170,7 +174,7 @@ pub fn request(args: Ask, start: Start) -> Result<(), CtlError> {
     ctl::ask_peer(args.into(), &start)
 }
 
-/// Answers requests until a signal comes or the node ends.
+/// Answers requests until a signal arrives or the node stops.
 ///
 /// # Errors
 /// See [`CtlError`].

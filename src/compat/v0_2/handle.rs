@@ -1,4 +1,7 @@
-//! The queues between a node and its frontends, with the types of 0.2.
+//! The released methods of the queues between a node and its frontends, which use the frozen types of [`super::api`].
+//!
+//! Each method converts to or from the live types. Events that 0.2 lacks are skipped, and commands that it lacks are
+//! refused. Large payloads, which 0.2 cannot represent, are left out or reported as missed messages.
 
 use std::sync::Arc;
 
@@ -30,7 +33,7 @@ impl Handle {
         self.submit_as(command, false)
     }
 
-    /// The same for a frontend whose users may be on other machines: see [`Request::is_remote`].
+    /// Like [`Self::submit`], for a frontend whose users may be on other machines: see [`Request::is_remote`].
     pub async fn submit_as(
         &self,
         command: Command,
@@ -52,14 +55,14 @@ impl EventBus {
         self.emit(event.into());
     }
 
-    /// Sends an event to the readers of all clients but one, unless that one wants its own messages, too.
+    /// Sends an event to the readers of all clients except `client`, unless that client wants its own messages, too.
     pub fn publish_except(&self, client: Option<u32>, event: Event) {
         self.emit_except(client, event.into());
     }
 }
 
 impl EventReader {
-    /// Returns the next event; `None` when the node has ended and all events are read.
+    /// Waits for the next event. Returns `None` once the node has stopped and all events are read.
     pub async fn next(&self) -> Option<Item> {
         loop {
             if let Some(item) = item(self.recv().await?) {
@@ -75,7 +78,8 @@ impl EventReader {
 }
 
 impl Requests {
-    /// The next request; `None` if there are no clients any more. `is_blocked`: a message waits for a slow peer.
+    /// Waits for the next request. Returns `None` if no clients are left. `is_blocked` means that a message is waiting
+    /// for a slow peer.
     pub async fn next(&mut self, is_blocked: bool) -> Option<Request> {
         loop {
             if let Some(request) = request(self.recv(is_blocked).await?) {
@@ -95,7 +99,7 @@ pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Resul
     result.map(Into::into).map_err(Into::into)
 }
 
-/// The result of a command for a program of 0.2, which knows no large values.
+/// Converts the result of a command for a program of 0.2, which does not know large payloads.
 fn answer(mut result: Result<live::Answer, live::Refusal>) -> Result<Answer, Refusal> {
     match &mut result {
         Ok(live::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
@@ -109,7 +113,7 @@ fn is_large(message: &Message) -> bool {
     message.content.data().is_some_and(Data::is_large)
 }
 
-/// `None`: 0.2 has no such event.
+/// Converts an item of the event queue. Returns `None` if 0.2 has no such event.
 fn item(item: live::Item) -> Option<Item> {
     match item {
         live::Item::Event(event) => match Arc::unwrap_or_clone(event) {
@@ -129,7 +133,7 @@ fn item(item: live::Item) -> Option<Item> {
     }
 }
 
-/// `None`: 0.2 has no such command, and it is refused.
+/// Converts a queued request. If 0.2 has no such command, refuses the request and returns `None`.
 fn request(queued: Queued) -> Option<Request> {
     let (command, asker, client, is_remote) = match queued {
         Queued::Command(live::Request { command, answer, client, is_remote, .. }) => {
@@ -153,10 +157,11 @@ fn request(queued: Queued) -> Option<Request> {
     Some(Request { command, answer, client, is_remote })
 }
 
-/// Joins two queues until either is closed, and closes the other then, which is how a tunnel ends.
+/// Forwards converted values from one channel to another. When either channel closes, the other is dropped, which is how
+/// the end of a tunnel is signalled.
 ///
-/// The signatures of 0.2 name the queue's type, which cannot convert, and they pass no executor. So this is a task of
-/// smol's global executor.
+/// The signatures of 0.2 name the channel's type, so the conversion needs a task. They pass no executor, so the task runs
+/// on smol's global executor.
 pub(super) fn forward<T: Send + 'static, U: Send + 'static>(
     from: Receiver<T>,
     to: Sender<U>,

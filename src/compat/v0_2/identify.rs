@@ -1,5 +1,7 @@
-//! libp2p's identify, with the best addresses of this node only: a message that is longer than 4096 bytes is not read at all,
-//! and the peer then knows neither this node's protocols nor its addresses.
+//! The released `connections::identify::Behaviour`, which the node itself no longer uses.
+//!
+//! It wraps libp2p's identify, and announces only the best addresses of this node. Peers discard an identify message of
+//! more than 4096 bytes, and would then know neither this node's protocols nor its addresses.
 
 use std::task::{Context, Poll};
 
@@ -23,6 +25,7 @@ use crate::{
     },
 };
 
+/// libp2p's identify behaviour, with a bounded list of own addresses.
 pub struct Behaviour {
     inner: identify::Behaviour,
     own: OwnAddresses,
@@ -40,7 +43,7 @@ impl Behaviour {
         }
     }
 
-    /// `suffix`: what follows `/quic-v1` in this node's addresses of WebTransport. Peers learn of a change at once.
+    /// Sets what follows `/quic-v1` in this node's WebTransport addresses. Peers learn of a change at once.
     pub fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
         if self.browsers.webtransport != suffix {
             self.browsers.webtransport = suffix;
@@ -107,7 +110,7 @@ impl NetworkBehaviour for Behaviour {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
         match self.inner.poll(cx) {
-            // A push of new addresses.
+            // Push new addresses over the preferred connection to the peer.
             Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler: NotifyHandler::Any, event }) => {
                 let handler = self.connections.get(&peer_id).map_or(NotifyHandler::Any, NotifyHandler::One);
                 Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event })
@@ -118,7 +121,7 @@ impl NetworkBehaviour for Behaviour {
                 }
                 Poll::Ready(ToSwarm::GenerateEvent(event))
             }
-            // NAT traversal works with the addresses of TCP and QUIC.
+            // Drop the candidate: NAT traversal works only with TCP and QUIC addresses.
             Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr)) if is_for_browsers(&addr) => {
                 cx.waker().wake_by_ref();
                 Poll::Pending

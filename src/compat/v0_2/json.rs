@@ -1,4 +1,6 @@
-//! The JSON schema, with the types of 0.2.
+//! The released functions of `face::json`, which parse and encode JSON lines with the frozen types of [`super::api`].
+//!
+//! Most convert and call the JSON frontend. Only [`command`] has an encoder of its own.
 
 use std::io;
 
@@ -22,7 +24,7 @@ use crate::{
     engine::api::{Earlier, FileCommand, MailCommand},
 };
 
-/// A parsed command, with what its answer repeats.
+/// A parsed command, with the fields that its answer repeats.
 #[derive(Debug)]
 pub struct ParsedCommand {
     /// The command.
@@ -33,7 +35,7 @@ pub struct ParsedCommand {
     pub id: Option<String>,
 }
 
-/// Parses one line.
+/// Parses one line. A command that was added after 0.2 is an error.
 pub fn parse(line: &str) -> Result<ParsedCommand, BadLine> {
     let Parsed { command, name, id, .. } = parse_line(line)?;
     match command.take_mode().0.into() {
@@ -69,7 +71,7 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Leave(room) => cmd("leave").show("room", room),
         Command::Visit(room) => cmd("visit").show("room", room),
         Command::Listen { own } => cmd("listen").flag("own", *own),
-        // Only frontends inside the node give these.
+        // These have no JSON form: only frontends inside the node's process send them.
         Command::Disconnected | Command::Tunnel(_) => cmd(""),
         Command::Connect(addr) => cmd("connect").show("addr", addr),
         Command::Disconnect(peer) => cmd("disconnect").show("peerId", peer),
@@ -100,6 +102,7 @@ pub fn command(command: &Command, id: u32) -> String {
     .line()
 }
 
+/// Adds the field that identifies a peer: `peerId` or `nick`.
 fn named(object: Object, peer: &PeerName) -> Object {
     match peer {
         PeerName::Id(peer) => object.show("peerId", peer),
@@ -107,7 +110,7 @@ fn named(object: Object, peer: &PeerName) -> Object {
     }
 }
 
-/// `cmd` begins a command of a name.
+/// Encodes a command about direct messages. `cmd` creates the object for a command of the given name.
 fn mail_command(command: &MailCommand, cmd: &dyn Fn(&'static str) -> Object) -> Object {
     match command {
         MailCommand::Send(peer, text) => named(cmd("direct"), peer).text("text", text),

@@ -1,4 +1,8 @@
-//! `discovery::kad`: libp2p's Kademlia behaviour with the rules of [`kademlia`], whose records and budgets it uses.
+//! The released `discovery::kad::Behaviour`, which finds the members of rooms in a DHT.
+//!
+//! The node itself uses its own implementation, [`kademlia`]. This one wraps libp2p's Kademlia behaviour, and applies the
+//! same rules, with that module's record store and dial budgets. A member announces itself as a *provider* of the room's
+//! key, and finds other members by looking up the providers of that key.
 
 use std::{
     borrow::Cow,
@@ -56,35 +60,36 @@ pub enum Event {
     Routes(usize),
 }
 
-/// Kademlia.
+/// libp2p's Kademlia behaviour, with limits on its routing table, its dials and its records.
 pub struct Behaviour {
     inner: kad::Behaviour<Store>,
     dht: DhtNetwork,
     protocol: StreamProtocol,
     networks: Networks,
+    /// Limits the dials to addresses that third parties have reported.
     hearsay: Hearsay,
-    /// Queries of this node that are in progress; the others are Kademlia's refreshes.
+    /// Room queries in progress. Any other query of `inner` is a refresh of its routing table.
     queries: HashMap<QueryId, DhtQuery>,
     /// Peers in the routing table, with the number of failed dials since the last connection.
     table: HashMap<PeerId, u8>,
-    /// Peers in the table at the last [`Event::Routes`].
+    /// Size of the routing table at the last [`Event::Routes`].
     reported: usize,
     events: VecDeque<Event>,
-    /// For [`DIALS`].
+    /// The state of the two budgets in [`DIALS`]: for refreshes, and for room queries.
     dials: [Option<Bucket>; 2],
     backed_off: BackedOff,
-    /// Reported providers of the keys that are looked up. Kademlia would query them as if they were nodes of the DHT,
-    /// and wait; the dial candidates decide whether to dial them.
+    /// Reported providers of the keys that are being looked up. Kademlia would query them as if they were DHT nodes, and
+    /// wait for them. The connection manager decides instead whether to dial them.
     providers: HashSet<PeerId>,
-    /// The announced circuits, one for each relay and IP family: a relay's other addresses lead to the same relay, and
-    /// would use up the room for other addresses.
+    /// The announced circuit addresses, keyed by relay and by whether they are IPv4. A relay's other addresses lead to
+    /// the same relay, and would crowd out more useful ones.
     circuits: FlatMap<(PeerId, bool), Multiaddr>,
     /// The other announced addresses.
     own: OwnAddresses,
     connections: Preferred,
-    /// Of requests and responses on each connection: one stream carries any number.
+    /// Rate limit for requests and responses on each connection, since one stream can carry any number of them.
     paces: FlatMap<ConnectionId, Bucket>,
-    /// Connections to close, since they are above it.
+    /// Connections to close because they have exceeded that rate limit.
     too_fast: Vec<(PeerId, ConnectionId)>,
 }
 
@@ -127,23 +132,23 @@ impl Behaviour {
         }
     }
 
-    /// This node has left the room. Its records on other nodes expire.
+    /// Stops announcing a room that this node has left. Its records on other nodes expire.
     pub fn left(&mut self, key: &RoomKey) {
         self.inner.stop_providing(&record_key(key));
     }
 
-    /// The networks in which addresses from other nodes may be dialled.
+    /// Sets the networks in which addresses from other nodes may be dialled.
     pub fn set_networks(&mut self, networks: Networks) {
         self.networks = networks;
     }
 
-    /// Counts dials together with those of other subsystems.
+    /// Shares the budget for dials to third-party addresses with other subsystems.
     pub fn set_hearsay(&mut self, hearsay: Hearsay) {
         self.hearsay = hearsay;
     }
 
-    /// Whether this node answers queries. In the public DHT it never does: a small machine was seen at 650 % CPU and 1
-    /// GB as a member of it.
+    /// Sets whether this node answers queries. In the public DHT it never does: a small machine was seen at 650 % CPU and
+    /// 1 GB as a server there.
     pub fn set_server(&mut self, server: bool) {
         let mode = if server && self.dht == DhtNetwork::Private { Mode::Server } else { Mode::Client };
         if self.inner.mode() != mode {
@@ -152,8 +157,8 @@ impl Behaviour {
         }
     }
 
-    /// Identify has returned a peer's protocols and listen addresses, over this connection; `dialled` is the address at which we
-    /// reached it.
+    /// Updates the routing table with the protocols and listen addresses that identify has received from a peer.
+    /// `dialled` is the address at which this node reached the peer.
     pub fn identified(
         &mut self,
         (peer, connection): (PeerId, ConnectionId),
@@ -185,13 +190,14 @@ impl Behaviour {
         self.report_routes();
     }
 
-    /// Number of peers in the routing table.
+    /// Returns the number of peers in the routing table.
     pub fn routes(&self) -> usize {
         self.table.len()
     }
 
-    /// Limits the nodes of one prefix, which could otherwise fill the table and control this node's view of the DHT.
-    /// Nodes in networks that are not public are not counted: a home or a cluster has one prefix, and is trusted.
+    /// Whether the routing table can take a peer at `addr`. The nodes of one IP prefix are limited, since they could otherwise
+    /// fill the table and control this node's view of the DHT. Nodes in networks that are not public are not counted: a
+    /// home or a cluster has one prefix, and is trusted.
     fn has_room_for(&mut self, addr: &Multiaddr) -> bool {
         if self.table.len() >= DHT_TABLE {
             return false;
@@ -207,6 +213,7 @@ impl Behaviour {
         firsts.iter().filter(|addr| self.owner_of(addr) == Some(owner)).count() < DHT_PER_PREFIX
     }
 
+    /// Returns the IP prefix that `addr` counts towards, or `None` if it has no IP address or is in a local network.
     fn owner_of(&self, addr: &Multiaddr) -> Option<Prefix> {
         scope::ip_of(addr).filter(|ip| !self.networks.is_neighbour(*ip)).map(Prefix::of_owner)
     }
@@ -246,7 +253,7 @@ impl Behaviour {
             kad::Event::InboundRequest {
                 request: kad::InboundRequest::AddProvider { record: Some(record) },
             } => {
-                // The peer itself sent it; Kademlia ignores others.
+                // The provider itself sent the record: Kademlia ignores records on behalf of other peers.
                 let origin = self.connections.origin(&record.provider, &self.networks);
                 let ProviderRecord { key, provider, mut addresses, .. } = record;
                 addresses.retain(|addr| addr.len() <= ADDRESS_BYTES);
@@ -282,13 +289,13 @@ impl Behaviour {
         self.events.push_back(Event::Found { key, peers });
     }
 
-    /// The addresses of a peer that Kademlia knows, without those that may not be dialled.
+    /// Returns the addresses that Kademlia knows for a peer, without those that may not be dialled.
     fn addresses_of(&mut self, peer: PeerId) -> Vec<Multiaddr> {
         let id = ConnectionId::new_unchecked(0);
         let known = self.inner.handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer);
         let mut addrs: Vec<Multiaddr> = known.unwrap_or_default();
         addrs.retain(|addr| self.networks.may_dial_peer(addr));
-        // Circuits first, since they work if any address does; local ones last, since every home has the same.
+        // Circuits first, since they work if any address does. Local addresses late, since all homes use the same ones.
         let (circuits, direct): (Vec<_>, Vec<_>) = addrs.into_iter().partition(scope::is_circuit);
         let is_public = |addr: &Multiaddr| Networks::default().may_dial(addr);
         let (public, local): (Vec<_>, Vec<_>) = direct.into_iter().partition(is_public);
@@ -313,11 +320,11 @@ impl Behaviour {
         }
     }
 
-    /// Ends Kademlia's refreshes of its table while room queries are in progress, or when their dial budget is used up.
+    /// Cancels Kademlia's refreshes of its table while room queries are in progress, or when their dial budget is used up.
     fn postpone_refresh(&mut self) {
         let is_refresh = |query: &kad::QueryMut<'_>| matches!(query.info(), kad::QueryInfo::Bootstrap { .. });
         let mut pending = self.inner.iter_queries_mut().filter(is_refresh).peekable();
-        // This runs at each turn of the node, and there is hardly ever a refresh.
+        // This runs at each poll, and there is hardly ever a refresh, so check for one first.
         if pending.peek().is_some()
             && !(self.queries.is_empty() && DIALS[0].take(self.dials[0], Instant::now()).is_some())
         {
@@ -325,7 +332,7 @@ impl Behaviour {
         }
     }
 
-    /// Whether a query may dial this peer.
+    /// Whether a query may dial this peer. If so, the dial is charged to its budget.
     fn may_dial(&mut self, peer: Option<PeerId>) -> bool {
         let now = Instant::now();
         let is_futile = |peer: PeerId| {
@@ -379,13 +386,13 @@ fn record_key(key: &RoomKey) -> RecordKey {
     RecordKey::from(key.multihash())
 }
 
-/// The relay and IP family of a circuit's address.
+/// Returns the relay of a circuit address, and whether the address is IPv4.
 fn circuit_of(addr: &Multiaddr) -> Option<(PeerId, bool)> {
     let is_v4 = matches!(addr.iter().next(), Some(Protocol::Ip4(_)));
     Some((scope::relay_of(addr)?, is_v4))
 }
 
-/// A circuit's address without the peer at its end, which some sources omit.
+/// Returns a circuit address without the peer ID at its end, which some sources omit.
 fn without_last_peer(addr: &Multiaddr) -> Multiaddr {
     let mut parts: Vec<_> = addr.iter().collect();
     if let Some(Protocol::P2p(_)) = parts.last() {
@@ -398,10 +405,10 @@ fn without_peer(addr: &Multiaddr) -> Multiaddr {
     addr.iter().filter(|part| !matches!(part, Protocol::P2p(_))).collect()
 }
 
-/// Provider records. Values are not kept.
+/// A record store that keeps only provider records, and rejects values.
 #[derive(Default)]
 struct Store {
-    /// Kademlia adds and removes only these.
+    /// This node's own records. Kademlia adds and removes only these.
     own: Vec<ProviderRecord>,
     others: Records,
 }
@@ -513,7 +520,7 @@ impl NetworkBehaviour for Behaviour {
                 }
             }
             FromSwarm::ConnectionClosed(ref closed) => drop(self.paces.remove(&closed.connection_id)),
-            // The peer has moved, and a dial at its old address has ended after one at its new address.
+            // Ignore the failure: the peer has moved, and a dial to its new address has already succeeded.
             FromSwarm::DialFailure(DialFailure { peer_id: Some(peer), .. })
                 if self.connections.get(&peer).is_some() =>
             {

@@ -1,4 +1,6 @@
-//! Limits of 0.2 that have successors.
+//! Constants of `warren::limits` that release 0.2 exported and the node no longer uses.
+//!
+//! Where another limit has taken over the job of a constant, the constant has that limit's value.
 
 use std::time::Duration;
 
@@ -10,25 +12,25 @@ use crate::{
     net::discovery::kademlia::limits::{DHT_PROVIDERS_PER_KEY, DHT_QUERIES},
 };
 
-/// Authors of a room whose messages are put in order.
+/// Maximum number of authors in a room whose messages are put in order.
 pub const MQTT_SERIES: usize = ORDER_AUTHORS;
 
-/// Series of one author among those: a new one replaces the last.
+/// Maximum number of message series tracked for one author. A new series replaces the previous one.
 pub const MQTT_SERIES_PER_AUTHOR: usize = 1;
 
 /// How long messages wait for an earlier one.
 pub const MQTT_GAP: Duration = ORDER_PATIENCE;
 
-/// Bytes of the messages that may wait so, at least.
+/// Lower bound on the bytes of messages that may wait for an earlier one.
 pub const MQTT_HELD_BYTES: usize = ORDER_BYTES;
 
-/// Bytes of a PUBLISH that is skipped without a disconnect, at least.
+/// Lower bound on the size of an MQTT PUBLISH packet that can be skipped without disconnecting the client.
 pub const MQTT_SKIPPED_BYTES: usize = LARGE_BYTES;
 
-/// How long an envelope of the MQTT server waits for further messages.
+/// How long the MQTT server waits for further messages to add to a batch.
 pub const MQTT_LINGER: Duration = Duration::ZERO;
 
-/// Providers that `discovery::kad::Behaviour` remembers while lookups run. Unit: peers, 39 bytes each.
+/// Maximum number of providers that `discovery::kad::Behaviour` remembers while lookups run, at 39 bytes each.
 pub const DHT_FOUND: usize = DHT_QUERIES * DHT_PROVIDERS_PER_KEY;
 
 /// The longest `--keep` of 0.2 and 0.3.

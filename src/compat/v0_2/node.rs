@@ -1,4 +1,4 @@
-//! The start of a node, with the types of 0.2.
+//! The released constructor `Node::new` and its error. It takes the frozen [`Config`], and calls `Node::from_config`.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub enum StartError {
 }
 
 impl Node {
-    /// A node that listens, and is in its rooms. Connections run as tasks on `executor`.
+    /// Creates a node that listens and has joined its rooms. Connections run as tasks on `executor`.
     ///
     /// # Errors
     /// See [`StartError`].

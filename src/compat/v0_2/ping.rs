@@ -1,5 +1,7 @@
-//! libp2p's ping, which pings a browser only at first. A hidden page does not answer, and libp2p would then open a new
-//! stream every ten seconds.
+//! The released `connections::ping::Behaviour`, which the node itself no longer uses.
+//!
+//! It wraps libp2p's ping, and pings a browser only when it connects. A hidden page does not answer, and libp2p would then
+//! open a new stream every ten seconds.
 
 use std::task::{Context, Poll};
 
@@ -18,6 +20,7 @@ use crate::{
     net::{connections::limits, transport::handshakes::Handshakes},
 };
 
+/// libp2p's ping behaviour, with a separate interval for browsers.
 pub struct Behaviour {
     inner: ping::Behaviour,
     handshakes: Handshakes,

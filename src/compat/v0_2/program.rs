@@ -1,4 +1,6 @@
-//! The subcommands, with the types of 0.2.
+//! The released module `warren::program`, with one function for each subcommand of release 0.2.
+//!
+//! Each function converts its frozen options, calls `app::program`, and converts the error to a [`Failure`].
 
 use std::{io, net::SocketAddr};
 
@@ -18,7 +20,7 @@ use crate::{
     engine::settings::ConfigError,
 };
 
-/// Why the program ends without success.
+/// The reason why the program exits with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The command line or a configuration file is wrong.
@@ -51,7 +53,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The exit code. docs/reference/exit-codes.md lists them.
+    /// Returns the exit code. docs/reference/exit-codes.md lists them.
     pub fn code(&self) -> u8 {
         match self {
             Failure::Usage(_) | Failure::Completions(_) => 2,
@@ -61,71 +63,72 @@ impl Failure {
     }
 }
 
-/// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
+/// Runs `warren run` or `warren relay`. `trim` returns freed memory to the system.
 pub fn run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Failure> {
     Ok(program::check_and_run(args.into(), trim)?)
 }
 
-/// `warren id`.
+/// Runs `warren id`.
 pub fn id(args: Id) -> Result<(), Failure> {
     Ok(program::show_id(args.into())?)
 }
 
-/// `warren nat`.
+/// Runs `warren nat`.
 pub fn nat(args: Nat) -> Result<(), Failure> {
     Ok(program::show_nat(args.into())?)
 }
 
-/// `warren completions`.
+/// Runs `warren completions`.
 pub fn completions(args: Completions) -> Result<(), Failure> {
     Ok(program::show_completions(args.into())?)
 }
 
-/// `warren ctl`.
+/// Runs `warren ctl`.
 pub fn ctl(args: Ctl) -> Result<(), Failure> {
     Ok(clients::client(features::CONTROL, || super::ctl::run(args))?)
 }
 
-/// `warren invite`.
+/// Runs `warren invite`.
 pub fn invite(args: Invite) -> Result<(), Failure> {
     Ok(clients::invite(args.into())?)
 }
 
-/// `warren page`.
+/// Runs `warren page`.
 pub fn page(args: Page) -> Result<(), Failure> {
     Ok(clients::page(args.into())?)
 }
 
-/// `warren pub`.
+/// Runs `warren pub`.
 pub fn publish(args: Publish) -> Result<(), Failure> {
     Ok(clients::publish(args.into())?)
 }
 
-/// `warren sub`.
+/// Runs `warren sub`.
 pub fn subscribe(args: Subscribe) -> Result<(), Failure> {
     Ok(clients::subscribe(args.into())?)
 }
 
-/// `warren forward`.
+/// Runs `warren forward`.
 pub fn forward(args: Forward) -> Result<(), Failure> {
     Ok(clients::forward(args.into())?)
 }
 
-/// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
+/// Runs `warren ssh`. `execute` replaces this process by `ssh` with the given arguments, or returns why it cannot.
 pub fn ssh(args: Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Failure> {
     Ok(clients::ssh(args.into(), execute)?)
 }
 
-/// `warren serve`.
+/// Runs `warren serve`.
 pub fn serve(args: Serve, spawn: Spawn) -> Result<(), Failure> {
     Ok(clients::serve(args.into(), spawn)?)
 }
 
-/// `warren ask`.
+/// Runs `warren ask`.
 pub fn ask(args: Ask) -> Result<(), Failure> {
     Ok(clients::ask(args.into())?)
 }
 
+// A fault that 0.2 lacks becomes `Ctl`, because that variant can carry any text and exit code.
 twins! {
     enum Failure, Fault {
         Usage(a), Completions(a), Identity(a), InUse(a), Start(a), Bind { option, addr, why }, Stdio(a),

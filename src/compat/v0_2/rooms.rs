@@ -1,4 +1,7 @@
-//! The released methods of [`Rooms`] that its parts have now.
+//! Released methods of [`Rooms`] that the engine itself no longer calls.
+//!
+//! `Rooms` consists of parts such as its membership, its log and its clocks, which the engine uses directly. Each method
+//! here delegates to one of those parts.
 
 use std::time::Instant;
 
@@ -15,52 +18,53 @@ use crate::{
 };
 
 impl Rooms {
-    /// Bytes of memory that the history of all rooms takes.
+    /// Returns the bytes of memory that the history of all rooms uses.
     pub fn history_bytes(&self) -> usize {
         self.log().history_bytes()
     }
 
-    /// Whether only invited peers read a room.
+    /// Whether a room is private, so that only invited peers can read it.
     pub fn is_private(&self, room: &Room) -> bool {
         self.membership().is_private(room)
     }
 
-    /// The name under which members of a room find each other in the DHT. It stays when the key changes.
+    /// Returns the name under which members of a room find each other in the DHT. A change of the key does not affect it.
     pub fn meeting_point(&self, room: &Room) -> Room {
         self.membership().meeting_point(room)
     }
 
-    /// A name for a room that says nothing of it.
+    /// Returns the name under which a keeper lists a room. It does not reveal what the members call the room.
     pub fn kept_name(&self, room: &Room) -> Room {
         self.membership().kept_name(room)
     }
 
-    /// A peer speaks the protocol of private rooms.
+    /// Records that a peer supports the protocol of private rooms.
     pub fn on_private_peer(&mut self, peer: PeerId) {
         self.membership_mut().on_private_peer(peer);
     }
 
-    /// The muted peers, with the nicknames of those that are members.
+    /// Returns the muted peers, with the nicknames of those that are members.
     pub fn muted_peers(&self) -> Vec<(PeerId, Option<Nick>)> {
         self.membership().muted_peers()
     }
 
-    /// Whether a peer has the rights of a grantee.
+    /// Whether a permission that was granted to `grantee` applies to `peer`.
     pub fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
         self.membership().includes(grantee, peer)
     }
 
-    /// The peers that have the rights of a grantee. A room that this node has left has none: its list may be outdated.
+    /// Returns the peers that have the permissions of `grantee`. A room that this node has left yields no peers, because
+    /// its member list may be outdated.
     pub fn peers_of(&self, grantee: &Grantee) -> Vec<PeerId> {
         self.membership().peers_of(grantee)
     }
 
-    /// The nickname that a peer uses in any room.
+    /// Returns the nickname that a peer uses in any room.
     pub fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         self.membership().nick_of(peer)
     }
 
-    /// A timestamp that is later than all that this node has used.
+    /// Returns a timestamp that is later than all that this node has used.
     pub fn tick(&mut self) -> Timestamp {
         self.clocks_mut().tick()
     }
@@ -75,7 +79,7 @@ impl Rooms {
         self.membership().is_silenced(peer)
     }
 
-    /// The person or else the nickname of a peer, marked if another member of any room used it first.
+    /// Returns the name of a peer's person, or else its nickname, marked if another member of any room used it first.
     pub fn marked(&self, peer: &PeerId, nick: Nick) -> Nick {
         self.membership().marked(peer, nick)
     }
@@ -104,12 +108,12 @@ impl Rooms {
         self.membership_mut().sort(first);
     }
 
-    /// The next event for the connection manager and the DHT.
+    /// Returns the next event for the connection manager and the DHT.
     pub fn next_event(&mut self) -> Option<RoomEvent> {
         self.membership_mut().next_event()
     }
 
-    /// In the order of joining.
+    /// Returns the rooms in the order in which they were joined.
     pub fn order(&self) -> &[Room] {
         self.membership().order()
     }
@@ -118,17 +122,17 @@ impl Rooms {
         self.membership().nick()
     }
 
-    /// The members of a room that this node is in.
+    /// Returns the members of a room that this node is in.
     pub fn members(&self, room: &Room) -> Option<&Members> {
         self.membership().members(room)
     }
 
-    /// The members of all rooms.
+    /// Iterates over all rooms and their members.
     pub fn iter(&self) -> impl Iterator<Item = (&Room, &Members)> {
         self.membership().iter()
     }
 
-    /// What this node has subscribed to for a room. `None`: it is not there, or the room is private and not open yet.
+    /// Returns the gossip topic of a room, or `None` if the node is not in the room, or the room is private and not open yet.
     pub fn subscription(&self, room: &Room) -> Option<TopicId> {
         self.membership().subscription(room)
     }

@@ -1,4 +1,7 @@
-//! The methods of a node's subsystems that had a frozen type in their signature.
+//! Released methods of a node's subsystems whose signatures have changed since 0.2.
+//!
+//! Most of them take the frozen [`Config`], or return the frozen [`Answer`] or [`Refusal`]. Each converts its arguments,
+//! calls the live method, and converts the result. The engine itself calls only the live methods.
 
 use std::{collections::BTreeSet, path::PathBuf, time::Instant};
 
@@ -34,6 +37,7 @@ use crate::{
     },
 };
 
+// Lets the released constructors in the network crate accept a `Config`, a type that they cannot name.
 impl NodeConfig for Config {
     fn access_lists(&self) -> AccessLists {
         settings::access(&self.to_live())
@@ -49,7 +53,7 @@ impl NodeConfig for Config {
 }
 
 impl Connections {
-    /// As the configuration says.
+    /// Creates the connection manager from the configuration.
     pub fn new(
         config: &Config,
         local: PeerId,
@@ -67,32 +71,32 @@ impl Connections {
         )
     }
 
-    /// Identify has received information from a peer, over this connection.
+    /// Handles the information that identify has received from a peer over the connection `id`.
     pub fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
         self.on_introduced(peer, id, &info.into(), now);
     }
 }
 
-/// The connections to close even below the limits. `rooms`: the neighbours in each room.
+/// Returns the connections to close even when no limit is exceeded. `rooms` has the neighbours in each room.
 pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneVerdict {
     let rooms: Vec<_> = rooms.iter().map(|room| room.iter().copied().collect()).collect();
     pruning::surplus(links, &rooms, now)
 }
 
 impl PersistentClock {
-    /// As the configuration says.
+    /// Creates the clock from the configuration.
     pub fn new(config: &Config) -> Self {
         Self::from_settings(&settings::rooms(&config.to_live()))
     }
 }
 
 impl PrivateRooms {
-    /// As the configuration says.
+    /// Creates the state of the private rooms from the configuration.
     pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
         Self::from_settings(&settings::rooms(&config.to_live()), key, streams)
     }
 
-    /// Takes the secret of an invitation, and returns the name that its room has here.
+    /// Accepts the secret of an invitation, and returns the name that its room has at this node.
     pub fn accept(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
         convert(self.redeem(name, secret, time))
     }
@@ -102,7 +106,7 @@ impl PrivateRooms {
         self.on_stream(event, Instant::now());
     }
 
-    /// Makes a room that this node owns.
+    /// Creates a private room that this node owns.
     pub fn found(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
         convert(self.found_room(name, time))
     }
@@ -119,7 +123,7 @@ impl PrivateRooms {
 }
 
 impl Rooms {
-    /// As the configuration says.
+    /// Creates the state of all rooms from the configuration.
     pub fn new(config: &Config, key: &Keypair, nick: Nick, streams: &Streams, event_bus: EventBus) -> Self {
         Self::from_settings(
             &settings::rooms(&config.to_live()),
@@ -131,7 +135,7 @@ impl Rooms {
         )
     }
 
-    /// Applies a configuration that was read again.
+    /// Applies the settings about authors from a reloaded configuration.
     pub fn set_authors(&mut self, config: &Config) {
         self.configure_authors(&settings::rooms(&config.to_live()));
     }
@@ -154,7 +158,7 @@ impl Rooms {
         convert(self.leave_room(room, cx))
     }
 
-    /// Joins the private room of an invitation, and returns the name that it has here.
+    /// Joins the private room of an invitation, and returns the name that it has at this node.
     pub fn accept(&mut self, name: &Room, secret: &Secret, cx: &mut Context<'_>) -> Result<Room, Refusal> {
         convert(self.accept_secret(name, secret, cx))
     }
@@ -175,7 +179,7 @@ impl Rooms {
         convert(peers.and_then(|peers| self.edit_rosters().remove_devices(name, &peers, false)))
     }
 
-    /// Ends the open invitations to a private room, or the work of its keepers.
+    /// Revokes the open invitations to a private room or, with `keepers`, dismisses the nodes that store its history.
     pub fn revoke(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
         convert(self.edit_rosters().revoke_invitations(name, keepers))
     }
@@ -186,13 +190,13 @@ impl Rooms {
         convert(peer.and_then(|peer| self.membership_mut().mute_peer(peer)))
     }
 
-    /// Shows them again.
+    /// Shows the messages of a muted peer again.
     pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
         let peer = Directory::new(self, &NoLeaves, &mut Seen::default()).to_unmute(name);
         convert(peer.and_then(|peer| self.membership_mut().unmute_peer(peer)))
     }
 
-    /// Returns the other peer that a name means.
+    /// Returns the ID of the other peer that a name refers to.
     pub fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         convert(Directory::new(self, &NoLeaves, &mut Seen::default()).address(name))
     }
@@ -208,7 +212,7 @@ impl Rooms {
         convert(self.list_in_memory(room, before, limit, (wanted, Default::default())))
     }
 
-    /// Sends a message of a client, and answers when it has left.
+    /// Sends a client's message, and answers on the given channel once the message has been sent.
     pub fn send(
         &mut self,
         room: Option<Room>,

@@ -1,4 +1,4 @@
-//! The chat at a terminal, as 0.2 started it.
+//! The released function `face::repl::run`, which starts the terminal chat with the arguments that it had in 0.2.
 
 use std::{io, path::PathBuf};
 
@@ -10,8 +10,8 @@ use crate::{
     engine::api::{EventReader, Handle},
 };
 
-/// Serves a terminal until the node ends. `events` must have been subscribed before the node runs. `history`: the file that
-/// keeps typed lines.
+/// Serves a terminal until the node stops. `events` must have been subscribed before the node runs. `history` is the file
+/// that stores typed lines.
 pub async fn run(
     handle: Handle,
     events: EventReader,

@@ -1,10 +1,12 @@
-//! Subcommands that are clients of a node. A build without the control socket has neither their parsers nor their help.
+//! [`Client`], the wrapper of release 0.2 for subcommands that talk to a running node.
+//!
+//! A build without the control socket rejects those subcommands, and links neither their parsers nor their help.
 
 use argh::{ArgsInfo, CommandInfo, CommandInfoWithArgs, EarlyExit, FromArgs, SubCommand};
 
 use crate::base::features;
 
-/// The options of such a subcommand.
+/// The options of a subcommand that needs the control socket.
 #[derive(Debug)]
 pub struct Client<T>(pub T);
 

@@ -1,4 +1,6 @@
-//! The subcommands of `warren ctl`.
+//! The options and subcommands of `warren ctl`, frozen as in release 0.2.
+//!
+//! argh turns the doc comments into help text. `compat::v0_2::ctl::run` executes a parsed command.
 
 use argh::{ArgsInfo, FromArgs};
 

@@ -1,4 +1,6 @@
-//! `warren nat`, `warren id` and `warren completions`.
+//! The options of `warren nat`, `warren id` and `warren completions`, frozen as in release 0.2.
+//!
+//! argh turns the doc comments into help text. The `twins!` calls convert to and from the live options in `app::cli`.
 
 use argh::{ArgsInfo, FromArgs};
 
@@ -72,10 +74,10 @@ pub struct Completions {
 }
 
 impl Completions {
-    /// The script for the shell.
+    /// Returns the completion script for the shell.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no script for this shell.
     pub fn script(&self) -> Result<&'static str, NoCompletions> {
         live::Completions::from(self.clone()).script()
     }

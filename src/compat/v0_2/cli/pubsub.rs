@@ -1,4 +1,6 @@
-//! `warren pub`, `warren sub`, `warren invite` and `warren page`.
+//! The options of `warren pub`, `warren sub`, `warren invite` and `warren page`, frozen as in release 0.2.
+//!
+//! argh turns the doc comments into help text. The `twins!` calls convert to and from the live options in `app::cli`.
 
 use argh::{ArgsInfo, FromArgs};
 

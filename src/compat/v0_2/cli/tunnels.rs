@@ -1,4 +1,6 @@
-//! `warren forward`, `warren ssh`, `warren serve` and `warren ask`.
+//! The options of `warren forward`, `warren ssh`, `warren serve` and `warren ask`, frozen as in release 0.2.
+//!
+//! argh turns the doc comments into help text. The conversions at the end lead to the live options in `app::cli`.
 
 use argh::{ArgsInfo, FromArgs};
 
