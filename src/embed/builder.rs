@@ -11,7 +11,7 @@ use std::{
 
 use libp2p::identity::{KeyType, Keypair};
 
-use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
+use super::{Error, ErrorKind, Host, Result, Warren, error::setting_error, warren::ThreadExit};
 use crate::{
     base::{
         errands, features, files, identity,
@@ -62,7 +62,7 @@ pub struct Builder {
     history: Option<(Duration, usize)>,
     disk_bytes: Option<u64>,
     /// The argument of [`Self::history_sync`], if it was called.
-    syncs: Option<bool>,
+    history_sync: Option<bool>,
 }
 
 impl Builder {
@@ -185,7 +185,7 @@ impl Builder {
     /// Whether each message is written to the [directory](Self::history_dir) before it is acknowledged. Otherwise the node
     /// writes every 10 minutes, to spare flash memory. The default is `true`, except on raw flash and on OpenWrt's overlay.
     pub fn history_sync(mut self, is_on: bool) -> Self {
-        self.syncs = Some(is_on);
+        self.history_sync = Some(is_on);
         self
     }
 
@@ -198,12 +198,13 @@ impl Builder {
         let (started, start) = async_channel::bounded(1);
         let run = move || {
             // Dropped last, so that the directory and the ports are free when `shutdown` sees the channel close.
-            let (_running, over) = async_channel::bounded(1);
+            let (_running, closed) = async_channel::bounded(1);
             let was_orderly = Arc::new(OnceLock::new());
-            match self.start(Ending { over, was_orderly: was_orderly.clone() }) {
+            match self.start(ThreadExit { closed, was_orderly: was_orderly.clone() }) {
                 Ok((host, node, warren)) => {
                     // If the caller has dropped its future, no handle is left, and the node stops at once.
-                    drop((started.try_send(Ok(warren)), started));
+                    drop(started.try_send(Ok(warren)));
+                    drop(started);
                     host.run(Box::pin(node.run()));
                     host.finish();
                     was_orderly.get_or_init(|| ());
@@ -212,12 +213,12 @@ impl Builder {
                 Err(error) => drop(started.try_send(Err(error))),
             }
         };
-        Host::thread(Box::new(run)).map_err(no_thread)?;
+        Host::thread(Box::new(run)).map_err(thread_error)?;
         start.recv().await.unwrap_or_else(|_| Err(Error::crashed()))
     }
 
     /// Creates the node and opens its listeners. Runs on the node's thread.
-    fn start(self, ending: Ending) -> Result<(Host, Box<Node>, Warren)> {
+    fn start(self, exit: ThreadExit) -> Result<(Host, Box<Node>, Warren)> {
         let mut config = self.config()?;
         if let Some(dir) = &self.history_dir {
             // An unusable directory is an error here. The program only warns, since it has a terminal or a log.
@@ -232,7 +233,7 @@ impl Builder {
                 )
             })?;
         }
-        on_thread::start_reactor().map_err(no_thread)?;
+        on_thread::start_reactor().map_err(thread_error)?;
         let host = match self.state_dir {
             Some(_) => Host::open(&mut config, limits::KEY_LOCK)?,
             None => Host::with_key(&mut config, self.key.unwrap_or_else(identity::generate)),
@@ -243,7 +244,7 @@ impl Builder {
         });
         match started {
             Ok((node, handle)) => {
-                let warren = Warren::new(host.key.public().to_peer_id(), handle, ending);
+                let warren = Warren::new(host.key.public().to_peer_id(), handle, exit);
                 Ok((host, node, warren))
             }
             Err(fault) => {
@@ -270,15 +271,17 @@ impl Builder {
         if self.history_dir.is_some() && !features::HISTORY.is_built {
             return Err(Error::not_built(features::HISTORY));
         }
-        self.settings.check_built().map_err(|error| of_setting(error.into()))?;
-        let state_dir = path("state_dir", self.state_dir.as_ref())?;
-        let history = path("history_dir", self.history_dir.as_ref())?;
+        self.settings.check_built().map_err(|error| setting_error(error.into()))?;
+        let state_dir = checked_path("state_dir", self.state_dir.as_ref())?;
+        let history = checked_path("history_dir", self.history_dir.as_ref())?;
         let everywhere = everywhere(0, None, true, TransportSet::All);
         let common = self
             .settings
             .check(TransportSet::All, everywhere, Vec::new(), self.keep()?)
-            .map_err(of_setting)?;
-        if let Some(bytes @ ..KEEP_DISK_LEAST) = self.disk_bytes {
+            .map_err(setting_error)?;
+        if let Some(bytes) = self.disk_bytes
+            && bytes < KEEP_DISK_LEAST
+        {
             return Err(Error::invalid(format!(
                 "history_disk of {bytes} bytes is too small; give at least {KEEP_DISK_LEAST}"
             )));
@@ -286,10 +289,10 @@ impl Builder {
         let disk = DiskKeep {
             age: self.history.map(|_| common.keep.age),
             bytes: self.disk_bytes,
-            is_lazy: self.syncs == Some(false),
+            is_lazy: self.history_sync == Some(false),
             ..DiskKeep::default()
         };
-        let mut config = Config { history, disk, is_sync_named: self.syncs.is_some(), ..common };
+        let mut config = Config { history, disk, is_sync_named: self.history_sync.is_some(), ..common };
         if let Some(dir) = state_dir {
             let kept = Kept::in_dir(&dir);
             // Unlike the program, an embedded node does not fall back to a temporary identity if the key is in use.
@@ -303,7 +306,7 @@ impl Builder {
 
     /// Returns the limits of the history in memory.
     fn keep(&self) -> Result<Keep> {
-        let Some((age, bytes)) = self.history else { return keep::keep(None, None).map_err(of_setting) };
+        let Some((age, bytes)) = self.history else { return keep::keep(None, None).map_err(setting_error) };
         if bytes as u64 > limits::HISTORY_BYTES_MOST {
             return Err(Error::invalid(format!(
                 "a history of {bytes} bytes is too long; at most {} bytes fit",
@@ -326,7 +329,7 @@ impl fmt::Debug for Builder {
 }
 
 /// Checks that the path given for `setting`, if any, is non-empty UTF-8.
-fn path(setting: &str, path: Option<&PathBuf>) -> Result<Option<PathBuf>> {
+fn checked_path(setting: &str, path: Option<&PathBuf>) -> Result<Option<PathBuf>> {
     let Some(path) = path else { return Ok(None) };
     match path.to_str() {
         Some(text) if !text.is_empty() => Ok(Some(text.into())),
@@ -336,7 +339,7 @@ fn path(setting: &str, path: Option<&PathBuf>) -> Result<Option<PathBuf>> {
     }
 }
 
-fn no_thread(why: std::io::Error) -> Error {
+fn thread_error(why: std::io::Error) -> Error {
     Error::new(
         ErrorKind::Limit,
         format!("cannot start a thread: {why}; raise the limit on processes or memory"),

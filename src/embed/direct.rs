@@ -32,7 +32,7 @@ pub struct Inbox {
     /// Mail events, each of which prompts another query for unread messages.
     changes: EventReader,
     /// The query for the next unread message, or `None` if the last query found none.
-    look: Option<Boxed<Result<Option<Direct>, Refusal>>>,
+    query: Option<Boxed<Result<Option<Direct>, Refusal>>>,
 }
 
 /// A direct message in the outbox, from [`Warren::send_direct`]. Dropping the receipt does not cancel the delivery.
@@ -66,7 +66,7 @@ impl Warren {
 
     /// Returns an inbox with the unread direct messages, followed by those that arrive from now on.
     pub fn inbox(&self) -> Inbox {
-        Inbox { changes: self.mail_events(), look: Some(self.take_unread()), node: self.clone() }
+        Inbox { changes: self.mail_events(), query: Some(self.take_unread()), node: self.clone() }
     }
 
     fn mail_events(&self) -> EventReader {
@@ -93,13 +93,13 @@ impl futures::Stream for Inbox {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<DirectMessage>> {
         loop {
-            if let Some(look) = &mut self.look {
-                let found = ready!(look.as_mut().poll(cx));
-                self.look = None;
+            if let Some(query) = &mut self.query {
+                let found = ready!(query.as_mut().poll(cx));
+                self.query = None;
                 match found {
                     Ok(Some(direct)) => {
                         // The query starts only when polled, so no message is marked as read before it is wanted.
-                        self.look = Some(self.node.take_unread());
+                        self.query = Some(self.node.take_unread());
                         return Poll::Ready(Some(DirectMessage(direct)));
                     }
                     Ok(None) => {}
@@ -110,7 +110,7 @@ impl futures::Stream for Inbox {
                 return Poll::Ready(None);
             }
             while self.changes.try_recv().is_some() {}
-            self.look = Some(self.node.take_unread());
+            self.query = Some(self.node.take_unread());
         }
     }
 }

@@ -183,7 +183,7 @@ impl From<NoKey> for Error {
 
 /// Converts an error in the settings. The builder's methods are named after the program's options, so the message
 /// only has to lose its leading dashes.
-pub(super) fn of_setting(error: ConfigError) -> Error {
+pub(super) fn setting_error(error: ConfigError) -> Error {
     let kind =
         if matches!(error, ConfigError::NotBuilt(_)) { ErrorKind::Unsupported } else { ErrorKind::Invalid };
     Error::new(kind, error.to_string().trim_start_matches("--"))

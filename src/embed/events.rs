@@ -116,11 +116,12 @@ impl futures::Stream for Events {
     type Item = Event;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        Poll::Ready(ready!(pin!(self.events.recv()).poll(cx)).and_then(|item| match item {
+        let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
+        Poll::Ready(match item {
             // This is never `None`, because the filter in `new` admits only events that convert.
             Item::Event(event) => convert(&event),
             Item::Missed(count) => Some(Event::Lagged { count }),
-        }))
+        })
     }
 }
 

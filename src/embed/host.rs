@@ -79,7 +79,7 @@ impl Host {
             }
         };
         // Not `async_io::block_on`: while that runs, the reactor's thread wakes about ten times after each event.
-        future::block_on(in_turns([WhenWoken::new(work.as_mut()), WhenWoken::new(pin!(tasks))]));
+        future::block_on(poll_fairly([WhenWoken::new(work.as_mut()), WhenWoken::new(pin!(tasks))]));
     }
 
     /// Runs the remaining tasks of a stopped node for up to [`GOODBYE`], so that they close their sockets. This matters
@@ -110,24 +110,28 @@ fn seed_this_thread() {
 
 /// Polls two futures until one completes. While both have work, they get equal time. On a router, one poll of the node or
 /// of a task can take a hundred times as long as the next, so simply alternating would let one starve the other.
-fn in_turns(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
+fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
     let mut spent = [Duration::ZERO; 2];
     future::poll_fn(move |cx| {
         // When the previous poll ended. Reusing it saves one reading of the clock per poll.
         let mut clock = None;
         loop {
-            let (own, other) = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
+            let own = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
                 (false, false) => return Poll::Pending,
-                (true, has_rival) if !has_rival || spent[0] <= spent[1] => (0, 1),
-                _ => (1, 0),
+                (true, false) => 0,
+                (true, true) if spent[0] <= spent[1] => 0,
+                _ => 1,
             };
+            let other = 1 - own;
             // An idle side does not accumulate credit.
             spent[other] = spent[other].max(spent[own]);
             let began = clock.unwrap_or_else(Instant::now);
             if Pin::new(&mut sides[own]).poll(cx).is_ready() {
                 return Poll::Ready(());
             }
-            spent[own] += (*clock.insert(Instant::now()) - began).min(limits::LONGEST_TURN);
+            let now = Instant::now();
+            clock = Some(now);
+            spent[own] += (now - began).min(limits::LONGEST_TURN);
         }
     })
 }
@@ -167,7 +171,7 @@ mod tests {
             });
             let mut sides = [WhenWoken::new(slow), WhenWoken::new(quick)];
             sides.swap(0, slow_side);
-            future::block_on(in_turns(sides));
+            future::block_on(poll_fairly(sides));
             assert!(turns.get() > 20, "{turns:?}");
         }
     }

@@ -15,16 +15,16 @@ use crate::{
 
 /// Returns the message with its complete payload, or a gap if the payload cannot be fetched. A message without a large
 /// payload is returned unchanged.
-pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message, Gap>> {
+pub(super) fn fetch_payload(node: &Handle, mut message: Message) -> Boxed<Result<Message, Gap>> {
     let model::Message { room, content, .. } = &message.inner;
     let body = content.data().and_then(|data| data.large()).map(|large| node.body(room.clone(), &large));
     Box::pin(async move {
         let Some(body) = body else { return Ok(message) };
-        let body = body.await.map_err(|why| Gap::of_value(&message, &why))?;
+        let body = body.await.map_err(|why| Gap::for_large_payload(&message, &why))?;
         let mut bytes = Vec::with_capacity(body.len());
         while bytes.len() < body.len() {
             let part = body.read(bytes.len(), limits::PART_BYTES).await;
-            bytes.extend(part.map_err(|why| Gap::of_value(&message, &why))?);
+            bytes.extend(part.map_err(|why| Gap::for_large_payload(&message, &why))?);
             // Let the other tasks of the application's executor run.
             future::yield_now().await;
         }
@@ -37,7 +37,7 @@ pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message
 
 impl Gap {
     /// Creates the gap that replaces a message whose large payload cannot be fetched.
-    pub(super) fn of_value(message: &Message, why: &dyn fmt::Display) -> Self {
+    pub(super) fn for_large_payload(message: &Message, why: &dyn fmt::Display) -> Self {
         let detail = Some(format!(" (under '{}': {why})", message.subject()));
         Gap { room: message.inner.room.clone(), author: Some(message.author), count: 1, detail }
     }

@@ -198,7 +198,7 @@ impl Room {
             self.handle().history(Some(self.id()), usize::MAX, wanted, Paging::default()).await?;
         let mut messages = Vec::new();
         for value in values.into_iter().filter_map(Message::new) {
-            messages.push(large::whole(self.node.handle(), value).await?);
+            messages.push(large::fetch_payload(self.node.handle(), value).await?);
         }
         Ok(messages)
     }
@@ -304,9 +304,9 @@ impl Room {
             let mode = self.mode_after(Duration::ZERO);
             let SentLines { count, refusal } =
                 self.handle().send_lines(self.id(), lines.clone(), mode).await?;
-            self.count(count as u32);
-            if let Some(refusal) =
-                refusal.filter(|refusal| !matches!(**refusal, Refusal::NoPeers(_) | Refusal::Closed(_)))
+            self.add_unconfirmed(count as u32);
+            if let Some(refusal) = refusal
+                && !matches!(*refusal, Refusal::NoPeers(_) | Refusal::Closed(_))
             {
                 return Err((*refusal).into());
             }
@@ -324,7 +324,7 @@ impl Room {
         SendMode { is_impatient: self.patience.saturating_sub(waited) < PUBLISH_PATIENCE, ..self.mode }
     }
 
-    fn count(&self, sent: u32) {
+    fn add_unconfirmed(&self, sent: u32) {
         // The update cannot fail, since the closure always returns `Some`.
         let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
     }
@@ -346,7 +346,7 @@ impl Room {
                 Err(refusal) => return Err(refusal.into()),
             }
         }
-        self.count(1);
+        self.add_unconfirmed(1);
         Ok(())
     }
 
@@ -390,9 +390,10 @@ impl Warren {
     pub async fn join(&self, room: impl AsRef<str>) -> Result<Room> {
         let text = room.as_ref();
         let client = self.new_client();
-        let joined = match model::Invitation::is_meant(text) {
-            true => client.accept(text.parse().map_err(Error::invalid)?).await?,
-            false => client.join(model::Room::read(text).map_err(Error::invalid)?).await?,
+        let joined = if model::Invitation::is_meant(text) {
+            client.accept(text.parse().map_err(Error::invalid)?).await?
+        } else {
+            client.join(model::Room::read(text).map_err(Error::invalid)?).await?
         };
         Ok(self.joined(joined))
     }

@@ -279,7 +279,7 @@ impl Stream {
 
     /// Returns the error with which the stream has failed, if any. A Unix socket cannot convey why it was closed, so the
     /// tunnel stores the reason in `failure`.
-    fn broken(&self) -> Option<io::Error> {
+    fn failure_error(&self) -> Option<io::Error> {
         let (kind, why) = match self.failure.get()? {
             Reason::Denied => (io::ErrorKind::PermissionDenied, "the right to use it has ended"),
             Reason::TimedOut => (io::ErrorKind::TimedOut, "the peer was away or silent for too long"),
@@ -293,18 +293,20 @@ impl AsyncRead for &Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         Poll::Ready(match ready!(Pin::new(&mut &self.socket).poll_read(cx, buffer)) {
             Ok(length) if length > 0 || buffer.is_empty() => Ok(length),
-            end => self.broken().map_or(end, Err),
+            end => self.failure_error().map_or(end, Err),
         })
     }
 }
 
 impl AsyncWrite for &Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut &self.socket).poll_write(cx, bytes).map_err(|error| self.broken().unwrap_or(error))
+        Pin::new(&mut &self.socket)
+            .poll_write(cx, bytes)
+            .map_err(|error| self.failure_error().unwrap_or(error))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.broken().map_or(Ok(()), Err))
+        Poll::Ready(self.failure_error().map_or(Ok(()), Err))
     }
 
     fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -63,7 +63,7 @@ pub struct Subscription {
 /// The fetch of a large payload, whose message is the next to be returned.
 struct Fetch {
     /// The lock only keeps the subscription `Sync`.
-    whole: Mutex<Boxed<Result<Message, Gap>>>,
+    future: Mutex<Boxed<Result<Message, Gap>>>,
     /// The position to which the cursor advances when the message is returned.
     position: Option<cursor::Step>,
 }
@@ -105,8 +105,8 @@ impl Start {
             }
             Start::Cursor(cursor) => (api::Start::Cursor(cursor.0), false),
             Start::WithLate(start) => {
-                let (start, has_last) = start.for_node();
-                (api::Start::WithLate(Box::new(start)), has_last)
+                let (start, with_retained) = start.for_node();
+                (api::Start::WithLate(Box::new(start)), with_retained)
             }
         }
     }
@@ -137,10 +137,10 @@ impl Subscription {
         pattern: Option<Pattern>,
         start: Start,
     ) -> Result<Self> {
-        let (start, has_last) = start.for_node();
-        let has_last = has_last && pattern.is_some();
+        let (start, with_retained) = start.for_node();
+        let with_retained = with_retained && pattern.is_some();
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
-        let cursor = client.follow(room, start, has_last).await?;
+        let cursor = client.follow(room, start, with_retained).await?;
         Ok(Subscription { node, fetch: None, events, pattern, cursor })
     }
 
@@ -154,10 +154,10 @@ impl Subscription {
     fn select(&self, event: &Event) -> Option<Result<Message, Gap>> {
         match event {
             Event::Message(message) | Event::Said(message) | Event::Data(message) => {
-                self.take(message).map(Ok)
+                self.filter_message(message).map(Ok)
             }
             // A follower receives earlier messages one per event.
-            Event::History(messages) => self.take(messages.first()?).map(Ok),
+            Event::History(messages) => self.filter_message(messages.first()?).map(Ok),
             Event::Gap { room, peer, count, .. } => {
                 Some(Err(Gap { room: room.clone(), author: *peer, count: *count, detail: None }))
             }
@@ -166,12 +166,13 @@ impl Subscription {
     }
 
     /// Returns the message if it is signed, and is of the kind and subject that this subscription wants.
-    fn take(&self, message: &model::Message) -> Option<Message> {
+    fn filter_message(&self, message: &model::Message) -> Option<Message> {
         let is_wanted = match (&self.pattern, message.content.data()) {
             (Some(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
-            (pattern, data) => pattern.is_none() && data.is_none(),
+            (None, None) => true,
+            _ => false,
         };
-        is_wanted.then(|| Message::new(message.clone()))?
+        if is_wanted { Message::new(message.clone()) } else { None }
     }
 }
 
@@ -180,8 +181,8 @@ impl futures::Stream for Subscription {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            if let Some(Fetch { whole, position }) = &mut self.fetch {
-                let next = ready!(whole.get_mut().as_mut().poll(cx));
+            if let Some(Fetch { future, position }) = &mut self.fetch {
+                let next = ready!(future.get_mut().as_mut().poll(cx));
                 let position = position.take();
                 self.fetch = None;
                 self.advance(position);
@@ -195,8 +196,8 @@ impl futures::Stream for Subscription {
             let position = position.clone();
             match next {
                 Some(Ok(message)) if message.inner.content.data().is_some_and(Data::is_large) => {
-                    let whole = Mutex::new(large::whole(self.node.handle(), message));
-                    self.fetch = Some(Fetch { whole, position });
+                    let future = Mutex::new(large::fetch_payload(self.node.handle(), message));
+                    self.fetch = Some(Fetch { future, position });
                 }
                 Some(next) => {
                     self.advance(position);

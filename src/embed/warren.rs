@@ -30,13 +30,13 @@ pub struct Warren(Arc<Shared>);
 struct Shared {
     id: PeerId,
     handle: Handle,
-    ending: Ending,
+    exit: ThreadExit,
 }
 
 /// Signals that the node's thread has exited, and whether it did so without a panic.
-pub(super) struct Ending {
+pub(super) struct ThreadExit {
     /// Closed when the thread exits.
-    pub(super) over: Receiver<()>,
+    pub(super) closed: Receiver<()>,
     /// Set before the thread exits, unless it panics.
     pub(super) was_orderly: Arc<OnceLock<()>>,
 }
@@ -95,15 +95,20 @@ impl Warren {
     /// [`Storage`](crate::ErrorKind::Storage) if the node stopped without saving everything. A second call is no error.
     pub async fn shutdown(&self) -> Result<()> {
         // Any error other than `Storage` means that the node is already stopping.
-        let unsaved = self.ask(Command::Quit).await.err().filter(|e| e.kind() == crate::ErrorKind::Storage);
+        let saved = match self.ask(Command::Quit).await {
+            Err(error) if error.kind() == crate::ErrorKind::Storage => Err(error),
+            _ => Ok(()),
+        };
         // Nothing is ever sent, so this waits until the node's thread closes the channel.
-        let _ = self.0.ending.over.recv().await;
-        self.0.ending.was_orderly.get().copied().ok_or_else(Error::crashed)?;
-        unsaved.map_or(Ok(()), Err)
+        let _ = self.0.exit.closed.recv().await;
+        if self.0.exit.was_orderly.get().is_none() {
+            return Err(Error::crashed());
+        }
+        saved
     }
 
-    pub(super) fn new(id: PeerId, handle: Handle, ending: Ending) -> Self {
-        Warren(Arc::new(Shared { id, handle, ending }))
+    pub(super) fn new(id: PeerId, handle: Handle, exit: ThreadExit) -> Self {
+        Warren(Arc::new(Shared { id, handle, exit }))
     }
 
     /// Sends a command, and discards the answer unless it is an error.
