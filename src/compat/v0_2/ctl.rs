@@ -53,12 +53,21 @@ fn check(command: &CtlCommand) -> Result<(), CtlError> {
         _ => Ok(()),
     };
     match command {
-        CtlCommand::History(args) => number("count", &args.count).and(Ok(room(&args.room)?))?,
-        CtlCommand::Files(args) => number("accept", &args.accept).and(number("cancel", &args.cancel))?,
+        CtlCommand::History(args) => {
+            room(&args.room)?;
+            number("count", &args.count)?;
+        }
+        CtlCommand::Files(args) => {
+            number("accept", &args.accept)?;
+            number("cancel", &args.cancel)?;
+        }
         CtlCommand::Join(args) if Invitation::is_meant(&args.room) => _ = args.room.parse::<Invitation>()?,
         CtlCommand::Join(args) => _ = Room::read(&args.room)?,
         CtlCommand::Leave(args) => _ = Room::read(&args.room)?,
-        CtlCommand::Remove(args) => _ = (room(&args.room)?, args.peer.parse::<PeerName>()?),
+        CtlCommand::Remove(args) => {
+            room(&args.room)?;
+            args.peer.parse::<PeerName>()?;
+        }
         CtlCommand::Nick(args) => _ = args.nick.parse::<Nick>()?,
         CtlCommand::Mute(args) => peer(&args.peer)?,
         CtlCommand::Inbox(args) => peer(&args.peer)?,

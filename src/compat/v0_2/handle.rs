@@ -18,7 +18,7 @@ impl Handle {
     /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
     /// paces a publisher.
     pub async fn ask(&self, command: Command) -> Result<Answer, Refusal> {
-        answer(match command.into() {
+        convert_answer(match command.into() {
             Some(command) => self.request(command).await,
             None => self.ask_internal(InternalRequest::Disconnected).await,
         })
@@ -44,7 +44,7 @@ impl Handle {
             Some(command) => self.enqueue_as(command, is_remote).await?,
             None => self.enqueue_internal(InternalRequest::Disconnected).await?,
         };
-        forward(answers, sender, answer);
+        forward(answers, sender, convert_answer);
         Ok(receiver)
     }
 }
@@ -65,7 +65,7 @@ impl EventReader {
     /// Waits for the next event. Returns `None` once the node has stopped and all events are read.
     pub async fn next(&self) -> Option<Item> {
         loop {
-            if let Some(item) = item(self.recv().await?) {
+            if let Some(item) = convert_item(self.recv().await?) {
                 return Some(item);
             }
         }
@@ -73,7 +73,7 @@ impl EventReader {
 
     /// Returns the next event if there is one now.
     pub fn try_next(&self) -> Option<Item> {
-        std::iter::from_fn(|| self.try_recv()).find_map(item)
+        std::iter::from_fn(|| self.try_recv()).find_map(convert_item)
     }
 }
 
@@ -82,7 +82,7 @@ impl Requests {
     /// for a slow peer.
     pub async fn next(&mut self, is_blocked: bool) -> Option<Request> {
         loop {
-            if let Some(request) = request(self.recv(is_blocked).await?) {
+            if let Some(request) = convert_request(self.recv(is_blocked).await?) {
                 return Some(request);
             }
         }
@@ -90,7 +90,7 @@ impl Requests {
 
     /// Accepts no more requests, and returns those that are left.
     pub fn close(&mut self) -> impl Iterator<Item = Request> {
-        self.drain().filter_map(request)
+        self.drain().filter_map(convert_request)
     }
 }
 
@@ -100,7 +100,7 @@ pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Resul
 }
 
 /// Converts the result of a command for a program of 0.2, which does not know large payloads.
-fn answer(mut result: Result<live::Answer, live::Refusal>) -> Result<Answer, Refusal> {
+fn convert_answer(mut result: Result<live::Answer, live::Refusal>) -> Result<Answer, Refusal> {
     match &mut result {
         Ok(live::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
         Err(live::Refusal::TooLarge { size, .. }) => return Err(Refusal::TooLong(*size)),
@@ -114,7 +114,7 @@ fn is_large(message: &Message) -> bool {
 }
 
 /// Converts an item of the event queue. Returns `None` if 0.2 has no such event.
-fn item(item: live::Item) -> Option<Item> {
+fn convert_item(item: live::Item) -> Option<Item> {
     match item {
         live::Item::Event(event) => match Arc::unwrap_or_clone(event) {
             live::Event::Gap { count, .. } => Some(Item::Missed(count.max(1) as usize)),
@@ -134,7 +134,7 @@ fn item(item: live::Item) -> Option<Item> {
 }
 
 /// Converts a queued request. If 0.2 has no such command, refuses the request and returns `None`.
-fn request(queued: Queued) -> Option<Request> {
+fn convert_request(queued: Queued) -> Option<Request> {
     let (command, asker, client, is_remote) = match queued {
         Queued::Command(live::Request { command, answer, client, is_remote, .. }) => {
             (command.into(), answer, client, is_remote)

@@ -67,7 +67,7 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Revoke { room, keepers } => {
             cmd("revoke").maybe("room", room.as_ref()).flag("keepers", *keepers)
         }
-        Command::Remove { room, peer } => named(cmd("remove").maybe("room", room.as_ref()), peer),
+        Command::Remove { room, peer } => with_peer(cmd("remove").maybe("room", room.as_ref()), peer),
         Command::Leave(room) => cmd("leave").show("room", room),
         Command::Visit(room) => cmd("visit").show("room", room),
         Command::Listen { own } => cmd("listen").flag("own", *own),
@@ -75,8 +75,8 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Disconnected | Command::Tunnel(_) => cmd(""),
         Command::Connect(addr) => cmd("connect").show("addr", addr),
         Command::Disconnect(peer) => cmd("disconnect").show("peerId", peer),
-        Command::Mute(peer) => named(cmd("mute"), peer),
-        Command::Unmute(peer) => named(cmd("unmute"), peer),
+        Command::Mute(peer) => with_peer(cmd("mute"), peer),
+        Command::Unmute(peer) => with_peer(cmd("unmute"), peer),
         Command::Muted => cmd("muted"),
         Command::Mail(command) => mail_command(command, &cmd),
         Command::Nick(nick) => cmd("nick").show("nick", nick),
@@ -103,7 +103,7 @@ pub fn command(command: &Command, id: u32) -> String {
 }
 
 /// Adds the field that identifies a peer: `peerId` or `nick`.
-fn named(object: Object, peer: &PeerName) -> Object {
+fn with_peer(object: Object, peer: &PeerName) -> Object {
     match peer {
         PeerName::Id(peer) => object.show("peerId", peer),
         PeerName::Word(word) => object.show("nick", word),
@@ -113,17 +113,23 @@ fn named(object: Object, peer: &PeerName) -> Object {
 /// Encodes a command about direct messages. `cmd` creates the object for a command of the given name.
 fn mail_command(command: &MailCommand, cmd: &dyn Fn(&'static str) -> Object) -> Object {
     match command {
-        MailCommand::Send(peer, text) => named(cmd("direct"), peer).text("text", text),
-        MailCommand::Typing(peer) => named(cmd("typing"), peer),
-        MailCommand::Inbox { peer, peek } => peer.iter().fold(cmd("inbox").flag("peek", *peek), named),
+        MailCommand::Send(peer, text) => with_peer(cmd("direct"), peer).text("text", text),
+        MailCommand::Typing(peer) => with_peer(cmd("typing"), peer),
+        MailCommand::Inbox { peer, peek } => {
+            let object = cmd("inbox").flag("peek", *peek);
+            match peer {
+                Some(peer) => with_peer(object, peer),
+                None => object,
+            }
+        }
     }
 }
 
 fn file_command(command: &FileCommand, cmd: &dyn Fn(&'static str) -> Object) -> Object {
     match command {
-        FileCommand::Send { peer, path } => named(cmd("send_file"), peer).text("path", path),
+        FileCommand::Send { peer, path } => with_peer(cmd("send_file"), peer).text("path", path),
         FileCommand::SendCopy { peer, name, size } => {
-            named(cmd("send_copy"), peer).text("name", name).number("size", *size)
+            with_peer(cmd("send_copy"), peer).text("name", name).number("size", *size)
         }
         FileCommand::Upload(number, bytes) => {
             cmd("upload").number("transfer", *number).text("bytes", &base64::encode(bytes))

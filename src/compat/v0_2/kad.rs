@@ -88,7 +88,7 @@ pub struct Behaviour {
     own: OwnAddresses,
     connections: Preferred,
     /// Rate limit for requests and responses on each connection, since one stream can carry any number of them.
-    paces: FlatMap<ConnectionId, Bucket>,
+    rate_limits: FlatMap<ConnectionId, Bucket>,
     /// Connections to close because they have exceeded that rate limit.
     too_fast: Vec<(PeerId, ConnectionId)>,
 }
@@ -114,7 +114,7 @@ impl Behaviour {
             circuits: FlatMap::default(),
             own: OwnAddresses::new(DHT_ADDRESSES, usize::MAX),
             connections: Preferred::default(),
-            paces: FlatMap::default(),
+            rate_limits: FlatMap::default(),
             too_fast: Vec::new(),
         }
     }
@@ -202,7 +202,7 @@ impl Behaviour {
         if self.table.len() >= DHT_TABLE {
             return false;
         }
-        let Some(owner) = self.owner_of(addr) else { return true };
+        let Some(owner) = self.prefix_of(addr) else { return true };
         let firsts: Vec<Multiaddr> = self
             .inner
             .kbuckets()
@@ -210,11 +210,11 @@ impl Behaviour {
                 bucket.iter().map(|entry| entry.node.value.first().clone()).collect::<Vec<_>>()
             })
             .collect();
-        firsts.iter().filter(|addr| self.owner_of(addr) == Some(owner)).count() < DHT_PER_PREFIX
+        firsts.iter().filter(|addr| self.prefix_of(addr) == Some(owner)).count() < DHT_PER_PREFIX
     }
 
     /// Returns the IP prefix that `addr` counts towards, or `None` if it has no IP address or is in a local network.
-    fn owner_of(&self, addr: &Multiaddr) -> Option<Prefix> {
+    fn prefix_of(&self, addr: &Multiaddr) -> Option<Prefix> {
         scope::ip_of(addr).filter(|ip| !self.networks.is_neighbour(*ip)).map(Prefix::of_owner)
     }
 
@@ -226,7 +226,8 @@ impl Behaviour {
     }
 
     fn report_routes(&mut self) {
-        if std::mem::replace(&mut self.reported, self.table.len()) != self.table.len() {
+        if self.reported != self.table.len() {
+            self.reported = self.table.len();
             self.events.push_back(Event::Routes(self.table.len()));
         }
     }
@@ -328,7 +329,9 @@ impl Behaviour {
         if pending.peek().is_some()
             && !(self.queries.is_empty() && DIALS[0].take(self.dials[0], Instant::now()).is_some())
         {
-            pending.for_each(|mut query| query.finish());
+            for mut query in pending {
+                query.finish();
+            }
         }
     }
 
@@ -340,9 +343,12 @@ impl Behaviour {
                 || self.providers.contains(&peer) && !self.table.contains_key(&peer)
         };
         let budget = usize::from(!self.queries.is_empty());
-        let bucket = DIALS[budget].take(self.dials[budget], now).filter(|_| !peer.is_some_and(is_futile));
-        self.dials[budget] = bucket.or(self.dials[budget]);
-        bucket.is_some()
+        let Some(bucket) = DIALS[budget].take(self.dials[budget], now) else { return false };
+        if peer.is_some_and(is_futile) {
+            return false;
+        }
+        self.dials[budget] = Some(bucket);
+        true
     }
 
     /// Whether an address is announced. Kademlia itself announces only external addresses. In the private DHT, every
@@ -487,7 +493,10 @@ impl NetworkBehaviour for Behaviour {
         _: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
         // Only Kademlia's own dials begin without an address, and use these.
-        let Some(peer) = peer.filter(|_| addrs.is_empty()) else { return Ok(Vec::new()) };
+        if !addrs.is_empty() {
+            return Ok(Vec::new());
+        }
+        let Some(peer) = peer else { return Ok(Vec::new()) };
         let mut known = self.addresses_of(peer);
         self.hearsay.limit(&mut known, |_| false, Instant::now());
         Ok(known)
@@ -519,7 +528,7 @@ impl NetworkBehaviour for Behaviour {
                     *failures = 0;
                 }
             }
-            FromSwarm::ConnectionClosed(ref closed) => drop(self.paces.remove(&closed.connection_id)),
+            FromSwarm::ConnectionClosed(ref closed) => drop(self.rate_limits.remove(&closed.connection_id)),
             // Ignore the failure: the peer has moved, and a dial to its new address has already succeeded.
             FromSwarm::DialFailure(DialFailure { peer_id: Some(peer), .. })
                 if self.connections.get(&peer).is_some() =>
@@ -534,8 +543,8 @@ impl NetworkBehaviour for Behaviour {
     }
 
     fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, event: THandlerOutEvent<Self>) {
-        match PACE.take(self.paces.get(&id).copied(), Instant::now()) {
-            Some(bucket) => self.paces.insert(id, bucket),
+        match PACE.take(self.rate_limits.get(&id).copied(), Instant::now()) {
+            Some(bucket) => self.rate_limits.insert(id, bucket),
             None => return self.too_fast.push((peer, id)),
         }
         self.inner.on_connection_handler_event(peer, id, event);

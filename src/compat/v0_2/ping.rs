@@ -43,12 +43,11 @@ impl NetworkBehaviour for Behaviour {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        let inner = match features::HAS_BROWSERS && self.handshakes.is_browser(remote) {
-            // Only a behaviour can make a handler, which has its configuration.
-            true => {
-                &mut ping::Behaviour::new(ping::Config::new().with_interval(limits::BROWSER_PING_INTERVAL))
-            }
-            false => &mut self.inner,
+        let inner = if features::HAS_BROWSERS && self.handshakes.is_browser(remote) {
+            // A handler copies the configuration of the behaviour that creates it, so a temporary one is needed.
+            &mut ping::Behaviour::new(ping::Config::new().with_interval(limits::BROWSER_PING_INTERVAL))
+        } else {
+            &mut self.inner
         };
         inner.handle_established_inbound_connection(id, peer, local, remote)
     }

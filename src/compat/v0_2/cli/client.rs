@@ -12,20 +12,20 @@ pub struct Client<T>(pub T);
 
 impl<T: FromArgs> FromArgs for Client<T> {
     fn from_args(name: &[&str], args: &[&str]) -> Result<Self, EarlyExit> {
-        match features::CONTROL.is_built {
-            true => T::from_args(name, args).map(Client),
-            false => {
-                let output = format!("this warren was built without {}", features::CONTROL.noun);
-                Err(EarlyExit { output, status: Err(()) })
-            }
+        if features::CONTROL.is_built {
+            T::from_args(name, args).map(Client)
+        } else {
+            let output = format!("this warren was built without {}", features::CONTROL.noun);
+            Err(EarlyExit { output, status: Err(()) })
         }
     }
 }
 
 impl<T: SubCommand> SubCommand for Client<T> {
-    const COMMAND: &'static CommandInfo = match features::CONTROL.is_built {
-        true => T::COMMAND,
-        false => &CommandInfo { description: "Not in this build.", ..*T::COMMAND },
+    const COMMAND: &'static CommandInfo = if features::CONTROL.is_built {
+        T::COMMAND
+    } else {
+        &CommandInfo { description: "Not in this build.", ..*T::COMMAND }
     };
 }
 
