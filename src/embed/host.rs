@@ -16,7 +16,6 @@ use std::{
 use libp2p::identity::Keypair;
 use smol::{Executor, future};
 
-use super::limits;
 use crate::{
     base::{accounts::Account, bell::WhenWoken, delay::Delay, random},
     engine::{
@@ -27,6 +26,16 @@ use crate::{
         state_dir::{self, NoKey},
     },
 };
+
+/// Stack size of a node's thread. It equals that of a main thread, since debug builds need that much.
+const NODE_STACK_BYTES: usize = 8 * 1024 * 1024;
+
+/// How long tasks that are always ready, such as those of a download, may run before they yield to the node.
+const TASK_TIME_SLICE: Duration = Duration::from_micros(300);
+
+/// Maximum time that one poll of the node or the tasks is charged. A longer poll probably means that the process
+/// was suspended.
+const LONGEST_TURN: Duration = Duration::from_secs(1);
 
 /// The resources that a node needs for as long as it runs.
 pub(crate) struct Host {
@@ -69,7 +78,7 @@ impl Host {
         let tasks = async {
             loop {
                 self.executor.tick().await;
-                let until = Instant::now() + limits::TASKS_AT_ONCE;
+                let until = Instant::now() + TASK_TIME_SLICE;
                 while self.executor.try_tick() {
                     if Instant::now() > until {
                         future::yield_now().await;
@@ -95,7 +104,7 @@ impl Host {
 
     /// Starts a thread that can run a node.
     pub(crate) fn thread(work: Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>> {
-        thread::Builder::new().name("warren".into()).stack_size(limits::NODE_STACK_BYTES).spawn(work)
+        thread::Builder::new().name("warren".into()).stack_size(NODE_STACK_BYTES).spawn(work)
     }
 }
 
@@ -131,7 +140,7 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
             }
             let now = Instant::now();
             clock = Some(now);
-            spent[own] += (now - began).min(limits::LONGEST_TURN);
+            spent[own] += (now - began).min(LONGEST_TURN);
         }
     })
 }

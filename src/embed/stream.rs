@@ -11,7 +11,7 @@ use std::{
     pin::Pin,
     sync::{Arc, MutexGuard, Weak},
     task::{Context, Poll, ready},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_channel::{Receiver, Sender};
@@ -19,7 +19,7 @@ use async_io::Async;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
 
-use super::{Error, ErrorKind, Result, Room, Warren, limits};
+use super::{Error, ErrorKind, Result, Room, Warren};
 use crate::{
     base::{delay::Delay, mutex::Mutex},
     engine::{
@@ -29,6 +29,15 @@ use crate::{
         tunnels::limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
     },
 };
+
+/// How long `connect` retries after a peer has denied a stream. The peer may learn of a new member a moment later
+/// than that member does.
+const DENIED_RETRY_PERIOD: Duration = Duration::from_secs(1);
+
+/// Pause between the attempts during [`DENIED_RETRY_PERIOD`].
+const DENIED_RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+const _: () = assert!(DENIED_RETRY_PERIOD.as_millis() < TUNNEL_OPEN.as_millis());
 
 /// A reliable byte stream with one peer, from [`Warren::connect`] or [`Listener::accept`]. It is encrypted from end to end.
 ///
@@ -96,16 +105,16 @@ impl Warren {
         }
         let began = Instant::now();
         // A denial is retried briefly. While no owner has listed this node yet, the deadline keeps moving.
-        let mut give_up = began + limits::STREAM_REFUSED;
+        let mut give_up = began + DENIED_RETRY_PERIOD;
         loop {
             let was_newcomer = self.new_client().is_newcomer().await?;
             let result = self.open(peer, &service).await;
             if was_newcomer {
-                give_up = (Instant::now() + limits::STREAM_REFUSED).min(began + TUNNEL_OPEN);
+                give_up = (Instant::now() + DENIED_RETRY_PERIOD).min(began + TUNNEL_OPEN);
             }
             match result {
                 Err(e) if e.kind() == ErrorKind::Denied && Instant::now() < give_up => {
-                    Delay::new(limits::STREAM_RETRY).await;
+                    Delay::new(DENIED_RETRY_INTERVAL).await;
                 }
                 result => return result,
             }
