@@ -1,4 +1,7 @@
-//! The queues between a node and its frontends, with the types of 0.2.
+//! The released methods of the queues between a node and its frontends, which use the frozen types of [`super::api`].
+//!
+//! Each method converts to or from the live types. Events that 0.2 lacks are skipped, and commands that it lacks are
+//! refused. Large payloads, which 0.2 cannot represent, are left out or reported as missed messages.
 
 use std::sync::Arc;
 
@@ -15,7 +18,7 @@ impl Handle {
     /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
     /// paces a publisher.
     pub async fn ask(&self, command: Command) -> Result<Answer, Refusal> {
-        answer(match command.into() {
+        convert_answer(match command.into() {
             Some(command) => self.request(command).await,
             None => self.ask_internal(InternalRequest::Disconnected).await,
         })
@@ -30,7 +33,7 @@ impl Handle {
         self.submit_as(command, false)
     }
 
-    /// The same for a frontend whose users may be on other machines: see [`Request::is_remote`].
+    /// Like [`Self::submit`], for a frontend whose users may be on other machines: see [`Request::is_remote`].
     pub async fn submit_as(
         &self,
         command: Command,
@@ -41,7 +44,7 @@ impl Handle {
             Some(command) => self.enqueue_as(command, is_remote).await?,
             None => self.enqueue_internal(InternalRequest::Disconnected).await?,
         };
-        forward(answers, sender, answer);
+        forward(answers, sender, convert_answer);
         Ok(receiver)
     }
 }
@@ -52,17 +55,17 @@ impl EventBus {
         self.emit(event.into());
     }
 
-    /// Sends an event to the readers of all clients but one, unless that one wants its own messages, too.
+    /// Sends an event to the readers of all clients except `client`, unless that client wants its own messages, too.
     pub fn publish_except(&self, client: Option<u32>, event: Event) {
         self.emit_except(client, event.into());
     }
 }
 
 impl EventReader {
-    /// Returns the next event; `None` when the node has ended and all events are read.
+    /// Waits for the next event. Returns `None` once the node has stopped and all events are read.
     pub async fn next(&self) -> Option<Item> {
         loop {
-            if let Some(item) = item(self.recv().await?) {
+            if let Some(item) = convert_item(self.recv().await?) {
                 return Some(item);
             }
         }
@@ -70,15 +73,16 @@ impl EventReader {
 
     /// Returns the next event if there is one now.
     pub fn try_next(&self) -> Option<Item> {
-        std::iter::from_fn(|| self.try_recv()).find_map(item)
+        std::iter::from_fn(|| self.try_recv()).find_map(convert_item)
     }
 }
 
 impl Requests {
-    /// The next request; `None` if there are no clients any more. `is_blocked`: a message waits for a slow peer.
+    /// Waits for the next request. Returns `None` if no clients are left. `is_blocked` means that a message is waiting
+    /// for a slow peer.
     pub async fn next(&mut self, is_blocked: bool) -> Option<Request> {
         loop {
-            if let Some(request) = request(self.recv(is_blocked).await?) {
+            if let Some(request) = convert_request(self.recv(is_blocked).await?) {
                 return Some(request);
             }
         }
@@ -86,7 +90,7 @@ impl Requests {
 
     /// Accepts no more requests, and returns those that are left.
     pub fn close(&mut self) -> impl Iterator<Item = Request> {
-        self.drain().filter_map(request)
+        self.drain().filter_map(convert_request)
     }
 }
 
@@ -95,8 +99,8 @@ pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Resul
     result.map(Into::into).map_err(Into::into)
 }
 
-/// The result of a command for a program of 0.2, which knows no large values.
-fn answer(mut result: Result<live::Answer, live::Refusal>) -> Result<Answer, Refusal> {
+/// Converts the result of a command for a program of 0.2, which does not know large payloads.
+fn convert_answer(mut result: Result<live::Answer, live::Refusal>) -> Result<Answer, Refusal> {
     match &mut result {
         Ok(live::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
         Err(live::Refusal::TooLarge { size, .. }) => return Err(Refusal::TooLong(*size)),
@@ -109,8 +113,8 @@ fn is_large(message: &Message) -> bool {
     message.content.data().is_some_and(Data::is_large)
 }
 
-/// `None`: 0.2 has no such event.
-fn item(item: live::Item) -> Option<Item> {
+/// Converts an item of the event queue. Returns `None` if 0.2 has no such event.
+fn convert_item(item: live::Item) -> Option<Item> {
     match item {
         live::Item::Event(event) => match Arc::unwrap_or_clone(event) {
             live::Event::Gap { count, .. } => Some(Item::Missed(count.max(1) as usize)),
@@ -129,8 +133,8 @@ fn item(item: live::Item) -> Option<Item> {
     }
 }
 
-/// `None`: 0.2 has no such command, and it is refused.
-fn request(queued: Queued) -> Option<Request> {
+/// Converts a queued request. If 0.2 has no such command, refuses the request and returns `None`.
+fn convert_request(queued: Queued) -> Option<Request> {
     let (command, asker, client, is_remote) = match queued {
         Queued::Command(live::Request { command, answer, client, is_remote, .. }) => {
             (command.into(), answer, client, is_remote)
@@ -153,10 +157,11 @@ fn request(queued: Queued) -> Option<Request> {
     Some(Request { command, answer, client, is_remote })
 }
 
-/// Joins two queues until either is closed, and closes the other then, which is how a tunnel ends.
+/// Forwards converted values from one channel to another. When either channel closes, the other is dropped, which is how
+/// the end of a tunnel is signalled.
 ///
-/// The signatures of 0.2 name the queue's type, which cannot convert, and they pass no executor. So this is a task of
-/// smol's global executor.
+/// The signatures of 0.2 name the channel's type, so the conversion needs a task. They pass no executor, so the task runs
+/// on smol's global executor.
 pub(super) fn forward<T: Send + 'static, U: Send + 'static>(
     from: Receiver<T>,
     to: Sender<U>,

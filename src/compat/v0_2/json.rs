@@ -1,4 +1,6 @@
-//! The JSON schema, with the types of 0.2.
+//! The released functions of `face::json`, which parse and encode JSON lines with the frozen types of [`super::api`].
+//!
+//! Most convert and call the JSON frontend. Only [`command`] has an encoder of its own.
 
 use std::io;
 
@@ -22,7 +24,7 @@ use crate::{
     engine::api::{Earlier, FileCommand, MailCommand},
 };
 
-/// A parsed command, with what its answer repeats.
+/// A parsed command, with the fields that its answer repeats.
 #[derive(Debug)]
 pub struct ParsedCommand {
     /// The command.
@@ -33,7 +35,7 @@ pub struct ParsedCommand {
     pub id: Option<String>,
 }
 
-/// Parses one line.
+/// Parses one line. A command that was added after 0.2 is an error.
 pub fn parse(line: &str) -> Result<ParsedCommand, BadLine> {
     let Parsed { command, name, id, .. } = parse_line(line)?;
     match command.take_mode().0.into() {
@@ -65,16 +67,16 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Revoke { room, keepers } => {
             cmd("revoke").maybe("room", room.as_ref()).flag("keepers", *keepers)
         }
-        Command::Remove { room, peer } => named(cmd("remove").maybe("room", room.as_ref()), peer),
+        Command::Remove { room, peer } => with_peer(cmd("remove").maybe("room", room.as_ref()), peer),
         Command::Leave(room) => cmd("leave").show("room", room),
         Command::Visit(room) => cmd("visit").show("room", room),
         Command::Listen { own } => cmd("listen").flag("own", *own),
-        // Only frontends inside the node give these.
+        // These have no JSON form: only frontends inside the node's process send them.
         Command::Disconnected | Command::Tunnel(_) => cmd(""),
         Command::Connect(addr) => cmd("connect").show("addr", addr),
         Command::Disconnect(peer) => cmd("disconnect").show("peerId", peer),
-        Command::Mute(peer) => named(cmd("mute"), peer),
-        Command::Unmute(peer) => named(cmd("unmute"), peer),
+        Command::Mute(peer) => with_peer(cmd("mute"), peer),
+        Command::Unmute(peer) => with_peer(cmd("unmute"), peer),
         Command::Muted => cmd("muted"),
         Command::Mail(command) => mail_command(command, &cmd),
         Command::Nick(nick) => cmd("nick").show("nick", nick),
@@ -100,27 +102,34 @@ pub fn command(command: &Command, id: u32) -> String {
     .line()
 }
 
-fn named(object: Object, peer: &PeerName) -> Object {
+/// Adds the field that identifies a peer: `peerId` or `nick`.
+fn with_peer(object: Object, peer: &PeerName) -> Object {
     match peer {
         PeerName::Id(peer) => object.show("peerId", peer),
         PeerName::Word(word) => object.show("nick", word),
     }
 }
 
-/// `cmd` begins a command of a name.
+/// Encodes a command about direct messages. `cmd` creates the object for a command of the given name.
 fn mail_command(command: &MailCommand, cmd: &dyn Fn(&'static str) -> Object) -> Object {
     match command {
-        MailCommand::Send(peer, text) => named(cmd("direct"), peer).text("text", text),
-        MailCommand::Typing(peer) => named(cmd("typing"), peer),
-        MailCommand::Inbox { peer, peek } => peer.iter().fold(cmd("inbox").flag("peek", *peek), named),
+        MailCommand::Send(peer, text) => with_peer(cmd("direct"), peer).text("text", text),
+        MailCommand::Typing(peer) => with_peer(cmd("typing"), peer),
+        MailCommand::Inbox { peer, peek } => {
+            let object = cmd("inbox").flag("peek", *peek);
+            match peer {
+                Some(peer) => with_peer(object, peer),
+                None => object,
+            }
+        }
     }
 }
 
 fn file_command(command: &FileCommand, cmd: &dyn Fn(&'static str) -> Object) -> Object {
     match command {
-        FileCommand::Send { peer, path } => named(cmd("send_file"), peer).text("path", path),
+        FileCommand::Send { peer, path } => with_peer(cmd("send_file"), peer).text("path", path),
         FileCommand::SendCopy { peer, name, size } => {
-            named(cmd("send_copy"), peer).text("name", name).number("size", *size)
+            with_peer(cmd("send_copy"), peer).text("name", name).number("size", *size)
         }
         FileCommand::Upload(number, bytes) => {
             cmd("upload").number("transfer", *number).text("bytes", &base64::encode(bytes))

@@ -1,5 +1,7 @@
-//! libp2p's ping, which pings a browser only at first. A hidden page does not answer, and libp2p would then open a new
-//! stream every ten seconds.
+//! The released `connections::ping::Behaviour`, which the node itself no longer uses.
+//!
+//! It wraps libp2p's ping, and pings a browser only when it connects. A hidden page does not answer, and libp2p would then
+//! open a new stream every ten seconds.
 
 use std::task::{Context, Poll};
 
@@ -18,6 +20,7 @@ use crate::{
     net::{connections::limits, transport::handshakes::Handshakes},
 };
 
+/// libp2p's ping behaviour, with a separate interval for browsers.
 pub struct Behaviour {
     inner: ping::Behaviour,
     handshakes: Handshakes,
@@ -40,12 +43,11 @@ impl NetworkBehaviour for Behaviour {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        let inner = match features::HAS_BROWSERS && self.handshakes.is_browser(remote) {
-            // Only a behaviour can make a handler, which has its configuration.
-            true => {
-                &mut ping::Behaviour::new(ping::Config::new().with_interval(limits::BROWSER_PING_INTERVAL))
-            }
-            false => &mut self.inner,
+        let inner = if features::HAS_BROWSERS && self.handshakes.is_browser(remote) {
+            // A handler copies the configuration of the behaviour that creates it, so a temporary one is needed.
+            &mut ping::Behaviour::new(ping::Config::new().with_interval(limits::BROWSER_PING_INTERVAL))
+        } else {
+            &mut self.inner
         };
         inner.handle_established_inbound_connection(id, peer, local, remote)
     }
