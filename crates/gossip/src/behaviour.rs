@@ -203,11 +203,13 @@ impl NetworkBehaviour for Behaviour {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
         let _entered = Account::Mesh.enter();
         if let Some((peer_id, connection)) = self.unheard.pop() {
-            let handler = NotifyHandler::Any;
-            let event = HandlerCommand::ExpectStream;
             return Poll::Ready(match connection {
                 Some(id) => ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) },
-                None => ToSwarm::NotifyHandler { peer_id, handler, event },
+                None => ToSwarm::NotifyHandler {
+                    peer_id,
+                    handler: NotifyHandler::Any,
+                    event: HandlerCommand::ExpectStream,
+                },
             });
         }
         loop {

@@ -28,7 +28,7 @@ use warren_base::{delay::Delay, logs};
 use super::{
     limits,
     link::{self, Link},
-    wire::Splitter,
+    wire::{Splitter, TooLong},
 };
 
 /// The supported versions of gossipsub, the newest first.
@@ -124,7 +124,7 @@ impl Handler {
     /// Returns the link. The test of the constant lets the compiler drop its code from builds without
     /// abridging.
     fn link(&mut self) -> Option<&mut Link> {
-        self.link.as_mut().filter(|_| link::IS_BUILT)
+        if link::IS_BUILT { self.link.as_mut() } else { None }
     }
 
     /// Sends bytes that do not come from the router, if the outbound stream is open. They are not worth
@@ -148,10 +148,21 @@ impl Handler {
         self.close_outbound(if is_hopeless { HandlerEvent::Unsupported } else { HandlerEvent::Lost });
     }
 
+    /// Handles a peer that has not opened a stream by its deadline.
+    fn on_inbound_missing(&mut self) {
+        if self.is_reset {
+            self.events.push_back(HandlerEvent::Deaf);
+        } else if matches!(self.outbound, Outbound::Open(..)) {
+            self.close_outbound(HandlerEvent::Lost);
+        }
+    }
+
     fn close_outbound(&mut self, why: HandlerEvent) {
         self.outbound = Outbound::Closed;
         self.pending.clear();
-        self.link().map(Link::restart_outbound);
+        if let Some(link) = self.link() {
+            link.restart_outbound();
+        }
         self.offset = 0;
         self.sent = 0;
         self.events.push_back(why);
@@ -162,8 +173,8 @@ impl Handler {
     fn write(&mut self, cx: &mut Context<'_>) {
         let before = self.sent;
         let mut result = Ok(());
-        while let (Outbound::Open(stream, _), Some((bytes, owed))) =
-            (&mut self.outbound, self.pending.front_mut())
+        while let Outbound::Open(stream, _) = &mut self.outbound
+            && let Some((bytes, owed)) = self.pending.front_mut()
         {
             match Pin::new(stream).poll_write(cx, &bytes[self.offset..]) {
                 Poll::Ready(Ok(0)) => result = Err(io::ErrorKind::WriteZero.into()),
@@ -171,7 +182,8 @@ impl Handler {
                     self.offset += count;
                     // The router's last bytes count as sent only when the end of this buffer is written.
                     let left = (bytes.len() - self.offset).min(*owed);
-                    self.sent += std::mem::replace(owed, left) - left;
+                    self.sent += *owed - left;
+                    *owed = left;
                     if self.offset == bytes.len() {
                         self.pending.pop_front();
                         self.offset = 0;
@@ -212,8 +224,10 @@ impl Handler {
             match read {
                 // The peer has closed the stream, and may open another one.
                 Ok(0) => {}
-                Ok(count) if self.received.push(&chunk[..count], &mut rpcs).is_ok() => continue,
-                Ok(_) => is_readable = false,
+                Ok(count) => match self.received.push(&chunk[..count], &mut rpcs) {
+                    Ok(()) => continue,
+                    Err(TooLong) => is_readable = false,
+                },
                 Err(_) => {
                     self.is_reset = true;
                     self.expected = Some(Delay::new(limits::STREAM_REPLACED));
@@ -227,7 +241,8 @@ impl Handler {
             if let Some(link) = self.link() {
                 rpcs = link.restore(rpcs);
                 // Pending bytes are a sign of life, too, so they make an answer unnecessary.
-                if std::mem::take(&mut link.is_asked) && self.pending.is_empty() {
+                let is_asked = std::mem::take(&mut link.is_asked);
+                if is_asked && self.pending.is_empty() {
                     self.signal(link::ANSWER);
                 }
             }
@@ -256,12 +271,12 @@ impl ConnectionHandler for Handler {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionHandlerEvent<Meshsub, (), HandlerEvent>> {
-        if self.expected.take_if(|due| Pin::new(due).poll(cx).is_ready()).is_some() && self.inbound.is_none()
+        if let Some(deadline) = &mut self.expected
+            && Pin::new(deadline).poll(cx).is_ready()
         {
-            if self.is_reset {
-                self.events.push_back(HandlerEvent::Deaf);
-            } else if matches!(self.outbound, Outbound::Open(..)) {
-                self.close_outbound(HandlerEvent::Lost);
+            self.expected = None;
+            if self.inbound.is_none() {
+                self.on_inbound_missing();
             }
         }
         if self.events.is_empty() {
@@ -309,7 +324,9 @@ impl ConnectionHandler for Handler {
                 self.inbound = Some(stream);
                 self.received.reset();
                 self.is_reset = false;
-                self.link().map(Link::restart_inbound);
+                if let Some(link) = self.link() {
+                    link.restart_inbound();
+                }
                 self.events.push_back(HandlerEvent::Accepted);
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {

@@ -72,8 +72,16 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn new(local: PeerId, peer: PeerId, abridgers: Abridgers) -> Self {
-        let (offers, outbound, inbound) = Default::default();
-        Link { local, peer, abridgers, offers, outbound, inbound, bucket: None, is_asked: false }
+        Link {
+            local,
+            peer,
+            abridgers,
+            offers: Vec::new(),
+            outbound: Slots::default(),
+            inbound: Slots::default(),
+            bucket: None,
+            is_asked: false,
+        }
     }
 
     /// Whether the peer has offered to read records in any topic.
@@ -120,7 +128,7 @@ impl Link {
         let mut longer = rpc.to_vec();
         let mut has_offer = false;
         for (is_subscribed, topic) in wire::subscriptions(Fields(rpc)) {
-            let abridger = self.abridgers.find(topic).filter(|_| is_subscribed);
+            let abridger = if is_subscribed { self.abridgers.find(topic) } else { None };
             let proof = abridger.and_then(|abridger| abridger.proof(&self.local, &self.peer));
             write_bytes(&mut longer, OFFER, proof.as_ref().map_or(&[], |proof| proof));
             has_offer |= proof.is_some();

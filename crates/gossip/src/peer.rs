@@ -229,7 +229,8 @@ impl Peer {
     pub(super) fn disconnect(&mut self) {
         self.queue.clear();
         self.outbox.clear();
-        (self.has, self.elsewhere) = Default::default();
+        self.has = Latest::default();
+        self.elsewhere = Latest::default();
         self.branch = Branch { is_known: self.branch.is_known, ..Branch::default() };
         self.promise = None;
         self.is_congesting = false;
@@ -418,7 +419,8 @@ impl Outbox {
     fn close_rpc(&mut self) {
         if !(self.subscriptions.is_empty() && self.control.is_empty()) {
             wire::write_rpc(&mut self.rpcs, &self.subscriptions, &self.control);
-            (self.subscriptions, self.control) = Default::default();
+            self.subscriptions = Vec::new();
+            self.control = Vec::new();
         }
     }
 

@@ -281,7 +281,9 @@ impl Router {
         for (id, peer) in self.peers.iter_mut() {
             let is_target = targets.contains(id);
             is_noted |= peer.pass(&entry, is_target, &self.topics);
-            peer.waited *= u8::from(!is_target);
+            if is_target {
+                peer.waited = 0;
+            }
             peer.is_heard = false;
         }
         self.keep(entry, is_noted);
@@ -303,10 +305,12 @@ impl Router {
                 && now < peer.latest + limits::PUBLISH_PATIENCE
         };
         let is_expected = self.former.iter().any(is_away) || self.peers.values().any(is_starting);
-        match is_busy {
-            true => PublishError::Busy,
-            false if is_expected => PublishError::Away,
-            false => PublishError::NoPeers,
+        if is_busy {
+            PublishError::Busy
+        } else if is_expected {
+            PublishError::Away
+        } else {
+            PublishError::NoPeers
         }
     }
 
@@ -342,7 +346,8 @@ impl Router {
         let [wanted, ..] = self.mesh_sizes;
         for (rank, id) in others {
             let is_served = rank < ANY_RANK && now >= self.narrow;
-            if targets.len() < if is_served { limits::served(wanted) } else { wanted } {
+            let limit = if is_served { limits::served(wanted) } else { wanted };
+            if targets.len() < limit {
                 targets.push(id);
             }
         }
@@ -380,7 +385,8 @@ impl Router {
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
         // A message that did not come from the parent shows a broken tree. Announcements have to repair that,
         // so they are not deferred.
-        let previous = self.previous_burst(&entry).filter(|_| is_parent);
+        let previous_burst = self.previous_burst(&entry);
+        let previous = if is_parent { previous_burst } else { None };
         if previous.is_some() {
             self.wake_at(now + limits::NOTE_DEFERRED);
         }
@@ -398,7 +404,9 @@ impl Router {
                     peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
                 }
                 // The peer defers its announcement of a periodic message, too, so its silence means nothing.
-                is_idle |= is_target && previous.is_none() && peer.score.on_silence();
+                if is_target && previous.is_none() {
+                    is_idle |= peer.score.on_silence();
+                }
                 let is_choked = || peer.branch.is_known && peer.branch.choked.contains(topic.key(tag));
                 if previous.is_some_and(|time| peer.is_supplied_since(time)) && (!is_target || is_choked()) {
                     peer.defer(&entry, &self.topics);
@@ -464,9 +472,9 @@ impl Router {
         while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, self.bounds.rpc_bytes) {
             let Some(peer) = self.peers.get_mut(from) else { return };
             let is_ignored = peer.score.value(now) < Score::IGNORED;
-            let fields = Fields::read(rpc).filter(|_| !is_ignored);
-            let useful = fields.map_or(0, |fields| self.on_rpc(from, fields, now));
-            if let Some(fields) = fields {
+            let mut useful = 0;
+            if !is_ignored && let Some(fields) = Fields::read(rpc) {
+                useful = self.on_rpc(from, fields, now);
                 self.on_read(from, useful, wire::receipt(fields), now);
             }
             let Some(peer) = self.peers.get_mut(from) else { return };
@@ -521,7 +529,8 @@ impl Router {
         let id = message_id(raw.data);
         let key = topic.key(short(&id));
         if let Some(peer) = self.peers.get_mut(from) {
-            if peer.on_has(key) && self.seen.contains(key) {
+            let is_news = peer.on_has(key);
+            if is_news && self.seen.contains(key) {
                 peer.score.on_forwarded();
             }
             peer.promise = None;
@@ -570,7 +579,10 @@ impl Router {
     /// link.
     #[doc(hidden)]
     pub fn set_busy(&mut self, is_busy: bool) {
-        self.is_dirty |= std::mem::replace(&mut self.is_busy, is_busy) != is_busy;
+        if self.is_busy != is_busy {
+            self.is_busy = is_busy;
+            self.is_dirty = true;
+        }
     }
 
     /// Handles expired timers, and returns the next action.
@@ -615,7 +627,7 @@ impl Router {
                 peer.outbox.clear();
                 continue;
             };
-            let lacks_since = peer.lacks_since.take_if(|_| !peer.is_stalled);
+            let lacks_since = if peer.is_stalled { None } else { peer.lacks_since.take() };
             if !peer.is_greeted {
                 self.greet(&id);
             }

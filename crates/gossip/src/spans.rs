@@ -78,8 +78,11 @@ impl Span {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Span> {
         let (place, lines) = bytes.split_last_chunk()?;
-        Some(Span { first: Place::decode(place), lines: u32::from_be_bytes(*lines) })
-            .filter(|span| span.first.run != 0)
+        let first = Place::decode(place);
+        if first.run == 0 {
+            return None;
+        }
+        Some(Span { first, lines: u32::from_be_bytes(*lines) })
     }
 
     /// Returns the numbers of the span's messages.
@@ -96,7 +99,8 @@ impl Spans {
 
     /// Makes the set refer to a run. If that is a different run, the set is emptied.
     pub fn set_run(&mut self, run: u64) {
-        if std::mem::replace(&mut self.run, run) != run {
+        if self.run != run {
+            self.run = run;
             self.ranges.clear();
             self.exact_from = 0;
         }
@@ -182,10 +186,13 @@ impl Spans {
 
     /// Returns how many messages of a span are not in the set.
     pub fn missing(&self, span: Span) -> u32 {
+        if span.first.run != self.run {
+            return span.lines;
+        }
         let wanted = span.numbers();
-        let shared =
+        let overlap =
             |range: &Range<u32>| range.end.min(wanted.end).saturating_sub(range.start.max(wanted.start));
-        span.lines - if span.first.run == self.run { self.ranges.iter().map(shared).sum() } else { 0 }
+        span.lines - self.ranges.iter().map(overlap).sum::<u32>()
     }
 
     /// Returns the ranges of the set in ascending order.

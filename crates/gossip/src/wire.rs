@@ -149,7 +149,7 @@ pub(super) fn knows_notes(rpc: Fields<'_>) -> bool {
 
 /// Whether the sender of an RPC declares that it acknowledges messages.
 pub(super) fn acknowledges(rpc: Fields<'_>) -> bool {
-    rpc.number(KNOWS_NOTES) >= Some(ACKNOWLEDGES.into())
+    rpc.number(KNOWS_NOTES).is_some_and(|level| level >= ACKNOWLEDGES.into())
 }
 
 /// Returns the entries of an RPC's control message, without unknown and malformed ones.
@@ -293,7 +293,11 @@ pub(super) fn write_prune(control: &mut Vec<u8>, topic: &str, backoff: Duration)
 
 /// Appends an IHAVE, which offers messages, to a control message.
 pub(super) fn write_ihave<'a>(control: &mut Vec<u8>, topic: &str, ids: impl Iterator<Item = &'a [u8; 32]>) {
-    write_topic_entry(control, 1, topic, |entry| ids.for_each(|id| write_bytes(entry, 2, id)));
+    write_topic_entry(control, 1, topic, |entry| {
+        for id in ids {
+            write_bytes(entry, 2, id);
+        }
+    });
 }
 
 /// Appends an IWANT, which requests messages, to a control message.
@@ -309,7 +313,9 @@ pub(super) fn write_idontwant(control: &mut Vec<u8>, id: &[u8; 32]) {
 /// Appends notes of one kind to a control message.
 pub(super) fn write_notes(control: &mut Vec<u8>, note: Note, topic: &str, ids: impl Iterator<Item = u64>) {
     let mut bytes = Vec::new();
-    ids.for_each(|id| bytes.extend_from_slice(&id.to_be_bytes()));
+    for id in ids {
+        bytes.extend_from_slice(&id.to_be_bytes());
+    }
     write_topic_entry(control, NOTES + note as u64, topic, |entry| write_bytes(entry, 2, &bytes));
 }
 
@@ -367,7 +373,9 @@ fn write_topic_entry(control: &mut Vec<u8>, tag: u64, topic: &str, rest: impl Fn
 
 fn write_ids<'a>(control: &mut Vec<u8>, tag: u64, ids: impl Iterator<Item = &'a [u8]>) {
     let mut entry = Vec::new();
-    ids.for_each(|id| write_bytes(&mut entry, 1, id));
+    for id in ids {
+        write_bytes(&mut entry, 1, id);
+    }
     write_bytes(control, tag, &entry);
 }
 

@@ -31,18 +31,28 @@ impl Slots {
             return None;
         }
         let known = self.slots.iter().position(|slot| slot.label == label);
-        let (at, new_label) = known.map_or((self.next, label), |at| (at, &[]));
-        self.next = (self.next + usize::from(known.is_none())) % limits::SLOTS;
+        // An empty label tells the reader that the slot keeps its label.
+        let (at, new_label) = match known {
+            Some(at) => (at, &[][..]),
+            None => {
+                let at = self.next;
+                self.next = (at + 1) % limits::SLOTS;
+                (at, label)
+            }
+        };
         record.extend_from_slice(&[at as u8, new_label.len() as u8, counters.len() as u8]);
         record.extend_from_slice(new_label);
         let slot = self.open(at, new_label)?;
+        // Each group of 8 counter bytes begins with a mask of those that have changed. This is the mask's
+        // index.
         let mut mask = 0;
         for (index, byte) in counters.iter().enumerate() {
             if index % 8 == 0 {
                 mask = record.len();
                 record.push(0);
             }
-            if std::mem::replace(&mut slot.counters[index], *byte) != *byte {
+            if slot.counters[index] != *byte {
+                slot.counters[index] = *byte;
                 record[mask] |= 1 << (index % 8);
                 record.push(*byte);
             }
@@ -61,7 +71,7 @@ impl Slots {
             if index % 8 == 0 {
                 mask = *record.split_off_first()?;
             }
-            if mask & 1 << (index % 8) != 0 {
+            if mask & (1 << (index % 8)) != 0 {
                 *byte = *record.split_off_first()?;
             }
         }

@@ -33,8 +33,8 @@ impl Cadence {
             *self = Cadence { latest: now, pauses_ms: [self.pauses_ms[1], pause.as_millis() as u32] };
         }
         let [before, period] = self.pauses_ms.map(|ms| Duration::from_millis(ms.into()));
-        (period >= limits::LEAST_PERIOD && period.abs_diff(before) < limits::BURST)
-            .then(|| self.latest - period)
+        let is_periodic = period >= limits::LEAST_PERIOD && period.abs_diff(before) < limits::BURST;
+        is_periodic.then(|| self.latest - period)
     }
 }
 
@@ -47,9 +47,10 @@ impl Router {
 
     /// Sends the deferred announcements that are due, and schedules the next ones.
     pub(super) fn send_deferred(&mut self, now: Instant) {
-        for peer in self.peers.values_mut().filter(|peer| peer.branch.deferred.is_some_and(|due| due <= now))
-        {
-            peer.write_notes(&self.topics);
+        for peer in self.peers.values_mut() {
+            if peer.branch.deferred.is_some_and(|due| due <= now) {
+                peer.write_notes(&self.topics);
+            }
         }
         if let Some(next) = self.peers.values().filter_map(|peer| peer.branch.deferred).min() {
             self.wake_at(next);
@@ -61,7 +62,7 @@ impl Peer {
     /// Whether the peer has been connected since `time` without requesting an announced message. A peer that
     /// is in nobody's mesh depends on announcements, and requests each message.
     pub(super) fn is_supplied_since(&self, time: Instant) -> bool {
-        self.latest < time && self.branch.asked < Some(time)
+        self.latest < time && self.branch.asked.is_none_or(|asked| asked < time)
     }
 
     /// Queues a deferred announcement of a message. If notes are already waiting, their deadline stays.

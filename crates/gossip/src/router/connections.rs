@@ -46,8 +46,12 @@ impl Router {
             peer.mesh = TopicSet::default();
         }
         let is_behind = peer.lacks_since.is_some() || !peer.queue.is_empty() || peer.is_stalled;
-        let lately = now.checked_sub(limits::AWAITED).filter(|_| !is_behind && !peer.connections.is_empty());
-        let since = lately.unwrap_or(peer.since);
+        // If the peer is up to date on an older connection, only the very latest messages can be missing.
+        let since = if is_behind || peer.connections.is_empty() {
+            peer.since
+        } else {
+            now.checked_sub(limits::AWAITED).unwrap_or(peer.since)
+        };
         peer.restart(None);
         peer.latest = now;
         peer.connections.push(Connection {
@@ -74,8 +78,11 @@ impl Router {
     /// connection may be AutoNAT's, which has no gossipsub. Messages written to it would be lost, and would
     /// arrive after later ones.
     pub(crate) fn set_on_trial(&mut self, id: &PeerId, connection: ConnectionId, is_on_trial: bool) {
-        let connections = self.peers.get_mut(id).into_iter().flat_map(|peer| &mut peer.connections);
-        connections.filter(|other| other.id == connection).for_each(|other| other.is_on_trial = is_on_trial);
+        if let Some(peer) = self.peers.get_mut(id) {
+            for other in peer.connections.iter_mut().filter(|other| other.id == connection) {
+                other.is_on_trial = is_on_trial;
+            }
+        }
         self.is_dirty = true;
     }
 
@@ -135,8 +142,10 @@ impl Router {
     /// subscriptions that the peer has not repeated. Without this call, neither happens. A call for a
     /// connection that the router does not send on is ignored.
     pub fn on_program(&mut self, id: &PeerId, connection: ConnectionId, program: &str) {
-        let used = |peer: &&mut Peer| peer.connection() == Some(connection);
-        let Some(peer) = self.peers.get_mut(id).filter(used) else { return };
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        if peer.connection() != Some(connection) {
+            return;
+        }
         let program = short(&message_id(program.as_bytes()));
         match peer.program.replace(program) {
             Some(before) if before != program => {
@@ -148,7 +157,10 @@ impl Router {
                 peer.since = peer.latest;
                 self.replace_parents();
             }
-            Some(_) if std::mem::take(&mut peer.is_back) => peer.lacks_since = Some(peer.since),
+            Some(_) if peer.is_back => {
+                peer.is_back = false;
+                peer.lacks_since = Some(peer.since);
+            }
             _ => {}
         }
         self.is_dirty = true;
@@ -177,7 +189,10 @@ impl Router {
     /// connections.
     pub(crate) fn on_accepted(&mut self, id: &PeerId) {
         if let Some(peer) = self.peers.get_mut(id) {
-            peer.is_greeted &= !std::mem::replace(&mut peer.has_opened, true);
+            if peer.has_opened {
+                peer.is_greeted = false;
+            }
+            peer.has_opened = true;
             self.is_dirty = true;
         }
     }
@@ -215,7 +230,8 @@ impl Router {
             peer.progress = now;
             peer.taken = 0;
         }
-        if !peer.is_blocked() && std::mem::take(&mut peer.is_stalled) {
+        if peer.is_stalled && !peer.is_blocked() {
+            peer.is_stalled = false;
             peer.is_greeted = false;
             peer.lacks_since = Some(peer.since);
             self.expect_heartbeat(now);
@@ -231,8 +247,11 @@ impl Peer {
     /// Handles the end of a connection or its stream. If it was in use, the peer may lack what was sent on
     /// it.
     fn on_lost(&mut self, connection: ConnectionId) {
-        if let Some(used) = self.used().filter(|used| used.id == connection) {
-            self.restart(Some(self.lacks_since.map_or(used.since, |since| since.min(used.since))));
+        if let Some(used) = self.used()
+            && used.id == connection
+        {
+            let since = self.lacks_since.map_or(used.since, |since| since.min(used.since));
+            self.restart(Some(since));
         }
     }
 }

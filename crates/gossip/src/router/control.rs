@@ -127,7 +127,7 @@ impl Router {
     pub fn has_own_unsent(&self) -> bool {
         let waits = |peer: &Peer| {
             peer.queue.bytes(Origin::Own) > 0
-                || peer.own_in_flight > 0 && peer.in_flight >= limits::STREAM_WRITE / 2
+                || (peer.own_in_flight > 0 && peer.in_flight >= limits::STREAM_WRITE / 2)
         };
         self.peers.values().any(|peer| peer.takes_messages() && waits(peer))
     }
@@ -178,10 +178,11 @@ impl Router {
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
         let Some(topic) = found else {
             let hash = hash(name);
-            match is_subscribed {
-                true => peer.elsewhere.insert_with_limit(hash, self.bounds.other_topics),
-                false => peer.elsewhere.remove(hash),
-            };
+            if is_subscribed {
+                peer.elsewhere.insert_with_limit(hash, self.bounds.other_topics);
+            } else {
+                peer.elsewhere.remove(hash);
+            }
             return 0;
         };
         if is_subscribed {
@@ -234,8 +235,14 @@ impl Router {
             ControlMessage::IWant(ids) => self.on_request(from, ids, now),
             ControlMessage::IDontWant(ids) => {
                 let Some(peer) = self.peers.get_mut(from) else { return 0 };
-                let ids = peer.admit(ids, now).filter_map(|id| id.try_into().ok());
-                ids.map(|id| peer.on_has(short(id))).count() * ID_BYTES
+                let mut useful = 0;
+                for id in peer.admit(ids, now) {
+                    if let Ok(id) = id.try_into() {
+                        peer.on_has(short(id));
+                        useful += ID_BYTES;
+                    }
+                }
+                useful
             }
             ControlMessage::Graft(name) => {
                 let Some(topic) = self.topics.find(name) else { return 0 };
@@ -321,18 +328,19 @@ impl Router {
     /// Handles GRAFT: adds the peer to the mesh, or answers with PRUNE.
     fn on_graft(&mut self, from: &PeerId, topic: TopicId, now: Instant) {
         self.on_subscriber(from, topic, now);
-        let (in_mesh, [_, _, high]) = (self.mesh(topic).count(), self.mesh_sizes);
+        let in_mesh = self.mesh(topic).count();
+        let [_, _, high] = self.mesh_sizes;
         let sources = self.sources(topic);
         let Some(peer) = self.peers.get_mut(from) else { return };
         if peer.mesh.contains(topic) {
             return;
         }
-        let is_welcome = peer.is_outbound || in_mesh == high && sources.would_gain(peer);
+        let is_welcome = peer.is_outbound || (in_mesh == high && sources.would_gain(peer));
         let backoff = peer.backoff_of(topic, now);
         if backoff.is_some() {
             peer.score.on_breach(now);
         }
-        if backoff.is_some() || peer.score.value(now) < 0.0 || in_mesh >= high && !is_welcome {
+        if backoff.is_some() || peer.score.value(now) < 0.0 || (in_mesh >= high && !is_welcome) {
             self.prune(from, topic, now);
         } else {
             peer.mesh.insert(topic);

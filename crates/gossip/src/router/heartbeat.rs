@@ -65,11 +65,16 @@ impl Router {
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.due = None;
         self.find_stalled(now);
-        if self.heartbeat.take_if(|due| *due <= now).is_some() && self.on_heartbeat(now) {
-            self.expect_heartbeat(now);
+        if self.heartbeat.is_some_and(|due| due <= now) {
+            self.heartbeat = None;
+            let has_more_work = self.on_heartbeat(now);
+            if has_more_work {
+                self.expect_heartbeat(now);
+            }
         }
         self.ask(now);
-        if self.noting.take_if(|due| *due <= now).is_some() {
+        if self.noting.is_some_and(|due| due <= now) {
+            self.noting = None;
             self.send_notes(now);
         }
         self.send_deferred(now);
@@ -77,8 +82,12 @@ impl Router {
         if self.greeting <= now {
             self.greeting = now + limits::GREETING;
             for peer in self.peers.values_mut().filter(|peer| !peer.mesh.is_empty()) {
-                peer.is_greeted &= peer.ungreeted > 0;
-                peer.ungreeted = peer.ungreeted.checked_sub(1).unwrap_or(limits::GREETING_ROUNDS - 1);
+                if peer.ungreeted == 0 {
+                    peer.is_greeted = false;
+                    peer.ungreeted = limits::GREETING_ROUNDS - 1;
+                } else {
+                    peer.ungreeted -= 1;
+                }
             }
         }
         // The expired timers may have changed what can be read and sent.
@@ -92,7 +101,9 @@ impl Router {
             pauses,
             self.store.next_timeout(),
         ];
-        due.into_iter().flatten().for_each(|due| self.wake_at(due));
+        for due in due.into_iter().flatten() {
+            self.wake_at(due);
+        }
     }
 
     /// Runs a heartbeat. Returns whether another one is needed.
@@ -100,11 +111,14 @@ impl Router {
         let mut is_busy = !std::mem::take(&mut self.wanted).is_empty();
         for peer in self.peers.values_mut() {
             // Do not blame a peer that is not being read: its answer may be waiting in the stream.
-            if peer.promise.take_if(|asked| now >= *asked + limits::PROMISE).is_some() && !peer.is_congesting
-            {
-                peer.score.on_breach(now);
+            if peer.promise.is_some_and(|asked| now >= asked + limits::PROMISE) {
+                peer.promise = None;
+                if !peer.is_congesting {
+                    peer.score.on_breach(now);
+                }
             }
-            is_busy |= peer.keep_pace(now) || peer.promise.is_some();
+            let is_pacing = peer.keep_pace(now);
+            is_busy |= is_pacing || peer.promise.is_some();
         }
         let topics: Vec<TopicId> = self.topics.iter().map(|(topic, _)| topic).collect();
         for topic in &topics {
@@ -135,14 +149,16 @@ impl Router {
         let sources = self.sources(topic);
         let mut candidates: Vec<PeerId> = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
-            let is_wanted = is_small || missing > 0 && peer.is_outbound || sources.would_gain(peer);
+            let is_wanted = is_small || (missing > 0 && peer.is_outbound) || sources.would_gain(peer);
             if is_wanted && peer.is_candidate(topic, now) {
                 candidates.push(*id);
             }
         }
         self.rng.shuffle(&mut candidates);
         candidates.truncate(missing.max(1));
-        candidates.iter().for_each(|peer| self.graft(peer, topic));
+        for id in &candidates {
+            self.graft(id, topic);
+        }
         let is_growing = !is_small && !candidates.is_empty();
         is_growing || in_mesh + candidates.len() < low.min(self.subscribers(topic).count())
     }
@@ -154,23 +170,40 @@ impl Router {
         let mut bad = Vec::new();
         let mut others = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_in_mesh(topic)) {
-            if peer.score.value(now) < 0.0 { bad.push(*id) } else { others.push(*id) }
+            if peer.score.value(now) < 0.0 {
+                bad.push(*id);
+            } else {
+                others.push(*id);
+            }
         }
         let [wanted, low, high] = self.mesh_sizes;
         if others.len() > high {
             self.rng.shuffle(&mut others);
             let mut sources = Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(low) };
             let mut dialled = 0;
-            let mut order = [Vec::new(), Vec::new(), Vec::new()];
-            for (id, peer) in others.iter().filter_map(|id| Some((*id, self.peers.get(id)?))) {
+            let mut preferred = Vec::new();
+            let mut active = Vec::new();
+            let mut idle = Vec::new();
+            for id in others {
+                let Some(peer) = self.peers.get(&id) else { continue };
                 let is_dialled = peer.is_outbound && dialled < limits::MESH_DIALLED;
-                dialled += usize::from(is_dialled);
-                let stays = sources.add(peer) || is_dialled;
-                order[if stays { 0 } else { 1 + usize::from(peer.score.is_idle()) }].push(id);
+                if is_dialled {
+                    dialled += 1;
+                }
+                let is_source = sources.add(peer);
+                if is_source || is_dialled {
+                    preferred.push(id);
+                } else if peer.score.is_idle() {
+                    idle.push(id);
+                } else {
+                    active.push(id);
+                }
             }
-            bad.extend(order.iter().flatten().skip(wanted));
+            bad.extend([preferred, active, idle].iter().flatten().skip(wanted));
         }
-        bad.iter().for_each(|id| self.prune(id, topic, now));
+        for id in &bad {
+            self.prune(id, topic, now);
+        }
         if !bad.is_empty() {
             self.replace_parents();
         }

@@ -36,10 +36,11 @@ impl Router {
         let budget = peer.budget(now);
         budget.read += bytes;
         if budget.read >= limits::RECEIPT_BYTES {
-            if std::mem::replace(&mut peer.receipts, limits::RECEIPTS) == 0 {
+            if peer.receipts == 0 {
                 peer.outbox.receipt(limits::RECEIPTS);
                 self.is_dirty = true;
             }
+            peer.receipts = limits::RECEIPTS;
             self.expect_heartbeat(now);
         }
         if let Some(count) = receipt {
@@ -100,7 +101,8 @@ impl Peer {
             self.waited = self.waited.saturating_add(1);
             self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
         }
-        if std::mem::take(&mut self.moved) >= TRANSPORT_WINDOW || !self.is_blocked() {
+        let moved = std::mem::take(&mut self.moved);
+        if moved >= TRANSPORT_WINDOW || !self.is_blocked() {
             self.slow = 0;
             self.lags_since = None;
         } else {

@@ -23,9 +23,13 @@ impl Router {
     /// Sets whether this node only sends in a topic, and notifies all peers of a change.
     #[doc(hidden)]
     pub fn set_sends_only(&mut self, topic: TopicId, sends_only: bool) {
-        if let Some(topic) = self.topics.get_mut(topic).filter(|topic| topic.sends_only != sends_only) {
+        if let Some(topic) = self.topics.get_mut(topic)
+            && topic.sends_only != sends_only
+        {
             topic.sends_only = sends_only;
-            self.peers.values_mut().for_each(|peer| peer.outbox.resubscribe(topic));
+            for peer in self.peers.values_mut() {
+                peer.outbox.resubscribe(topic);
+            }
             self.is_dirty = true;
         }
     }
@@ -64,8 +68,10 @@ impl Router {
     /// receiver.
     #[doc(hidden)]
     pub fn acknowledge(&mut self, author: &PeerId, topic: TopicId, spans: &Spans) {
-        if let Some(peer) = self.peers.get_mut(author).filter(|peer| peer.is_sender(topic, &self.topics))
-            && let Some(topic) = self.topics.get(topic).filter(|topic| !topic.sends_only)
+        if let Some(peer) = self.peers.get_mut(author)
+            && peer.is_sender(topic, &self.topics)
+            && let Some(topic) = self.topics.get(topic)
+            && !topic.sends_only
         {
             for span in spans.iter() {
                 peer.outbox
@@ -84,10 +90,13 @@ impl Router {
 
     /// Handles a receiver's acknowledgement. Returns how many bytes served a joined topic.
     pub(super) fn on_acknowledgement(&mut self, name: &[u8], bytes: &[u8]) -> usize {
-        let topic = self.topics.find(name).and_then(|topic| self.topics.get_mut(topic));
-        let (Some(topic), Some(span)) = (topic.filter(|topic| topic.sends_only), Span::decode(bytes)) else {
+        let Some(topic) = self.topics.find(name).and_then(|topic| self.topics.get_mut(topic)) else {
             return 0;
         };
+        if !topic.sends_only {
+            return 0;
+        }
+        let Some(span) = Span::decode(bytes) else { return 0 };
         topic.acknowledged.insert(span);
         // Cause an `Event::Writable`, which wakes a publisher that waits for the acknowledgement.
         self.is_awaited = true;
@@ -98,19 +107,22 @@ impl Router {
     /// Records whether a peer's subscription is that of a sender. A change is reported as
     /// [`Event::Subscribed`], a limited number of times in each heartbeat.
     pub(super) fn on_role(&mut self, from: &PeerId, name: &[u8], sends_only: bool, now: Instant) {
-        let Some(peer) = self.peers.get_mut(from).filter(|peer| sends_only || !peer.sends_only.is_empty())
-        else {
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        if !sends_only && peer.sends_only.is_empty() {
             return;
-        };
+        }
         let hash = hash(name);
         let was_sender = peer.sends_only.contains(&hash);
         peer.sends_only.retain(|other| *other != hash);
-        peer.sends_only.extend(sends_only.then_some(hash));
+        if sends_only {
+            peer.sends_only.push(hash);
+        }
         if peer.sends_only.len() > self.bounds.peer_topics {
             peer.sends_only.remove(0);
         }
         if was_sender != sends_only
-            && let Some(topic) = self.topics.find(name).filter(|topic| peer.subscribed.contains(*topic))
+            && let Some(topic) = self.topics.find(name)
+            && peer.subscribed.contains(topic)
             && peer.budget(now).roles < self.bounds.peer_topics
         {
             peer.budget(now).roles += 1;

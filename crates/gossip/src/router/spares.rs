@@ -98,8 +98,8 @@ impl Router {
             // author, so its lead counts half.
             allowance.on_delay(if route.is_direct { delay } else { delay / 2 }, now);
         }
-        let is_busy =
-            route.spare.latest.replace(now).is_some_and(|latest| now < latest + limits::BUSY_AUTHOR);
+        let previous = route.spare.latest.replace(now);
+        let is_busy = previous.is_some_and(|previous| now < previous + limits::BUSY_AUTHOR);
         if !is_small || !is_busy || allowance.messages == 0 {
             // The former spare is choked when its next copy arrives.
             route.spare.peer = 0;

@@ -77,22 +77,31 @@ impl Router {
         let StoredMessage { topic, author, from: Origin::Peer(parent), .. } = *entry else { return false };
         let at = self.routes.iter().position(|route| route.carries(entry));
         if let Some(route) = at.and_then(|at| self.routes.get(at))
-            && (route.parent == parent || !is_direct && now < route.held)
+            && (route.parent == parent || (!is_direct && now < route.held))
         {
             return route.parent == parent;
         }
         // A requested message has won no race. The next message will show whether the parent has failed.
         let has_won = author != 0 && !self.wanted.contains(&entry.key());
-        let is_fit = |peer: &&mut Peer| has_won && (is_direct || peer.mesh.contains(topic));
-        let Some(peer) = self.peers.get_mut(from).filter(is_fit) else { return false };
+        if !has_won {
+            return false;
+        }
+        let Some(peer) = self.peers.get_mut(from) else { return false };
+        if !is_direct && !peer.mesh.contains(topic) {
+            return false;
+        }
         // If the spare was faster than the parent, they swap roles. Both are pushing already.
         let is_swap = entry.overdue != 0;
         if !is_direct && !is_swap && at.is_some() {
             peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
         }
-        let former = at.map(|at| self.routes.remove(at));
-        let (mut spare, cadence) =
-            former.map_or((Spare::NONE, Cadence::new(now)), |route| (route.spare, route.cadence));
+        let (mut spare, cadence) = match at {
+            Some(at) => {
+                let former = self.routes.remove(at);
+                (former.spare, former.cadence)
+            }
+            None => (Spare::NONE, Cadence::new(now)),
+        };
         if is_swap {
             spare.peer = entry.overdue;
         }
@@ -113,20 +122,24 @@ impl Router {
     /// Handles a second or later copy of a message. Its sender is choked, unless it is the author, the parent
     /// or the spare.
     pub(super) fn on_duplicate(&mut self, from: &PeerId, key: u64, now: Instant) {
-        let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.branch.is_known) else { return };
-        let Some(entry) = peer.may_name(limits::PEER_ID_BUDGET, now).then(|| self.store.find(key)).flatten()
-        else {
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        if !peer.branch.is_known {
             return;
-        };
+        }
+        if !peer.may_name(limits::PEER_ID_BUDGET, now) {
+            return;
+        }
+        let Some(entry) = self.store.find(key) else { return };
         let Some(route) = self.routes.iter_mut().find(|route| route.carries(entry)) else { return };
         let delay = now.duration_since(entry.at);
         if entry.overdue == peer.number {
             self.allowance.on_delay(delay, now);
         }
         let is_author = entry.author == tag_of(from);
-        let is_fit = is_author || peer.may_be_spare(entry) && delay < limits::CONGESTED;
-        let is_second = is_fit && std::mem::take(&mut entry.wants_copy);
+        let is_fit = is_author || (peer.may_be_spare(entry) && delay < limits::CONGESTED);
+        let is_second = is_fit && entry.wants_copy;
         if is_second {
+            entry.wants_copy = false;
             route.spare.single = 0;
         }
         if entry.from != Origin::Peer(route.parent) || route.parent == peer.number {
@@ -136,7 +149,8 @@ impl Router {
         if is_second != was_spare {
             route.spare.peer = if is_second { peer.number } else { 0 };
         }
-        if !(is_author || is_second && was_spare) {
+        let stays_spare = is_second && was_spare;
+        if !is_author && !stays_spare {
             // A new spare needs an unchoke: it may be choked, and have pushed this message only as a probe.
             let (note, weight) =
                 if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
@@ -155,11 +169,13 @@ impl Router {
                 let topics = if is_direct { &peer.subscribed } else { &peer.mesh };
                 peer.number == parent && topics.contains(topic)
             };
-            let is_whole = peers.values().any(is_parent);
-            for peer in peers.values_mut().filter(|peer| !is_whole && peer.mesh.contains(topic)) {
+            if peers.values().any(is_parent) {
+                return true;
+            }
+            for peer in peers.values_mut().filter(|peer| peer.mesh.contains(topic)) {
                 peer.note(Note::Unchoke, topic, author, AT_ONCE, topics);
             }
-            is_whole
+            false
         });
         self.is_dirty = true;
     }
@@ -197,11 +213,17 @@ impl Router {
                         peer.answer(entry, self.bounds.answer_bytes);
                     }
                 }
-                Note::Choke => drop(peer.branch.choked.insert(key)),
-                // Send the waiting notes at once: the peer may have missed messages that are not announced
-                // yet.
-                Note::Unchoke if peer.branch.choked.remove(key) => peer.branch.noted_bytes = AT_ONCE,
-                Note::Unchoke => {}
+                Note::Choke => {
+                    peer.branch.choked.insert(key);
+                }
+                Note::Unchoke => {
+                    let was_choked = peer.branch.choked.remove(key);
+                    if was_choked {
+                        // Send the waiting notes at once: the peer may have missed messages that are not
+                        // announced yet.
+                        peer.branch.noted_bytes = AT_ONCE;
+                    }
+                }
             }
         }
         self.is_dirty |= note != Note::Have;
@@ -285,12 +307,15 @@ impl Router {
     /// recently.
     pub(super) fn send_notes(&mut self, now: Instant) {
         let mut is_left = false;
-        let is_due = |peer: &&mut Peer| !peer.branch.notes.is_empty() && peer.branch.deferred.is_none();
-        for peer in self.peers.values_mut().filter(is_due) {
+        for peer in self.peers.values_mut() {
+            if peer.branch.notes.is_empty() || peer.branch.deferred.is_some() {
+                continue;
+            }
             let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { limits::NOTE_PACE };
-            match peer.branch.written.is_some_and(|written| now < written + pace) {
-                true => is_left = true,
-                false => peer.write_notes(&self.topics),
+            if peer.branch.written.is_some_and(|written| now < written + pace) {
+                is_left = true;
+            } else {
+                peer.write_notes(&self.topics);
             }
         }
         if is_left {
@@ -324,18 +349,20 @@ impl Peer {
             if seen.contains(key) || !is_trusted {
                 return false;
             }
-            if now >= awaited.due
-                && !std::mem::replace(&mut awaited.is_postponed, true)
-                && wanted.contains(&key)
-            {
-                awaited.due += limits::AWAITED_AGAIN - limits::AWAITED;
+            if now >= awaited.due && !awaited.is_postponed {
+                awaited.is_postponed = true;
+                if wanted.contains(&key) {
+                    awaited.due += limits::AWAITED_AGAIN - limits::AWAITED;
+                }
             }
             let waits = now < awaited.due && left < most;
             if !waits && self.budget(now).wanted < limits::WANTED_OF_PEER {
                 self.budget.wanted += 1;
                 self.note(Note::Want, awaited.topic, awaited.id, AT_ONCE, topics);
                 self.promise.get_or_insert(now);
-                wanted.extend((wanted.len() < limits::WANTED).then_some(key));
+                if wanted.len() < limits::WANTED {
+                    wanted.push(key);
+                }
             }
             waits
         });
@@ -384,8 +411,10 @@ impl Peer {
     /// Charges one ID to the peer's budget for this heartbeat. Returns `false` if it has already used `most`.
     fn may_name(&mut self, most: usize, now: Instant) -> bool {
         let budget = self.budget(now);
-        let is_admitted = budget.ids < most;
-        budget.ids += usize::from(is_admitted);
-        is_admitted
+        if budget.ids >= most {
+            return false;
+        }
+        budget.ids += 1;
+        true
     }
 }

@@ -55,10 +55,12 @@ impl Splitter {
         let mut rest = &held[..];
         while !rest.is_empty() {
             let (start, piece) = if self.skipped > 0 {
+                // Within skipped bytes.
                 let count = self.skipped.min(rest.len()).min(limits::STREAM_WRITE);
                 self.skipped -= count;
                 (MALFORMED, take(&mut rest, count))
             } else if self.left == 0 {
+                // Between RPCs. A short one is passed on whole, and a long one switches to reading fields.
                 let Ok(rpc) = next_rpc(&mut rest, self.max_rpc_bytes) else {
                     let length = varint(&mut rest).filter(|n| *n <= limits::GOSSIP_LONG_RPC_BYTES as u64);
                     self.left = length.ok_or(TooLong)? as usize;
@@ -66,6 +68,8 @@ impl Splitter {
                 };
                 (&[][..], rpc)
             } else {
+                // Within a long RPC. A malformed field counts as endless, so that the rest of the RPC is
+                // skipped.
                 let length = match next_field_length(rest) {
                     None if rest.len() < self.left.min(2 * MOST_VARINT) => break,
                     length => length.unwrap_or(usize::MAX),
