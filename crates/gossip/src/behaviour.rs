@@ -43,12 +43,12 @@ pub struct Behaviour {
     /// Peers whose inbound stream needs attention. With a connection: its stream is unreadable, so it has to
     /// be closed. Without: the peer has just gone down to one connection, and is expected to have a stream on
     /// that one.
-    unheard: Vec<(PeerId, Option<ConnectionId>)>,
+    stream_checks: Vec<(PeerId, Option<ConnectionId>)>,
     /// This node's peer ID and its abridgers (see `link.rs`). With `None`, connections carry only ordinary
     /// gossipsub.
     abridging: Option<(PeerId, Abridgers)>,
     /// Peers whose handler is yet to be told to ask for a sign of life.
-    unasked: Vec<PeerId>,
+    to_ask: Vec<PeerId>,
     /// Peers that have sent nothing since [`Self::ask`].
     silent: Vec<PeerId>,
 }
@@ -64,9 +64,9 @@ impl Behaviour {
         Behaviour {
             router,
             timer: Delay::never(),
-            unheard: Vec::new(),
+            stream_checks: Vec::new(),
             abridging: None,
-            unasked: Vec::new(),
+            to_ask: Vec::new(),
             silent: Vec::new(),
         }
     }
@@ -87,7 +87,7 @@ impl Behaviour {
     /// that does not read records gets no question, but anything that it sends still counts as an answer.
     #[doc(hidden)]
     pub fn ask(&mut self, peer: PeerId) {
-        self.unasked.push(peer);
+        self.to_ask.push(peer);
         self.silent.push(peer);
     }
 
@@ -168,7 +168,7 @@ impl NetworkBehaviour for Behaviour {
             }) => {
                 self.router.on_disconnected(&peer_id, connection_id, now);
                 if remaining_established == 1 {
-                    self.unheard.push((peer_id, None));
+                    self.stream_checks.push((peer_id, None));
                 }
             }
             _ => {}
@@ -193,16 +193,16 @@ impl NetworkBehaviour for Behaviour {
                 logs::debug!("{peer} does not support gossipsub on connection {connection}");
                 self.router.on_stream_lost(&peer, connection, true);
             }
-            HandlerEvent::Deaf => {
+            HandlerEvent::Unreadable => {
                 logs::debug!("{peer} sends no readable gossipsub on connection {connection}");
-                self.unheard.push((peer, Some(connection)));
+                self.stream_checks.push((peer, Some(connection)));
             }
         }
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
         let _entered = Account::Mesh.enter();
-        if let Some((peer_id, connection)) = self.unheard.pop() {
+        if let Some((peer_id, connection)) = self.stream_checks.pop() {
             return Poll::Ready(match connection {
                 Some(id) => ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) },
                 None => ToSwarm::NotifyHandler {
@@ -222,7 +222,7 @@ impl NetworkBehaviour for Behaviour {
                 }
                 Some(Action::Report(event)) => return Poll::Ready(ToSwarm::GenerateEvent(event)),
                 None => {
-                    if let Some(peer_id) = self.unasked.pop() {
+                    if let Some(peer_id) = self.to_ask.pop() {
                         let handler = NotifyHandler::Any;
                         let event = HandlerCommand::Ask;
                         return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event });

@@ -5,29 +5,29 @@
 
 use std::time::Instant;
 
-use super::{seen::Latest, topics::TopicId, wire::Note};
+use super::{seen::RecentIds, topics::TopicId, wire::Note};
 
 /// A peer's chokes and announcements, and the notes that wait for it.
 #[derive(Default)]
 pub(super) struct Branch {
     /// Whether the peer has shown that it supports notes.
-    pub(super) is_known: bool,
+    pub(super) supports_notes: bool,
     /// Whether the peer pays for its traffic, and so must not be used as a spare parent.
     pub(super) is_metered: bool,
     /// The keys (topic and author) that the peer has choked, because it gets those messages from another
     /// peer.
-    pub(super) choked: Latest,
+    pub(super) choked: RecentIds,
     /// Notes that wait to be sent with the next bytes for the peer, each with a short message ID or an
     /// author's tag.
     pub(super) notes: Vec<(Note, TopicId, u64)>,
     /// The total weight of `notes`, which is usually the size of the messages that they refer to.
-    pub(super) noted_bytes: usize,
+    pub(super) note_weight: usize,
     /// The deadline of `notes`, if all of them announce periodic messages. See `router/cadence.rs`.
-    pub(super) deferred: Option<Instant>,
+    pub(super) deferred_until: Option<Instant>,
     /// When the peer last requested an announced message.
-    pub(super) asked: Option<Instant>,
+    pub(super) last_request: Option<Instant>,
     /// When the peer was last sent anything.
-    pub(super) written: Option<Instant>,
+    pub(super) last_write: Option<Instant>,
     /// Messages that the peer has announced and that this node lacks, the oldest first.
     pub(super) awaited: Vec<Awaited>,
     /// The keys of messages that this node has fetched from a history, and that the peer has not sent or
@@ -44,13 +44,13 @@ pub(super) struct Awaited {
     pub(super) due: Instant,
     /// Whether the request has been due before. It is postponed at most once, to let another peer answer
     /// first.
-    pub(super) is_postponed: bool,
+    pub(super) was_due: bool,
 }
 
 impl Branch {
     /// Drops the notes and announcements of a topic that this node has left, because the next topic may get
     /// its number.
-    pub(super) fn give_up(&mut self, topic: TopicId) {
+    pub(super) fn on_topic_left(&mut self, topic: TopicId) {
         self.notes.retain(|(_, other, _)| *other != topic);
         self.awaited.retain(|awaited| awaited.topic != topic);
     }

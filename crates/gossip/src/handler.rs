@@ -44,7 +44,8 @@ pub struct Handler {
     inbound: Option<Stream>,
     /// Bytes of the inbound stream that do not make a whole RPC yet.
     received: Splitter,
-    /// Whether the inbound stream was reset. The peer then has to open another one before `expected` expires.
+    /// Whether the inbound stream was reset. The peer then has to open another one before `inbound_deadline`
+    /// expires.
     is_reset: bool,
     is_reading: bool,
     outbound: Outbound,
@@ -58,7 +59,7 @@ pub struct Handler {
     /// Number of consecutive outbound streams that failed to open, or failed soon afterwards.
     failures: u8,
     /// The deadline for the peer to open a stream. See [`HandlerCommand::ExpectStream`] and `is_reset`.
-    expected: Option<Delay>,
+    inbound_deadline: Option<Delay>,
     events: VecDeque<HandlerEvent>,
 }
 
@@ -100,7 +101,7 @@ pub enum HandlerEvent {
     /// The connection does not support gossipsub, or the peer keeps closing its streams.
     Unsupported,
     /// Nothing more can be read from the peer, which may be unaware of that. The connection has to be closed.
-    Deaf,
+    Unreadable,
 }
 
 impl Handler {
@@ -116,7 +117,7 @@ impl Handler {
             offset: 0,
             sent: 0,
             failures: 0,
-            expected: None,
+            inbound_deadline: None,
             events: VecDeque::new(),
         }
     }
@@ -144,14 +145,18 @@ impl Handler {
             self.failures = 0;
         }
         self.failures += 1;
-        let is_hopeless = self.failures >= limits::STREAM_TRIES;
-        self.close_outbound(if is_hopeless { HandlerEvent::Unsupported } else { HandlerEvent::Lost });
+        let has_failed_too_often = self.failures >= limits::STREAM_TRIES;
+        self.close_outbound(if has_failed_too_often {
+            HandlerEvent::Unsupported
+        } else {
+            HandlerEvent::Lost
+        });
     }
 
     /// Handles a peer that has not opened a stream by its deadline.
     fn on_inbound_missing(&mut self) {
         if self.is_reset {
-            self.events.push_back(HandlerEvent::Deaf);
+            self.events.push_back(HandlerEvent::Unreadable);
         } else if matches!(self.outbound, Outbound::Open(..)) {
             self.close_outbound(HandlerEvent::Lost);
         }
@@ -230,7 +235,7 @@ impl Handler {
                 },
                 Err(_) => {
                     self.is_reset = true;
-                    self.expected = Some(Delay::new(limits::STREAM_REPLACED));
+                    self.inbound_deadline = Some(Delay::new(limits::STREAM_REPLACEMENT_TIMEOUT));
                     cx.waker().wake_by_ref();
                 }
             }
@@ -249,7 +254,7 @@ impl Handler {
             self.events.push_back(HandlerEvent::Received(rpcs));
         }
         if !is_readable {
-            self.events.push_back(HandlerEvent::Deaf);
+            self.events.push_back(HandlerEvent::Unreadable);
         }
     }
 }
@@ -271,10 +276,10 @@ impl ConnectionHandler for Handler {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionHandlerEvent<Meshsub, (), HandlerEvent>> {
-        if let Some(deadline) = &mut self.expected
+        if let Some(deadline) = &mut self.inbound_deadline
             && Pin::new(deadline).poll(cx).is_ready()
         {
-            self.expected = None;
+            self.inbound_deadline = None;
             if self.inbound.is_none() {
                 self.on_inbound_missing();
             }
@@ -311,7 +316,7 @@ impl ConnectionHandler for Handler {
                 }
             }
             HandlerCommand::Read(is_reading) => self.is_reading = is_reading,
-            HandlerCommand::ExpectStream => self.expected = Some(Delay::new(limits::STREAM_EXPECTED)),
+            HandlerCommand::ExpectStream => self.inbound_deadline = Some(Delay::new(limits::STREAM_EXPECTED)),
         }
     }
 

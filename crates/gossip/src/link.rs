@@ -26,7 +26,7 @@ use warren_base::{
 pub use self::abridger::{Abridger, Abridgers, Parts, Proof};
 use self::slots::Slots;
 use super::{
-    message::{message_id, short},
+    message::{message_id, short_id},
     wire::{self, RawMessage},
 };
 use crate::limits::TOPICS;
@@ -64,7 +64,7 @@ pub(super) struct Link {
     offers: Vec<(u64, Proof)>,
     outbound: Slots,
     inbound: Slots,
-    /// The state of the rate limit [`limits::ABRIDGED`].
+    /// The state of the rate limit [`limits::ABRIDGING_RATE`].
     bucket: Option<Bucket>,
     /// Whether the peer waits for a sign of life.
     pub(super) is_asked: bool,
@@ -117,7 +117,7 @@ impl Link {
                 (&kind @ (MESSAGE_RECORD | CONTROL_RECORD), record) => return self.read_record(kind, record),
                 (&QUESTION_RECORD, _) => self.is_asked = true,
                 (&(PUBLISH | CONTROL), _) => {}
-                _ => self.note_offers(Fields(rpc)),
+                _ => self.record_offers(Fields(rpc)),
             }
             None
         })
@@ -137,10 +137,10 @@ impl Link {
     }
 
     /// Records the offers in an RPC. Each subscription to a topic, or its end, replaces the earlier offer.
-    fn note_offers(&mut self, rpc: Fields<'_>) {
+    fn record_offers(&mut self, rpc: Fields<'_>) {
         let mut offers = rpc.filter(|(tag, _)| *tag == OFFER);
         for (_, topic) in wire::subscriptions(rpc) {
-            let hash = short(&message_id(topic));
+            let hash = short_id(&message_id(topic));
             self.offers.retain(|(other, _)| *other != hash);
             if let Some((_, Value::Bytes(proof))) = offers.next()
                 && let Ok(proof) = proof.try_into()
@@ -154,7 +154,7 @@ impl Link {
     fn may_abridge(&mut self, rpc: &[u8], now: Instant) -> bool {
         rpc.len() <= limits::RPC_BYTES
             && self.reads_records()
-            && limits::ABRIDGED.admit(&mut self.bucket, now)
+            && limits::ABRIDGING_RATE.admit(&mut self.bucket, now)
     }
 
     fn abridge_message(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
@@ -186,9 +186,10 @@ impl Link {
         topic: &[u8],
         split: &dyn Fn(&dyn Abridger) -> Option<Parts>,
     ) -> Option<Vec<u8>> {
-        let hash = short(&message_id(topic));
+        let hash = short_id(&message_id(topic));
         let (_, offer) = self.offers.iter().find(|(other, _)| *other == hash)?;
-        let abridger = self.abridgers.find(topic).filter(|abridger| self.is_proved(&**abridger, offer))?;
+        let abridger =
+            self.abridgers.find(topic).filter(|abridger| self.is_proof_valid(&**abridger, offer))?;
         let parts = split(&*abridger)?;
         if join(kind, topic, &*abridger, &parts)? != rpc {
             return None;
@@ -209,7 +210,7 @@ impl Link {
         let (length, label) = label.split_first()?;
         let (topic, names) = label.split_at_checked((*length).into())?;
         let abridger = self.abridgers.find(topic)?;
-        if record.len() > limits::RPC_BYTES || !self.is_proved(&*abridger, proof) {
+        if record.len() > limits::RPC_BYTES || !self.is_proof_valid(&*abridger, proof) {
             return None;
         }
         join(kind, topic, &*abridger, &Parts { names: names.to_vec(), counters, rest: record.to_vec() })
@@ -217,7 +218,7 @@ impl Link {
 
     /// Checks the peer's proof. It compares hashes, so that the timing reveals nothing about the correct
     /// proof.
-    fn is_proved(&self, abridger: &dyn Abridger, proof: &Proof) -> bool {
+    fn is_proof_valid(&self, abridger: &dyn Abridger, proof: &Proof) -> bool {
         abridger.proof(&self.peer, &self.local).is_some_and(|right| message_id(&right) == message_id(proof))
     }
 }

@@ -13,10 +13,10 @@ use super::{
     Message,
     branch::Branch,
     limits,
-    message::short,
+    message::short_id,
     queue::{Origin, Queue},
     score::Score,
-    seen::Latest,
+    seen::RecentIds,
     store::StoredMessage,
     topics::{Topic, TopicId, TopicSet},
     wire,
@@ -40,9 +40,9 @@ pub(super) struct Peer {
     /// The subscriptions that the peer has sent or repeated since its newest connection was established.
     pub(super) confirmed: TopicSet,
     /// The peer's subscriptions before it restarted. It will probably repeat them soon.
-    pub(super) before: TopicSet,
+    pub(super) subscribed_before_restart: TopicSet,
     /// Hashes of the names of the peer's other topics, in case this node joins one of them.
-    pub(super) elsewhere: Latest,
+    pub(super) other_topics: RecentIds,
     /// Hashes of the names of the topics in which the peer only sends, whether this node has joined them or
     /// not.
     pub(super) sends_only: Vec<u64>,
@@ -55,21 +55,21 @@ pub(super) struct Peer {
     pub(super) score: Score,
     /// The messages that the peer has or will have: it sent, offered or refused them, or they were written to
     /// it. An entry is a key, or a short ID if the topic is unknown.
-    pub(super) has: Latest,
+    pub(super) known_messages: RecentIds,
     pub(super) budget: HeartbeatBudget,
     pub(super) queue: Queue,
     pub(super) outbox: Outbox,
     /// Whether the peer is up to date on subscriptions and meshes. If not, the next write greets it.
     pub(super) is_greeted: bool,
     /// Number of periodic rounds of greetings that will skip the peer.
-    pub(super) ungreeted: u8,
+    pub(super) greetings_to_skip: u8,
     /// Whether the peer has opened a stream since it connected.
     pub(super) has_opened: bool,
     /// The time since which the peer may have missed messages. They are offered before the next write.
     pub(super) lacks_since: Option<Instant>,
     /// Whether the peer has reconnected, and is to be offered recent messages if it turns out not to have
     /// restarted.
-    pub(super) is_back: bool,
+    pub(super) has_reconnected: bool,
     /// Whether the peer has sent anything since this node last published.
     pub(super) is_heard: bool,
     /// A hash that identifies the peer's process. See [`super::Router::on_program`].
@@ -78,39 +78,39 @@ pub(super) struct Peer {
     /// offered again.
     pub(super) since: Instant,
     /// When the newest connection was established.
-    pub(super) latest: Instant,
+    pub(super) connected_at: Instant,
     /// Bytes that were handed to the connection, and that its stream has not accepted yet.
     pub(super) in_flight: usize,
     /// The part of `in_flight` up to the end of the last write that contains one of this node's own messages.
     pub(super) own_in_flight: usize,
     /// When the peer last showed that it is reading.
-    pub(super) progress: Instant,
-    /// Bytes that the stream has accepted towards the next update of `progress`, which takes
+    pub(super) last_progress: Instant,
+    /// Bytes that the stream has accepted towards the next update of `last_progress`, which takes
     /// [`limits::STALLED_BYTES`].
-    pub(super) taken: usize,
-    /// Bytes by which the peer is ahead of [`limits::LEAST_RATE`]. At 0, it has stalled.
+    pub(super) sent_since_progress: usize,
+    /// Bytes by which the peer is ahead of [`limits::MIN_RATE`]. At 0, it has stalled.
     pub(super) credit: usize,
     /// Bytes that the stream has accepted since the last heartbeat.
-    pub(super) moved: usize,
+    pub(super) sent_since_heartbeat: usize,
     /// Number of heartbeats since `lags_since` at which the peer was alive. Enough of them make it slow.
-    pub(super) slow: u8,
+    pub(super) slow_heartbeats: u8,
     /// The first of the consecutive heartbeats at which the stream was full and had accepted less than a
     /// window.
     pub(super) lags_since: Option<Instant>,
     /// Number of coming heartbeats at which the peer gets a receipt.
     pub(super) receipts: u8,
     /// Number of heartbeats at which the stream was full, since this node last queued a message of its own.
-    pub(super) waited: u8,
+    pub(super) blocked_heartbeats: u8,
     /// Whether the peer has stalled. It then counts as outside all meshes until its stream has room again.
     pub(super) is_stalled: bool,
     /// Whether the peer is not read because too many of its messages wait in the queue of a slower peer.
     pub(super) is_congesting: bool,
     /// The time until which the peer is not read, because it has sent too many useless bytes.
-    pub(super) paused: Option<Instant>,
+    pub(super) paused_until: Option<Instant>,
     /// Whether the peer's streams are being read.
-    pub(super) is_read: bool,
+    pub(super) is_reading: bool,
     /// When messages were requested from the peer, if it has sent none since.
-    pub(super) promise: Option<Instant>,
+    pub(super) unanswered_since: Option<Instant>,
 }
 
 /// A connection to a peer.
@@ -134,7 +134,7 @@ pub(super) struct HeartbeatBudget {
     /// Number of IDs in the peer's control messages, and of duplicates that were looked up for it.
     pub(super) ids: usize,
     /// Number of messages that were requested from the peer.
-    pub(super) wanted: usize,
+    pub(super) requested: usize,
     /// Number of times that the peer left a joined topic.
     pub(super) left: usize,
     /// Number of times that the peer switched between sender and receiver.
@@ -147,7 +147,7 @@ pub(super) struct HeartbeatBudget {
 
 impl HeartbeatBudget {
     fn new(since: Instant) -> Self {
-        HeartbeatBudget { since, ids: 0, wanted: 0, left: 0, roles: 0, useless: 0, read: 0 }
+        HeartbeatBudget { since, ids: 0, requested: 0, left: 0, roles: 0, useless: 0, read: 0 }
     }
 }
 
@@ -173,42 +173,42 @@ impl Peer {
             branch: Branch::default(),
             knows_idontwant: false,
             subscribed: TopicSet::default(),
-            before: TopicSet::default(),
+            subscribed_before_restart: TopicSet::default(),
             confirmed: TopicSet::default(),
-            elsewhere: Latest::default(),
+            other_topics: RecentIds::default(),
             sends_only: Vec::new(),
             acknowledges: false,
             mesh: TopicSet::default(),
             backoff: Vec::new(),
             score: Score::new(now),
-            has: Latest::default(),
+            known_messages: RecentIds::default(),
             budget: HeartbeatBudget::new(now),
             queue: Queue::default(),
             outbox: Outbox::new(max_control_bytes),
             is_greeted: false,
-            ungreeted: 0,
+            greetings_to_skip: 0,
             has_opened: false,
             lacks_since: None,
-            is_back: false,
+            has_reconnected: false,
             is_heard: false,
             program: None,
             since: now,
-            latest: now,
+            connected_at: now,
             in_flight: 0,
             own_in_flight: 0,
-            progress: now,
-            taken: 0,
+            last_progress: now,
+            sent_since_progress: 0,
             credit: limits::CREDIT_BYTES,
-            moved: 0,
-            slow: 0,
+            sent_since_heartbeat: 0,
+            slow_heartbeats: 0,
             lags_since: None,
             receipts: 0,
-            waited: 0,
+            blocked_heartbeats: 0,
             is_stalled: false,
             is_congesting: false,
-            paused: None,
-            is_read: true,
-            promise: None,
+            paused_until: None,
+            is_reading: true,
+            unanswered_since: None,
         }
     }
 
@@ -219,9 +219,9 @@ impl Peer {
         self.is_stalled = false;
         self.in_flight = 0;
         self.own_in_flight = 0;
-        self.has = Latest::default();
+        self.known_messages = RecentIds::default();
         self.lacks_since = lacks_since;
-        self.ungreeted = 0;
+        self.greetings_to_skip = 0;
     }
 
     /// Frees what is useless without a connection. Subscriptions, meshes and the score stay, in case the peer
@@ -229,10 +229,10 @@ impl Peer {
     pub(super) fn disconnect(&mut self) {
         self.queue.clear();
         self.outbox.clear();
-        self.has = Latest::default();
-        self.elsewhere = Latest::default();
-        self.branch = Branch { is_known: self.branch.is_known, ..Branch::default() };
-        self.promise = None;
+        self.known_messages = RecentIds::default();
+        self.other_topics = RecentIds::default();
+        self.branch = Branch { supports_notes: self.branch.supports_notes, ..Branch::default() };
+        self.unanswered_since = None;
         self.is_congesting = false;
         self.receipts = 0;
         self.has_opened = false;
@@ -242,7 +242,7 @@ impl Peer {
     /// or its short ID if the topic is unknown. Returns whether this is new information.
     pub(super) fn on_has(&mut self, id: u64) -> bool {
         self.branch.unconfirmed.retain(|(_, key)| *key != id);
-        let is_new = self.has.insert(id);
+        let is_new = self.known_messages.insert(id);
         if is_new && !self.queue.is_empty() {
             self.queue.remove(id);
         }
@@ -266,31 +266,31 @@ impl Peer {
     /// Whether the peer is a candidate for IHAVE at a heartbeat. A peer that supports notes gets
     /// announcements instead.
     pub(super) fn is_offered(&self, topic: TopicId) -> bool {
-        self.subscribed.contains(topic) && !self.is_in_mesh(topic) && !self.branch.is_known
+        self.subscribed.contains(topic) && !self.is_in_mesh(topic) && !self.branch.supports_notes
     }
 
     /// Removes the peer from a mesh, and drops all its chokes: if it returns, it may have lost its parents
     /// meanwhile.
     pub(super) fn leave_mesh(&mut self, topic: TopicId) {
         if self.mesh.remove(topic) {
-            self.branch.choked = Latest::default();
+            self.branch.choked = RecentIds::default();
         }
     }
 
     /// Whether the peer is not known to have a message.
     pub(super) fn lacks(&self, topic: TopicId, message: &Message) -> bool {
-        let short = short(message.id());
-        !self.has.contains(topic.key(short)) && !self.has.contains(short)
+        let short = short_id(message.id());
+        !self.known_messages.contains(topic.key(short)) && !self.known_messages.contains(short)
     }
 
     /// Whether the peer has a connection with gossipsub, and has not stalled.
-    pub(super) fn takes_messages(&self) -> bool {
+    pub(super) fn is_usable(&self) -> bool {
         !self.is_stalled && self.connection().is_some()
     }
 
     /// Whether the peer is in the topic's mesh and can be sent messages.
     pub(super) fn is_in_mesh(&self, topic: TopicId) -> bool {
-        self.mesh.contains(topic) && self.takes_messages()
+        self.mesh.contains(topic) && self.is_usable()
     }
 
     /// Whether the peer may be grafted: it is a usable subscriber outside the mesh, with no backoff and no
@@ -298,7 +298,7 @@ impl Peer {
     pub(super) fn is_candidate(&mut self, topic: TopicId, now: Instant) -> bool {
         self.subscribed.contains(topic)
             && !self.mesh.contains(topic)
-            && self.takes_messages()
+            && self.is_usable()
             && self.backoff_of(topic, now).is_none()
             && self.score.value(now) >= 0.0
     }
@@ -336,7 +336,7 @@ impl Peer {
         {
             // The peer may have got the message elsewhere in the meantime.
             if self.lacks(topic, &message) {
-                self.has.insert(topic.key(short(message.id())));
+                self.known_messages.insert(topic.key(short_id(message.id())));
                 bytes.extend_from_slice(message.frame());
             }
         }
@@ -345,12 +345,12 @@ impl Peer {
 
     /// Returns the connection to send on: the newest one that may support gossipsub. An older one may have
     /// died unnoticed.
-    pub(super) fn used(&self) -> Option<&Connection> {
+    pub(super) fn active_connection(&self) -> Option<&Connection> {
         self.connections.iter().rev().find(|connection| !connection.is_unsupported)
     }
 
     pub(super) fn connection(&self) -> Option<ConnectionId> {
-        self.used().map(|connection| connection.id)
+        self.active_connection().map(|connection| connection.id)
     }
 
     /// Whether there is something to send and the stream has room.
@@ -360,7 +360,7 @@ impl Peer {
     }
 
     fn is_on_trial(&self) -> bool {
-        self.used().is_some_and(|connection| connection.is_on_trial)
+        self.active_connection().is_some_and(|connection| connection.is_on_trial)
     }
 }
 

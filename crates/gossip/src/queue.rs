@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::{Message, limits, message::short, topics::TopicId};
+use super::{Message, limits, message::short_id, topics::TopicId};
 
 /// The reason why a message is in a queue. Each origin has its own byte limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,14 +32,14 @@ pub(super) struct Queue {
 /// The messages of one origin, in the order of arrival. If an author already has messages in another lane,
 /// its next message joins that lane instead, so that they keep their order.
 struct Lane {
-    source: Origin,
+    origin: Origin,
     messages: VecDeque<Item>,
     /// The author of the message that was last taken from this lane.
     last: Author,
 }
 
 struct Item {
-    source: Origin,
+    origin: Origin,
     author: Author,
     topic: TopicId,
     message: Arc<Message>,
@@ -49,7 +49,7 @@ struct Item {
 pub(super) type Author = u32;
 
 /// Number of messages at the front of a lane that are searched for one of another author.
-const OVERTAKEN: usize = 64;
+const LOOKAHEAD: usize = 64;
 
 impl Queue {
     pub(super) fn is_empty(&self) -> bool {
@@ -57,15 +57,15 @@ impl Queue {
     }
 
     /// Returns the number of queued bytes of one origin.
-    pub(super) fn bytes(&self, source: Origin) -> usize {
-        self.bytes.iter().find(|(other, _)| *other == source).map_or(0, |(_, bytes)| *bytes)
+    pub(super) fn bytes(&self, origin: Origin) -> usize {
+        self.bytes.iter().find(|(other, _)| *other == origin).map_or(0, |(_, bytes)| *bytes)
     }
 
     /// Returns the numbers of the peers that are not read until some of their messages have left this queue.
-    pub(super) fn full_sources(&self) -> Vec<u32> {
+    pub(super) fn paused_origins(&self) -> Vec<u32> {
         let mut numbers = Vec::new();
-        for (source, bytes) in &self.bytes {
-            if let Origin::Peer(number) = source
+        for (origin, bytes) in &self.bytes {
+            if let Origin::Peer(number) = origin
                 && *bytes >= limits::FORWARD_BYTES
             {
                 numbers.push(*number);
@@ -79,19 +79,19 @@ impl Queue {
         self.bytes.iter().map(|(_, bytes)| bytes).sum()
     }
 
-    pub(super) fn push(&mut self, source: Origin, author: Author, topic: TopicId, message: Arc<Message>) {
+    pub(super) fn push(&mut self, origin: Origin, author: Author, topic: TopicId, message: Arc<Message>) {
         let has_author = |lane: &Lane| author != 0 && lane.messages.iter().any(|item| item.author == author);
         let lane = self.lanes.iter().position(has_author);
-        let lane = lane.or_else(|| self.lanes.iter().position(|lane| lane.source == source));
+        let lane = lane.or_else(|| self.lanes.iter().position(|lane| lane.origin == origin));
         let lane = lane.unwrap_or_else(|| {
-            self.lanes.push(Lane { source, messages: VecDeque::new(), last: 0 });
+            self.lanes.push(Lane { origin, messages: VecDeque::new(), last: 0 });
             self.lanes.len() - 1
         });
-        match self.bytes.iter_mut().find(|(other, _)| *other == source) {
+        match self.bytes.iter_mut().find(|(other, _)| *other == origin) {
             Some((_, bytes)) => *bytes += message.size(),
-            None => self.bytes.push((source, message.size())),
+            None => self.bytes.push((origin, message.size())),
         }
-        self.lanes[lane].messages.push_back(Item { source, author, topic, message });
+        self.lanes[lane].messages.push_back(Item { origin, author, topic, message });
     }
 
     /// Takes the next message, from the lane whose turn it is.
@@ -112,13 +112,13 @@ impl Queue {
 
     /// Drops a message that the peer already has. `id` is the message's key or its short ID.
     pub(super) fn remove(&mut self, id: u64) {
-        let is_meant = |item: &Item| {
-            let short = short(item.message.id());
+        let is_match = |item: &Item| {
+            let short = short_id(item.message.id());
             id == short || id == item.topic.key(short)
         };
         for lane in 0..self.lanes.len() {
             let messages = &mut self.lanes[lane].messages;
-            if let Some(item) = messages.iter().position(is_meant).and_then(|at| messages.remove(at)) {
+            if let Some(item) = messages.iter().position(is_match).and_then(|at| messages.remove(at)) {
                 self.forget(&item);
             }
         }
@@ -127,7 +127,7 @@ impl Queue {
 
     /// Subtracts a removed message from the bytes of its origin.
     fn forget(&mut self, item: &Item) {
-        if let Some((_, bytes)) = self.bytes.iter_mut().find(|(source, _)| *source == item.source) {
+        if let Some((_, bytes)) = self.bytes.iter_mut().find(|(origin, _)| *origin == item.origin) {
             *bytes -= item.message.size();
         }
         self.bytes.retain(|(_, bytes)| *bytes > 0);
@@ -143,7 +143,7 @@ impl Queue {
 impl Lane {
     /// Takes the first message of another author than last time, or else the first message.
     fn pop(&mut self) -> Option<Item> {
-        let other = self.messages.iter().take(OVERTAKEN).position(|item| item.author != self.last);
+        let other = self.messages.iter().take(LOOKAHEAD).position(|item| item.author != self.last);
         let item = self.messages.remove(other.unwrap_or(0))?;
         self.last = item.author;
         Some(item)
@@ -168,14 +168,14 @@ mod tests {
     #[test]
     fn sources_take_turns_and_so_do_authors() {
         let mut queue = Queue::default();
-        for (source, author, text) in [
+        for (origin, author, text) in [
             (Origin::Peer(1), 7, "a1"),
             (Origin::Peer(1), 7, "a2"),
             (Origin::Peer(1), 7, "a3"),
             (Origin::Peer(1), 8, "b1"),
             (Origin::Own, 9, "own"),
         ] {
-            queue.push(source, author, TopicId::FIRST, message(text));
+            queue.push(origin, author, TopicId::FIRST, message(text));
         }
         assert_eq!(queue.bytes(Origin::Own), message("own").size());
         assert_eq!(texts(&mut queue), ["a1", "own", "b1", "a2", "a3"]);
@@ -185,8 +185,8 @@ mod tests {
     #[test]
     fn an_author_keeps_its_order_whichever_way_its_messages_come() {
         let mut queue = Queue::default();
-        for (source, author, text) in [(1, 9, "x"), (1, 7, "a1"), (2, 7, "a2"), (2, 8, "b"), (1, 7, "a3")] {
-            queue.push(Origin::Peer(source), author, TopicId::FIRST, message(text));
+        for (origin, author, text) in [(1, 9, "x"), (1, 7, "a1"), (2, 7, "a2"), (2, 8, "b"), (1, 7, "a3")] {
+            queue.push(Origin::Peer(origin), author, TopicId::FIRST, message(text));
         }
         assert_eq!(queue.bytes(Origin::Peer(2)), message("a2").size() + message("b").size());
         assert_eq!(texts(&mut queue), ["x", "b", "a1", "a2", "a3"]);
@@ -199,12 +199,12 @@ mod tests {
         for text in ["1", "2", "3"] {
             queue.push(Origin::Peer(1), 7, TopicId::FIRST, message(text));
         }
-        queue.remove(short(&message_id(b"2")));
+        queue.remove(short_id(&message_id(b"2")));
         assert_eq!(texts(&mut queue), ["1", "3"]);
         queue.push(Origin::Own, 7, TopicId::FIRST, message("4"));
         assert_eq!((queue.clear(), queue.pop().is_none()), (1, true));
         queue.push(Origin::Own, 7, TopicId::FIRST, message("5"));
-        queue.remove(short(&message_id(b"5")));
+        queue.remove(short_id(&message_id(b"5")));
         assert!(queue.is_empty());
     }
 }

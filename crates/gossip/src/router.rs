@@ -31,12 +31,12 @@ use fastrand::Rng;
 use libp2p::{PeerId, swarm::ConnectionId};
 use warren_base::{flat::FlatMap, protobuf::Fields};
 
-use self::{spares::Allowance, tree::Route};
+use self::{spares::SpareBudget, tree::Route};
 use super::{
     Config, Message, MessageId,
     config::Bounds,
     limits,
-    message::{message_id, short},
+    message::{message_id, short_id},
     peer::{Connection, Peer},
     queue::Origin,
     score::Score,
@@ -62,7 +62,7 @@ pub struct Router {
     /// Recently disconnected peers, with the time of disconnection. Their subscriptions and scores are kept:
     /// an older version sends its subscriptions only on its first connection, and may not have noticed that
     /// it has closed.
-    former: Vec<(PeerId, Instant, Peer)>,
+    former_peers: Vec<(PeerId, Instant, Peer)>,
     store: MessageCache,
     /// The keys of recently published and received messages, for detecting duplicates.
     seen: Seen,
@@ -72,24 +72,24 @@ pub struct Router {
     /// Received messages that await validation.
     inbox: VecDeque<Received>,
     /// The keys of the messages that were requested since the last heartbeat.
-    wanted: Vec<u64>,
+    requested: Vec<u64>,
     /// This node's parent for each author, ordered by the time at which the parent was chosen.
     routes: Vec<Route>,
-    allowance: Allowance,
+    spare_budget: SpareBudget,
     /// When to send the waiting notes.
-    noting: Option<Instant>,
+    notes_due: Option<Instant>,
     /// Until this time, this node's own messages go only to its mesh, because its uplink is too slow for
     /// more.
-    narrow: Instant,
+    slow_uplink_until: Instant,
     /// Hashes of the names of topics that this node has left, each with the end of its backoff.
-    left: Vec<(u64, Instant)>,
+    left_topics: Vec<(u64, Instant)>,
     actions: VecDeque<Action>,
     /// Whether something has changed that may allow sending, or may pause or resume reading.
     is_dirty: bool,
     /// See [`Self::set_busy`].
     is_busy: bool,
     /// Whether a publisher waits for [`Event::Writable`].
-    is_awaited: bool,
+    is_publisher_waiting: bool,
     /// When the next heartbeat is due. `None` while there is no work for one.
     heartbeat: Option<Instant>,
     /// D, D_low and D_high. See [`limits::MESH`].
@@ -97,12 +97,12 @@ pub struct Router {
     /// Whether messages have authors and signatures (StrictSign), or neither (StrictNoSign).
     is_signed: bool,
     /// When the next periodic round of greetings is due.
-    greeting: Instant,
+    next_greeting: Instant,
     /// The earliest of all timers. See [`Self::next_timeout`].
-    due: Option<Instant>,
+    next_timeout: Option<Instant>,
     rng: Rng,
     /// The number that the latest new peer got. Peers are numbered from 1.
-    count: u32,
+    last_peer_number: u32,
 }
 
 /// A message that a peer has sent, and that awaits validation. See [`Router::next_received`].
@@ -206,28 +206,28 @@ impl Router {
             bounds: config.bounds(),
             topics: Topics::new(config.max_topics),
             peers: FlatMap::default(),
-            former: Vec::new(),
+            former_peers: Vec::new(),
             store: MessageCache::new(config.cache_bytes),
             seen: Seen::new(now),
             overtaken: Seen::new(now),
             inbox: VecDeque::new(),
-            wanted: Vec::new(),
+            requested: Vec::new(),
             routes: Vec::new(),
-            allowance: Allowance::new(now),
-            noting: None,
-            narrow: now,
-            left: Vec::new(),
+            spare_budget: SpareBudget::new(now),
+            notes_due: None,
+            slow_uplink_until: now,
+            left_topics: Vec::new(),
             actions: VecDeque::new(),
             is_dirty: false,
             is_busy: false,
-            is_awaited: false,
+            is_publisher_waiting: false,
             heartbeat: None,
             mesh_sizes: config.mesh_sizes,
             is_signed: config.is_signed,
-            greeting: now + limits::GREETING,
-            due: None,
+            next_greeting: now + limits::GREETING,
+            next_timeout: None,
             rng: Rng::with_seed(seed),
-            count: 0,
+            last_peer_number: 0,
         }
     }
 
@@ -265,46 +265,46 @@ impl Router {
         let targets = self.targets(topic, now);
         // Check this before hashing, since a publisher that has to wait offers the same message again.
         if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
-            self.is_awaited = true;
+            self.is_publisher_waiting = true;
             return Err(PublishError::Busy);
         }
         let id = message_id(raw.data);
-        if self.seen.contains(topic.key(short(&id))) {
+        if self.seen.contains(topic.key(short_id(&id))) {
             return Err(PublishError::Duplicate);
         }
         if targets.is_empty() {
-            return Err(self.why_no_receiver(topic, now));
+            return Err(self.no_receiver_error(topic, now));
         }
         let entry = StoredMessage::new(topic, Arc::new(Message::new(raw, id)), now);
         self.seen.insert(entry.key(), now);
         let mut is_noted = false;
         for (id, peer) in self.peers.iter_mut() {
             let is_target = targets.contains(id);
-            is_noted |= peer.pass(&entry, is_target, &self.topics);
+            is_noted |= peer.push_or_announce(&entry, is_target, &self.topics);
             if is_target {
-                peer.waited = 0;
+                peer.blocked_heartbeats = 0;
             }
             peer.is_heard = false;
         }
-        self.keep(entry, is_noted);
+        self.cache_message(entry, is_noted);
         Ok(id)
     }
 
     /// Returns the error for a topic in which no receiver can be sent a message now.
-    fn why_no_receiver(&mut self, topic: TopicId, now: Instant) -> PublishError {
+    fn no_receiver_error(&mut self, topic: TopicId, now: Instant) -> PublishError {
         let topics = &self.topics;
         let is_busy = self.peers.values().any(|peer| peer.receives(topic, topics) && peer.is_stalled);
         // Leave the flag set otherwise: a publisher in another topic may be waiting.
-        self.is_awaited |= is_busy;
+        self.is_publisher_waiting |= is_busy;
         let is_away = |(_, left, peer): &(PeerId, Instant, Peer)| {
             now < *left + limits::PUBLISH_PATIENCE && peer.receives(topic, topics)
         };
         let is_starting = |peer: &Peer| {
-            peer.before.contains(topic)
+            peer.subscribed_before_restart.contains(topic)
                 && !peer.is_sender(topic, topics)
-                && now < peer.latest + limits::PUBLISH_PATIENCE
+                && now < peer.connected_at + limits::PUBLISH_PATIENCE
         };
-        let is_expected = self.former.iter().any(is_away) || self.peers.values().any(is_starting);
+        let is_expected = self.former_peers.iter().any(is_away) || self.peers.values().any(is_starting);
         if is_busy {
             PublishError::Busy
         } else if is_expected {
@@ -322,9 +322,7 @@ impl Router {
         let mut is_narrow = true;
         let mut senders = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
-            if !peer.subscribed.contains(topic)
-                || !peer.takes_messages()
-                || peer.score.value(now) < Score::PUBLISH
+            if !peer.subscribed.contains(topic) || !peer.is_usable() || peer.score.value(now) < Score::PUBLISH
             {
                 continue;
             }
@@ -336,22 +334,23 @@ impl Router {
             } else {
                 // Peers that support notes rely on the push, so always choose the same ones: the oldest.
                 // Other peers rank behind them, in random order.
-                let rank = if peer.branch.is_known { peer.number } else { self.rng.u32(ANY_RANK..) };
+                let rank =
+                    if peer.branch.supports_notes { peer.number } else { self.rng.u32(FIRST_RANDOM_RANK..) };
                 others.insert(others.partition_point(|(other, _)| *other < rank), (rank, *id));
             }
         }
         if is_narrow && targets.len() > 1 {
-            self.narrow = now + limits::NARROW;
+            self.slow_uplink_until = now + limits::SLOW_UPLINK_TIME;
         }
-        let [wanted, ..] = self.mesh_sizes;
+        let [target_size, ..] = self.mesh_sizes;
         for (rank, id) in others {
-            let is_served = rank < ANY_RANK && now >= self.narrow;
-            let limit = if is_served { limits::served(wanted) } else { wanted };
+            let is_served = rank < FIRST_RANDOM_RANK && now >= self.slow_uplink_until;
+            let limit = if is_served { limits::served(target_size) } else { target_size };
             if targets.len() < limit {
                 targets.push(id);
             }
         }
-        targets.extend(senders.into_iter().take(limits::served(wanted)));
+        targets.extend(senders.into_iter().take(limits::served(target_size)));
         targets
     }
 
@@ -374,13 +373,13 @@ impl Router {
     pub fn accept(&mut self, received: Received, author: Option<&PeerId>, now: Instant) {
         let Received { from, topic, message } = received;
         if self.is_signed && message.raw().data.len() >= limits::IDONTWANT_BYTES {
-            self.refuse_copies(&from, topic, message.id());
+            self.send_idontwant(&from, topic, message.id());
         }
         let number = self.peers.get(&from).map_or(0, |peer| peer.number);
-        let tag = author.map_or(0, tag_of);
-        let source = Origin::Peer(number);
+        let tag = author.map_or(0, author_tag);
+        let origin = Origin::Peer(number);
         let mut entry =
-            StoredMessage { author: tag, from: source, ..StoredMessage::new(topic, message, now) };
+            StoredMessage { author: tag, from: origin, ..StoredMessage::new(topic, message, now) };
         self.plan_spare(&from, &mut entry, now);
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
         // A message that did not come from the parent shows a broken tree. Announcements have to repair that,
@@ -388,7 +387,7 @@ impl Router {
         let previous_burst = self.previous_burst(&entry);
         let previous = if is_parent { previous_burst } else { None };
         if previous.is_some() {
-            self.wake_at(now + limits::NOTE_DEFERRED);
+            self.wake_at(now + limits::MAX_NOTE_DEFERRAL);
         }
         let mut is_congested = false;
         let mut is_overfull = false;
@@ -407,19 +406,21 @@ impl Router {
                 if is_target && previous.is_none() {
                     is_idle |= peer.score.on_silence();
                 }
-                let is_choked = || peer.branch.is_known && peer.branch.choked.contains(topic.key(tag));
-                if previous.is_some_and(|time| peer.is_supplied_since(time)) && (!is_target || is_choked()) {
+                let is_choked = || peer.branch.supports_notes && peer.branch.choked.contains(topic.key(tag));
+                if previous.is_some_and(|time| peer.has_needed_no_request_since(time))
+                    && (!is_target || is_choked())
+                {
                     peer.defer(&entry, &self.topics);
                     continue;
                 }
-                let is_pushed = is_target && (!is_choked() || self.rng.u32(..limits::PROBED) == 0);
-                is_noted |= peer.pass(&entry, is_pushed, &self.topics);
-                is_congested |= is_pushed && peer.queue.bytes(source) >= limits::FORWARD_BYTES;
+                let is_pushed = is_target && (!is_choked() || self.rng.u32(..limits::PROBE_INTERVAL) == 0);
+                is_noted |= peer.push_or_announce(&entry, is_pushed, &self.topics);
+                is_congested |= is_pushed && peer.queue.bytes(origin) >= limits::FORWARD_BYTES;
                 is_overfull |= is_pushed && peer.queue.total_bytes() >= self.bounds.queue_bytes;
             }
         }
         if is_idle {
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
         if is_congested && let Some(peer) = self.peers.get_mut(&from) {
             peer.is_congesting = true;
@@ -427,7 +428,7 @@ impl Router {
         if is_overfull {
             self.wake_at(now);
         }
-        self.keep(entry, is_noted);
+        self.cache_message(entry, is_noted);
     }
 
     /// Penalises the peer that sent a provably invalid message.
@@ -437,7 +438,7 @@ impl Router {
     pub fn reject(&mut self, received: &Received, now: Instant) {
         if self.is_signed {
             // The ID does not cover the signature, so a forged copy must not suppress the genuine message.
-            self.seen.remove(received.topic.key(short(received.message.id())));
+            self.seen.remove(received.topic.key(short_id(received.message.id())));
         }
         self.on_invalid(&received.from, now);
     }
@@ -446,17 +447,17 @@ impl Router {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.score.on_invalid(now);
         }
-        self.expect_heartbeat(now);
+        self.schedule_heartbeat(now);
     }
 
     /// Caches a message that was published or accepted, and schedules the timers for it. `is_noted` is true
     /// if an announcement of the message is waiting.
-    fn keep(&mut self, entry: StoredMessage, is_noted: bool) {
+    fn cache_message(&mut self, entry: StoredMessage, is_noted: bool) {
         if is_noted {
-            self.expect_notes(entry.at);
+            self.schedule_notes(entry.at);
         }
         if self.peers.values().any(|peer| peer.is_offered(entry.topic)) {
-            self.expect_heartbeat(entry.at);
+            self.schedule_heartbeat(entry.at);
         }
         self.wake_at(entry.at + limits::STORE_TIME);
         self.store.insert(entry);
@@ -482,7 +483,7 @@ impl Router {
             budget.useless += (RPC_COST + rpc.len()).saturating_sub(useful);
             if budget.useless > limits::USELESS_BYTES {
                 let until = now + limits::GOSSIP_HEARTBEAT;
-                peer.paused = Some(until);
+                peer.paused_until = Some(until);
                 self.is_dirty = true;
                 self.wake_at(until);
             }
@@ -498,7 +499,7 @@ impl Router {
         for ((is_subscribed, topic), sends_only) in wire::subscriptions(rpc).zip(wire::sends_only(rpc)) {
             // The peer may have restarted as another version, so each subscription updates what it supports.
             if is_subscribed && let Some(peer) = self.peers.get_mut(from) {
-                peer.branch.is_known = knows_notes;
+                peer.branch.supports_notes = knows_notes;
                 peer.acknowledges = acknowledges;
                 self.on_role(from, topic, sends_only, now);
             }
@@ -527,19 +528,19 @@ impl Router {
             topic.bytes += raw.data.len() as u64;
         }
         let id = message_id(raw.data);
-        let key = topic.key(short(&id));
+        let key = topic.key(short_id(&id));
         if let Some(peer) = self.peers.get_mut(from) {
-            let is_news = peer.on_has(key);
-            if is_news && self.seen.contains(key) {
+            let is_new = peer.on_has(key);
+            if is_new && self.seen.contains(key) {
                 peer.score.on_forwarded();
             }
-            peer.promise = None;
+            peer.unanswered_since = None;
         }
         // The key includes the topic, so that a copy under another topic does not suppress the message.
         if self.seen.insert(key, now) {
             // A signed message may turn out to be forged, so its IDONTWANT waits until `accept`.
             if raw.data.len() >= limits::IDONTWANT_BYTES && !self.is_signed {
-                self.refuse_copies(from, topic, &id);
+                self.send_idontwant(from, topic, &id);
             }
             let message = Arc::new(Message::new(raw, id));
             self.inbox.push_back(Received { from: *from, topic, message });
@@ -551,10 +552,14 @@ impl Router {
     }
 
     /// Sends IDONTWANT for a message to the mesh peers that understand it.
-    fn refuse_copies(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
+    fn send_idontwant(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         for (peer_id, peer) in self.peers.iter_mut() {
             // A peer that supports notes is choked instead, which covers all messages of the author.
-            if peer_id != from && peer.is_in_mesh(topic) && peer.knows_idontwant && !peer.branch.is_known {
+            if peer_id != from
+                && peer.is_in_mesh(topic)
+                && peer.knows_idontwant
+                && !peer.branch.supports_notes
+            {
                 peer.outbox.control(|control| wire::write_idontwant(control, id));
                 self.is_dirty = true;
             }
@@ -565,7 +570,7 @@ impl Router {
     #[doc(hidden)]
     pub fn withdraw(&mut self, id: &MessageId) {
         self.store.remove(id);
-        self.overtaken.remove(short(id));
+        self.overtaken.remove(short_id(id));
     }
 
     /// Limits the message cache to `bytes`, or to its configured size if that is less. It shrinks at the next
@@ -589,7 +594,7 @@ impl Router {
     ///
     /// After `None`, there is nothing to do until the router is changed or [`Self::next_timeout`] is reached.
     pub fn poll(&mut self, now: Instant) -> Option<Action> {
-        if self.due.is_some_and(|due| due <= now) {
+        if self.next_timeout.is_some_and(|due| due <= now) {
             self.on_timeout(now);
         }
         if !self.inbox.is_empty() {
@@ -613,7 +618,7 @@ impl Router {
 
     /// Returns the time at which [`Self::poll`] has to be called again, if there is one.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.due
+        self.next_timeout
     }
 
     /// Returns the next write for the first peer that has something to send and room in its stream.
@@ -643,14 +648,14 @@ impl Router {
                     continue;
                 }
                 peer.in_flight += bytes.len();
-                peer.branch.written = Some(now);
+                peer.branch.last_write = Some(now);
                 if peer.queue.bytes(Origin::Own) < own {
                     peer.own_in_flight = peer.in_flight;
                 }
                 if peer.is_blocked() {
-                    peer.progress = now;
-                    peer.taken = 0;
-                    self.expect_heartbeat(now);
+                    peer.last_progress = now;
+                    peer.sent_since_progress = 0;
+                    self.schedule_heartbeat(now);
                 }
                 return Some(Action::Send { peer: id, connection, bytes });
             }
@@ -660,10 +665,10 @@ impl Router {
 
     /// Notifies a waiting publisher once no queue is full.
     fn report_writable(&mut self) -> Option<Action> {
-        if !self.is_awaited || self.peers.values().any(Peer::is_full) {
+        if !self.is_publisher_waiting || self.peers.values().any(Peer::is_full) {
             return None;
         }
-        self.is_awaited = false;
+        self.is_publisher_waiting = false;
         Some(Action::Report(Event::Writable))
     }
 
@@ -672,17 +677,17 @@ impl Router {
     /// publishers down.
     fn set_reading(&mut self, now: Instant) {
         let is_full = |number: u32| {
-            let source = Origin::Peer(number);
-            self.peers.values().any(|peer| peer.queue.bytes(source) >= limits::FORWARD_BYTES)
+            let origin = Origin::Peer(number);
+            self.peers.values().any(|peer| peer.queue.bytes(origin) >= limits::FORWARD_BYTES)
         };
         let is_slow = |peer: &&Peer| peer.is_congesting && is_full(peer.number);
         let slow: Vec<u32> = self.peers.values().filter(is_slow).map(|peer| peer.number).collect();
         for (id, peer) in self.peers.iter_mut() {
             peer.is_congesting &= slow.contains(&peer.number);
-            peer.paused = peer.paused.filter(|until| *until > now);
-            let is_on = !self.is_busy && !peer.is_congesting && peer.paused.is_none();
-            if peer.is_read != is_on {
-                peer.is_read = is_on;
+            peer.paused_until = peer.paused_until.filter(|until| *until > now);
+            let is_on = !self.is_busy && !peer.is_congesting && peer.paused_until.is_none();
+            if peer.is_reading != is_on {
+                peer.is_reading = is_on;
                 let read = |other: &Connection| Action::Read { peer: *id, connection: other.id, is_on };
                 self.actions.extend(peer.connections.iter().map(read));
             }
@@ -691,7 +696,7 @@ impl Router {
 
     /// Makes sure that the router is polled at `at` or earlier.
     fn wake_at(&mut self, at: Instant) {
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+        self.next_timeout = Some(self.next_timeout.map_or(at, |due| due.min(at)));
     }
 }
 
@@ -700,11 +705,11 @@ const RPC_COST: usize = 4;
 
 /// The lowest of the random ranks in [`Router::targets`]. It is above the numbers of peers, which are the
 /// other ranks.
-const ANY_RANK: u32 = 1 << 31;
+const FIRST_RANDOM_RANK: u32 = 1 << 31;
 
 /// Returns the *tag* that identifies an author in notes: the last 8 bytes of its peer ID, which are part of a
 /// public key or of its hash. The highest bit is set, so a tag is never 0.
-fn tag_of(author: &PeerId) -> u64 {
+fn author_tag(author: &PeerId) -> u64 {
     author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte)) | 1 << 63
 }
 

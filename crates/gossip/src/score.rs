@@ -15,7 +15,7 @@ pub(super) struct Score {
     /// little.
     invalid: f32,
     /// Number of protocol violations, such as a GRAFT during a backoff. The first six are free.
-    breaches: f32,
+    violations: f32,
     /// When the two counters last decayed. They lose a tenth in each [`limits::SCORE_DECAY`].
     decayed: Instant,
     /// Number of messages that came from others while the peer was in the mesh, less a credit for those it
@@ -32,29 +32,29 @@ impl Score {
     pub(super) const IGNORED: f32 = -80.0;
 
     pub(super) fn new(now: Instant) -> Self {
-        Score { invalid: 0.0, breaches: 0.0, decayed: now, silence: 0 }
+        Score { invalid: 0.0, violations: 0.0, decayed: now, silence: 0 }
     }
 
     /// Applies the decay up to `now`, and returns the score.
     pub(super) fn value(&mut self, now: Instant) -> f32 {
-        while now >= self.decayed + limits::SCORE_DECAY && self.invalid + self.breaches > 0.0 {
+        while now >= self.decayed + limits::SCORE_DECAY && self.invalid + self.violations > 0.0 {
             self.decayed += limits::SCORE_DECAY;
-            for count in [&mut self.invalid, &mut self.breaches] {
+            for count in [&mut self.invalid, &mut self.violations] {
                 *count = if *count < 0.1 { 0.0 } else { *count * 0.9 };
             }
         }
-        let breaches = (self.breaches - 6.0).max(0.0);
-        -10.0 * self.invalid * self.invalid - breaches * breaches
+        let violations = (self.violations - 6.0).max(0.0);
+        -10.0 * self.invalid * self.invalid - violations * violations
     }
 
     pub(super) fn on_invalid(&mut self, now: Instant) {
-        self.begin(now);
+        self.update_decay(now);
         self.invalid += 1.0;
     }
 
-    pub(super) fn on_breach(&mut self, now: Instant) {
-        self.begin(now);
-        self.breaches += 1.0;
+    pub(super) fn on_violation(&mut self, now: Instant) {
+        self.update_decay(now);
+        self.violations += 1.0;
     }
 
     /// Records that another peer was the first to deliver a message. Returns whether this peer has just
@@ -80,8 +80,8 @@ impl Score {
 
     /// Brings the decay up to date before an offence is counted. With a clean record, the decay timer starts
     /// now.
-    fn begin(&mut self, now: Instant) {
-        if self.value(now) == 0.0 && self.invalid + self.breaches == 0.0 {
+    fn update_decay(&mut self, now: Instant) {
+        if self.value(now) == 0.0 && self.invalid + self.violations == 0.0 {
             self.decayed = now;
         }
     }
@@ -109,9 +109,9 @@ mod tests {
     fn a_few_breaches_cost_nothing() {
         let now = Instant::now();
         let mut score = Score::new(now);
-        (0..6).for_each(|_| score.on_breach(now));
+        (0..6).for_each(|_| score.on_violation(now));
         assert_eq!(score.value(now), 0.0);
-        (0..10).for_each(|_| score.on_breach(now));
+        (0..10).for_each(|_| score.on_violation(now));
         assert!(score.value(now) < Score::IGNORED);
     }
 }

@@ -1,7 +1,7 @@
 //! Bounded sets of 64-bit IDs.
 //!
-//! The router detects duplicate messages with [`Seen`]. The much smaller [`Latest`] holds what it knows about
-//! each peer, such as the messages that the peer has.
+//! The router detects duplicate messages with [`Seen`]. The much smaller [`RecentIds`] holds what it knows
+//! about each peer, such as the messages that the peer has.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -48,9 +48,9 @@ impl Seen {
 
 /// A small set that keeps only the most recently inserted IDs. Lookups are linear.
 #[derive(Default)]
-pub(super) struct Latest(VecDeque<u64>);
+pub(super) struct RecentIds(VecDeque<u64>);
 
-impl Latest {
+impl RecentIds {
     /// Remembers an ID among the latest [`limits::PEER_IDS`]. Returns whether it is new.
     pub(super) fn insert(&mut self, id: u64) -> bool {
         self.insert_with_limit(id, limits::PEER_IDS)
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn memory_has_a_limit() {
         let now = Instant::now();
-        let (mut seen, mut latest) = (Seen::new(now), Latest::default());
+        let (mut seen, mut latest) = (Seen::new(now), RecentIds::default());
         for id in 0..5 * limits::SEEN_IDS as u64 {
             assert!(seen.insert(id, now) && latest.insert(id));
             assert!(seen.recent.len() + seen.older.len() <= 2 * limits::SEEN_IDS);

@@ -109,7 +109,7 @@ impl Spans {
     /// Adds a span, unless it belongs to another run. Beyond [`limits::SPANS`] ranges, the earliest range is
     /// forgotten.
     pub fn insert(&mut self, span: Span) {
-        self.unite(span);
+        self.merge(span);
         if self.ranges.len() > limits::SPANS {
             self.ranges.remove(0);
         }
@@ -118,7 +118,7 @@ impl Spans {
     /// Adds a span like [`Self::insert`], but never forgets a message. It calls [`Self::close_holes`]
     /// instead.
     pub fn cover(&mut self, span: Span, awaited: u32) {
-        self.unite(span);
+        self.merge(span);
         self.close_holes(awaited);
     }
 
@@ -129,7 +129,7 @@ impl Spans {
     /// still be filled, so they stay open, up to a much higher limit.
     pub fn close_holes(&mut self, awaited: u32) {
         let given_up = self.ranges.partition_point(|range| range.start <= awaited);
-        let surplus = self.ranges.len().saturating_sub(limits::WAITING_SPANS);
+        let surplus = self.ranges.len().saturating_sub(limits::MAX_AWAITED_SPANS);
         let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
         if closed > 0 {
             self.doubt_below(self.ranges[closed].start);
@@ -169,7 +169,7 @@ impl Spans {
     }
 
     /// Adds a span of this run, and merges it with the ranges that it overlaps or touches.
-    fn unite(&mut self, span: Span) {
+    fn merge(&mut self, span: Span) {
         if span.first.run != self.run || span.lines == 0 {
             return;
         }
@@ -233,7 +233,7 @@ mod tests {
         spans.close_holes(101);
         assert_eq!([span(7, 0, 101), span(7, 101, 99)].map(|one| spans.missing(one)), [15, 50]);
         (100..3000).for_each(|number| spans.cover(span(7, 2 * number, 1), 101));
-        assert_eq!(spans.iter().count(), limits::WAITING_SPANS);
+        assert_eq!(spans.iter().count(), limits::MAX_AWAITED_SPANS);
         spans.close_holes(u32::MAX);
         assert_eq!(spans.iter().count(), limits::SPANS);
         assert!((0..3000).all(|number| spans.missing(span(7, 2 * number, 1)) == 0));

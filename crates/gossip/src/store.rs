@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Message, MessageId, limits, message::short, queue::Origin, topics::TopicId};
+use super::{Message, MessageId, limits, message::short_id, queue::Origin, topics::TopicId};
 
 /// Recent messages, limited by total size and by age. Queues share the messages with the cache.
 pub(super) struct MessageCache {
@@ -38,20 +38,20 @@ pub(super) struct StoredMessage {
     /// Whether a spare copy is wanted and has not arrived yet. See `router/spares.rs`.
     pub(super) wants_copy: bool,
     /// The parent's number if the spare has delivered the message first, and otherwise 0.
-    pub(super) overdue: u32,
+    pub(super) overdue_parent: u32,
 }
 
 impl StoredMessage {
     pub(super) fn new(topic: TopicId, message: Arc<Message>, at: Instant) -> Self {
         StoredMessage {
-            short: short(message.id()),
+            short: short_id(message.id()),
             topic,
             message,
             at,
             author: 0,
             from: Origin::Own,
             wants_copy: false,
-            overdue: 0,
+            overdue_parent: 0,
         }
     }
 
@@ -104,7 +104,8 @@ impl MessageCache {
     }
 
     pub(super) fn remove(&mut self, id: &MessageId) {
-        let at = self.entries.iter().position(|entry| entry.short == short(id) && entry.message.id() == id);
+        let at =
+            self.entries.iter().position(|entry| entry.short == short_id(id) && entry.message.id() == id);
         if let Some(entry) = at.and_then(|at| self.entries.remove(at)) {
             self.bytes -= entry.message.size();
         }
@@ -112,7 +113,7 @@ impl MessageCache {
 
     pub(super) fn get(&self, id: &MessageId) -> Option<&StoredMessage> {
         // Search from the newest, since requests are usually for recent messages.
-        self.iter().find(|entry| entry.short == short(id) && entry.message.id() == id)
+        self.iter().find(|entry| entry.short == short_id(id) && entry.message.id() == id)
     }
 
     /// Finds a message by its [key](TopicId::key).

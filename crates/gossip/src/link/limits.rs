@@ -21,4 +21,4 @@ pub(super) const RPC_BYTES: usize = 4096 + 256;
 
 /// Rate at which one connection abridges RPCs. Further RPCs are sent whole, so a fast stream costs almost no
 /// CPU time.
-pub(super) const ABRIDGED: Rate = Rate { burst: 128, interval: Duration::from_millis(20) };
+pub(super) const ABRIDGING_RATE: Rate = Rate { burst: 128, interval: Duration::from_millis(20) };

@@ -109,7 +109,7 @@ fn long_messages_and_floods_are_not_even_copied() {
         stream.as_ptr() == place
     };
     assert!(is_untouched(limits::RPC_BYTES));
-    assert_eq!((0..1000).filter(|_| !is_untouched(4)).count(), limits::ABRIDGED.burst as usize);
+    assert_eq!((0..1000).filter(|_| !is_untouched(4)).count(), limits::ABRIDGING_RATE.burst as usize);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 //! In the trees of `tree.rs`, a node announces each message to the peers to which it does not push it.
 //! Periodic messages are too far apart to share packets, so their announcements would cost more than the
 //! messages themselves. A deferred announcement waits for other bytes to the same peer, for at most
-//! [`limits::NOTE_DEFERRED`]. A message at any other time, such as a command, is announced as usual, and the
-//! deferred announcements are sent along with it.
+//! [`limits::MAX_NOTE_DEFERRAL`]. A message at any other time, such as a command, is announced as usual, and
+//! the deferred announcements are sent along with it.
 
 use std::time::{Duration, Instant};
 
@@ -33,7 +33,7 @@ impl Cadence {
             *self = Cadence { latest: now, pauses_ms: [self.pauses_ms[1], pause.as_millis() as u32] };
         }
         let [before, period] = self.pauses_ms.map(|ms| Duration::from_millis(ms.into()));
-        let is_periodic = period >= limits::LEAST_PERIOD && period.abs_diff(before) < limits::BURST;
+        let is_periodic = period >= limits::MIN_PERIOD && period.abs_diff(before) < limits::BURST;
         is_periodic.then(|| self.latest - period)
     }
 }
@@ -48,11 +48,11 @@ impl Router {
     /// Sends the deferred announcements that are due, and schedules the next ones.
     pub(super) fn send_deferred(&mut self, now: Instant) {
         for peer in self.peers.values_mut() {
-            if peer.branch.deferred.is_some_and(|due| due <= now) {
+            if peer.branch.deferred_until.is_some_and(|due| due <= now) {
                 peer.write_notes(&self.topics);
             }
         }
-        if let Some(next) = self.peers.values().filter_map(|peer| peer.branch.deferred).min() {
+        if let Some(next) = self.peers.values().filter_map(|peer| peer.branch.deferred_until).min() {
             self.wake_at(next);
         }
     }
@@ -61,16 +61,17 @@ impl Router {
 impl Peer {
     /// Whether the peer has been connected since `time` without requesting an announced message. A peer that
     /// is in nobody's mesh depends on announcements, and requests each message.
-    pub(super) fn is_supplied_since(&self, time: Instant) -> bool {
-        self.latest < time && self.branch.asked.is_none_or(|asked| asked < time)
+    pub(super) fn has_needed_no_request_since(&self, time: Instant) -> bool {
+        self.connected_at < time && self.branch.last_request.is_none_or(|asked| asked < time)
     }
 
     /// Queues a deferred announcement of a message. If notes are already waiting, their deadline stays.
     pub(super) fn defer(&mut self, entry: &StoredMessage, topics: &Topics) {
         let is_first = self.branch.notes.is_empty();
-        let due = if is_first { Some(entry.at + limits::NOTE_DEFERRED) } else { self.branch.deferred };
-        if self.pass(entry, false, topics) {
-            self.branch.deferred = due;
+        let due =
+            if is_first { Some(entry.at + limits::MAX_NOTE_DEFERRAL) } else { self.branch.deferred_until };
+        if self.push_or_announce(entry, false, topics) {
+            self.branch.deferred_until = due;
         }
     }
 }

@@ -12,9 +12,9 @@ use warren_base::prefix::Prefix;
 use super::{Action, Event, Router};
 use crate::{
     limits,
-    message::{message_id, short},
+    message::{message_id, short_id},
     peer::{Connection, Peer},
-    seen::Latest,
+    seen::RecentIds,
     topics::{TopicId, TopicSet},
 };
 
@@ -25,12 +25,12 @@ impl Router {
     /// that reconnects within two minutes keeps its subscriptions and its score.
     pub fn on_connected(&mut self, id: PeerId, connection: ConnectionId, is_outbound: bool, now: Instant) {
         if !self.peers.contains_key(&id) {
-            self.former.retain(|(_, left, _)| now < *left + limits::FORMER_TIME);
-            let peer = match self.former.iter().position(|(other, ..)| *other == id) {
+            self.former_peers.retain(|(_, left, _)| now < *left + limits::FORMER_TIME);
+            let peer = match self.former_peers.iter().position(|(other, ..)| *other == id) {
                 Some(at) => self.resume(at),
                 None => {
-                    self.count = self.count.wrapping_add(1);
-                    Peer::new(self.count, self.bounds.control_bytes, now)
+                    self.last_peer_number = self.last_peer_number.wrapping_add(1);
+                    Peer::new(self.last_peer_number, self.bounds.control_bytes, now)
                 }
             };
             self.peers.insert(id, peer);
@@ -40,8 +40,8 @@ impl Router {
         // list all recent messages. So skip the offer for a peer outside the mesh that supports notes. That
         // peer has a mesh of its own, and with unsigned messages, in which warren sends its envelopes, it
         // also has histories to compare.
-        let relies = !peer.branch.is_known || !peer.mesh.is_empty() || self.is_signed;
-        peer.is_back = relies && (!peer.connections.is_empty() || peer.program.is_some());
+        let needs_offer = !peer.branch.supports_notes || !peer.mesh.is_empty() || self.is_signed;
+        peer.has_reconnected = needs_offer && (!peer.connections.is_empty() || peer.program.is_some());
         if peer.connections.is_empty() {
             peer.mesh = TopicSet::default();
         }
@@ -50,10 +50,10 @@ impl Router {
         let since = if is_behind || peer.connections.is_empty() {
             peer.since
         } else {
-            now.checked_sub(limits::AWAITED).unwrap_or(peer.since)
+            now.checked_sub(limits::REQUEST_DELAY).unwrap_or(peer.since)
         };
         peer.restart(None);
-        peer.latest = now;
+        peer.connected_at = now;
         peer.connections.push(Connection {
             id: connection,
             since,
@@ -62,15 +62,15 @@ impl Router {
         });
         peer.confirmed = TopicSet::default();
         peer.is_outbound |= is_outbound;
-        if !peer.is_read {
+        if !peer.is_reading {
             self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
         }
         // Graft a returning peer at once: messages that are forwarded before a graft are not offered after
         // it.
         for topic in peer.subscribed.clone().iter() {
-            self.graft_missing(topic, now);
+            self.fill_mesh(topic, now);
         }
-        self.expect_heartbeat(now);
+        self.schedule_heartbeat(now);
         self.is_dirty = true;
     }
 
@@ -95,7 +95,7 @@ impl Router {
 
     /// Takes a reconnected peer out of the list of disconnected ones, and reports its subscriptions again.
     fn resume(&mut self, at: usize) -> Peer {
-        let (id, _, peer) = self.former.remove(at);
+        let (id, _, peer) = self.former_peers.remove(at);
         for topic in peer.subscribed.iter() {
             self.actions.push_back(Action::Report(Event::Subscribed { peer: id, topic }));
         }
@@ -111,20 +111,20 @@ impl Router {
             && let Some(mut peer) = self.peers.remove(id)
         {
             peer.disconnect();
-            if self.former.len() >= limits::FORMER_PEERS {
-                self.former.remove(0);
+            if self.former_peers.len() >= limits::FORMER_PEERS {
+                self.former_peers.remove(0);
             }
-            self.former.push((*id, now, peer));
+            self.former_peers.push((*id, now, peer));
             self.replace_parents();
         }
         self.is_dirty = true;
-        self.expect_heartbeat(now);
+        self.schedule_heartbeat(now);
     }
 
     /// Whether a recently disconnected peer was in a mesh.
     #[doc(hidden)]
     pub fn was_in_mesh(&self, id: &PeerId) -> bool {
-        self.former.iter().any(|(other, _, peer)| other == id && !peer.mesh.is_empty())
+        self.former_peers.iter().any(|(other, _, peer)| other == id && !peer.mesh.is_empty())
     }
 
     /// Whether a peer has exactly one connection, and has sent something since this node last published.
@@ -146,19 +146,20 @@ impl Router {
         if peer.connection() != Some(connection) {
             return;
         }
-        let program = short(&message_id(program.as_bytes()));
+        let program = short_id(&message_id(program.as_bytes()));
         match peer.program.replace(program) {
             Some(before) if before != program => {
                 for topic in peer.subscribed.iter().filter(|topic| !peer.confirmed.contains(*topic)) {
                     self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
                 }
-                peer.before = std::mem::replace(&mut peer.subscribed, peer.confirmed.clone());
+                peer.subscribed_before_restart =
+                    std::mem::replace(&mut peer.subscribed, peer.confirmed.clone());
                 peer.mesh.intersect(&peer.confirmed);
-                peer.since = peer.latest;
+                peer.since = peer.connected_at;
                 self.replace_parents();
             }
-            Some(_) if peer.is_back => {
-                peer.is_back = false;
+            Some(_) if peer.has_reconnected => {
+                peer.has_reconnected = false;
                 peer.lacks_since = Some(peer.since);
             }
             _ => {}
@@ -170,7 +171,7 @@ impl Router {
     /// that its previous process exited without a goodbye.
     #[doc(hidden)]
     pub fn has_restarted_without_leaving(&self, id: &PeerId, topic: TopicId) -> bool {
-        self.peers.get(id).is_some_and(|peer| peer.before.contains(topic))
+        self.peers.get(id).is_some_and(|peer| peer.subscribed_before_restart.contains(topic))
     }
 
     /// Handles a newly opened outbound stream. `knows_idontwant` is true if it has negotiated gossipsub 1.2
@@ -180,7 +181,7 @@ impl Router {
             peer.knows_idontwant = knows_idontwant;
             // The peer may have lost its parents, so unchoke it. This is done for a new stream, because a
             // connection without gossipsub, such as AutoNAT's, is no sign of that.
-            peer.branch.choked = Latest::default();
+            peer.branch.choked = RecentIds::default();
         }
     }
 
@@ -222,19 +223,19 @@ impl Router {
         }
         peer.in_flight = peer.in_flight.saturating_sub(bytes);
         peer.own_in_flight = peer.own_in_flight.saturating_sub(bytes);
-        peer.taken += bytes;
-        peer.moved = peer.moved.saturating_add(bytes);
+        peer.sent_since_progress += bytes;
+        peer.sent_since_heartbeat = peer.sent_since_heartbeat.saturating_add(bytes);
         peer.credit = (peer.credit + bytes).min(limits::CREDIT_BYTES);
-        let has_moved = peer.taken >= limits::STALLED_BYTES;
+        let has_moved = peer.sent_since_progress >= limits::STALLED_BYTES;
         if has_moved {
-            peer.progress = now;
-            peer.taken = 0;
+            peer.last_progress = now;
+            peer.sent_since_progress = 0;
         }
         if peer.is_stalled && !peer.is_blocked() {
             peer.is_stalled = false;
             peer.is_greeted = false;
             peer.lacks_since = Some(peer.since);
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
         if has_moved {
             self.pass_receipt(id, limits::FORWARDED_RECEIPTS, now);
@@ -247,7 +248,7 @@ impl Peer {
     /// Handles the end of a connection or its stream. If it was in use, the peer may lack what was sent on
     /// it.
     fn on_lost(&mut self, connection: ConnectionId) {
-        if let Some(used) = self.used()
+        if let Some(used) = self.active_connection()
             && used.id == connection
         {
             let since = self.lacks_since.map_or(used.since, |since| since.min(used.since));

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
-use super::{Action, Event, Router, tag_of};
+use super::{Action, Event, Router, author_tag};
 use crate::{
     MessageId, limits,
-    message::{message_id, short},
+    message::{message_id, short_id},
     peer::Peer,
     queue::Origin,
     score::Score,
@@ -31,11 +31,11 @@ impl Router {
         }
         let topic = self.topics.insert(name)?;
         let hash = hash(name.as_bytes());
-        self.left.retain(|(_, until)| *until > now);
-        let left = self.left.iter().find(|(other, _)| *other == hash).map(|(_, until)| *until);
+        self.left_topics.retain(|(_, until)| *until > now);
+        let left = self.left_topics.iter().find(|(other, _)| *other == hash).map(|(_, until)| *until);
         for peer in self.peers.values_mut() {
             peer.outbox.subscribe(true, name);
-            if peer.elsewhere.remove(hash) {
+            if peer.other_topics.remove(hash) {
                 peer.subscribed.insert(topic);
             }
             // Peers would treat a GRAFT within the backoff as a protocol violation.
@@ -43,7 +43,7 @@ impl Router {
                 peer.back_off(topic, until);
             }
         }
-        self.graft_missing(topic, now);
+        self.fill_mesh(topic, now);
         self.is_dirty = true;
         Some(topic)
     }
@@ -53,17 +53,17 @@ impl Router {
     pub fn unsubscribe(&mut self, topic: TopicId, now: Instant) {
         let Some(left) = self.topics.remove(topic) else { return };
         let hash = hash(left.name.as_bytes());
-        self.left.push((hash, now + limits::LEAVE_BACKOFF + limits::BACKOFF_SLACK));
-        for (_, _, peer) in &mut self.former {
-            peer.give_up(topic);
+        self.left_topics.push((hash, now + limits::LEAVE_BACKOFF + limits::BACKOFF_SLACK));
+        for (_, _, peer) in &mut self.former_peers {
+            peer.on_topic_left(topic);
         }
         for peer in self.peers.values_mut() {
             if peer.mesh.contains(topic) {
                 peer.outbox.control(|control| wire::write_prune(control, &left.name, limits::LEAVE_BACKOFF));
             }
             peer.outbox.subscribe(false, &left.name);
-            if peer.give_up(topic) {
-                peer.elsewhere.insert_with_limit(hash, self.bounds.other_topics);
+            if peer.on_topic_left(topic) {
+                peer.other_topics.insert_with_limit(hash, self.bounds.other_topics);
             }
         }
         self.store.forget(topic);
@@ -105,7 +105,7 @@ impl Router {
     /// none.
     #[doc(hidden)]
     pub fn is_stalled(&self, topic: TopicId) -> bool {
-        !self.peers.values().any(|peer| peer.receives(topic, &self.topics) && peer.takes_messages())
+        !self.peers.values().any(|peer| peer.receives(topic, &self.topics) && peer.is_usable())
     }
 
     /// Returns the peers in the mesh of a topic.
@@ -129,7 +129,7 @@ impl Router {
             peer.queue.bytes(Origin::Own) > 0
                 || (peer.own_in_flight > 0 && peer.in_flight >= limits::STREAM_WRITE / 2)
         };
-        self.peers.values().any(|peer| peer.takes_messages() && waits(peer))
+        self.peers.values().any(|peer| peer.is_usable() && waits(peer))
     }
 
     /// Whether a peer is stalled, which lasts from [`Event::Stalled`] until its stream accepts data again.
@@ -145,7 +145,8 @@ impl Router {
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
         let has_taken = |peer: &Peer| {
             let is_full = peer.is_stalled || peer.is_blocked();
-            peer.receipts > 0 || now < peer.progress + peer.patience() + limits::STALLED * u32::from(is_full)
+            peer.receipts > 0
+                || now < peer.last_progress + peer.stall_timeout() + limits::STALLED * u32::from(is_full)
         };
         self.peers.get(id).is_some_and(|peer| peer.connection() == Some(connection) && has_taken(peer))
     }
@@ -179,9 +180,9 @@ impl Router {
         let Some(topic) = found else {
             let hash = hash(name);
             if is_subscribed {
-                peer.elsewhere.insert_with_limit(hash, self.bounds.other_topics);
+                peer.other_topics.insert_with_limit(hash, self.bounds.other_topics);
             } else {
-                peer.elsewhere.remove(hash);
+                peer.other_topics.remove(hash);
             }
             return 0;
         };
@@ -191,7 +192,7 @@ impl Router {
             peer.budget(now).left += 1;
             self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *from, topic }));
             self.replace_parents();
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
         name.len()
     }
@@ -215,7 +216,7 @@ impl Router {
         if in_mesh < low && peer.is_candidate(topic, now) {
             self.graft(id, topic);
         } else {
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
     }
 
@@ -223,7 +224,7 @@ impl Router {
     pub(super) fn on_control(&mut self, from: &PeerId, control: ControlMessage<'_>, now: Instant) -> usize {
         match control {
             ControlMessage::IHave(name, ids) => match self.topics.find(name) {
-                Some(topic) => self.on_offer(from, topic, ids, now),
+                Some(topic) => self.on_ihave(from, topic, ids, now),
                 None => 0,
             },
             ControlMessage::Notes(note, name, ids) => {
@@ -232,13 +233,13 @@ impl Router {
                 name.len() + ids.len()
             }
             ControlMessage::Acknowledgement(name, span) => self.on_acknowledgement(name, span),
-            ControlMessage::IWant(ids) => self.on_request(from, ids, now),
+            ControlMessage::IWant(ids) => self.on_iwant(from, ids, now),
             ControlMessage::IDontWant(ids) => {
                 let Some(peer) = self.peers.get_mut(from) else { return 0 };
                 let mut useful = 0;
-                for id in peer.admit(ids, now) {
+                for id in peer.charge_ids(ids, now) {
                     if let Ok(id) = id.try_into() {
-                        peer.on_has(short(id));
+                        peer.on_has(short_id(id));
                         useful += ID_BYTES;
                     }
                 }
@@ -259,14 +260,14 @@ impl Router {
                 if was_in_mesh {
                     self.replace_parents();
                 }
-                self.expect_heartbeat(now);
+                self.schedule_heartbeat(now);
                 name.len()
             }
         }
     }
 
     /// Handles IHAVE: requests the offered messages that this node lacks.
-    fn on_offer(&mut self, from: &PeerId, topic: TopicId, ids: Ids<'_>, now: Instant) -> usize {
+    fn on_ihave(&mut self, from: &PeerId, topic: TopicId, ids: Ids<'_>, now: Instant) -> usize {
         self.on_subscriber(from, topic, now);
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
         if peer.score.value(now) < Score::GOSSIP {
@@ -274,20 +275,20 @@ impl Router {
         }
         let mut useful = 0;
         let mut missing = Vec::new();
-        for id in peer.admit(ids, now) {
+        for id in peer.charge_ids(ids, now) {
             useful += id.len();
             let own = <&MessageId>::try_from(id);
-            let key = topic.key(own.map_or_else(|_| hash(id), short));
+            let key = topic.key(own.map_or_else(|_| hash(id), short_id));
             peer.on_has(key);
-            if self.seen.contains(key) || self.wanted.contains(&key) {
+            if self.seen.contains(key) || self.requested.contains(&key) {
                 continue;
             }
             let budget = peer.budget(now);
-            if self.wanted.len() >= limits::WANTED || budget.wanted >= limits::WANTED_OF_PEER {
+            if self.requested.len() >= limits::WANTED || budget.requested >= limits::WANTED_OF_PEER {
                 break;
             }
-            budget.wanted += 1;
-            self.wanted.push(key);
+            budget.requested += 1;
+            self.requested.push(key);
             missing.push(id);
             // Other implementations use other IDs by default. Only the message itself shows whether this node
             // has it already, so mark the foreign ID as seen to request it just once.
@@ -299,19 +300,19 @@ impl Router {
             for ids in missing.chunks(limits::IDS_PER_REQUEST) {
                 peer.outbox.control(|control| wire::write_iwant(control, ids.iter().copied()));
             }
-            peer.promise.get_or_insert(now);
+            peer.unanswered_since.get_or_insert(now);
             self.is_dirty = true;
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
         useful
     }
 
     /// Handles IWANT: queues the requested messages that are in the cache.
-    fn on_request(&mut self, from: &PeerId, ids: Ids<'_>, now: Instant) -> usize {
+    fn on_iwant(&mut self, from: &PeerId, ids: Ids<'_>, now: Instant) -> usize {
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
         let max_bytes = self.bounds.answer_bytes;
         let mut count = 0;
-        for id in peer.admit(ids, now).filter_map(|id| id.try_into().ok()) {
+        for id in peer.charge_ids(ids, now).filter_map(|id| id.try_into().ok()) {
             if peer.queue.bytes(Origin::Answer) >= max_bytes {
                 break;
             }
@@ -338,14 +339,14 @@ impl Router {
         let is_welcome = peer.is_outbound || (in_mesh == high && sources.would_gain(peer));
         let backoff = peer.backoff_of(topic, now);
         if backoff.is_some() {
-            peer.score.on_breach(now);
+            peer.score.on_violation(now);
         }
         if backoff.is_some() || peer.score.value(now) < 0.0 || (in_mesh >= high && !is_welcome) {
             self.prune(from, topic, now);
         } else {
             peer.mesh.insert(topic);
             // The mesh may be too large now.
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
     }
 
@@ -393,10 +394,10 @@ impl Router {
         let Some(peer) = self.peers.get_mut(id) else { return };
         let topics = peer.subscribed.clone();
         let age = now.duration_since(since.max(peer.since)).min(limits::OFFER_AGAIN);
-        if peer.branch.is_known {
+        if peer.branch.supports_notes {
             return self.offer(id, &topics, age, now);
         }
-        let tag = tag_of(id);
+        let tag = author_tag(id);
         let mut latest = Vec::new();
         let mut bytes = peer.queue.bytes(Origin::Answer);
         for entry in self.store.since(age, now) {
@@ -438,7 +439,7 @@ const ID_BYTES: usize = 34;
 
 /// Hashes a topic's name or a foreign message ID to 64 bits.
 pub(super) fn hash(bytes: &[u8]) -> u64 {
-    short(&message_id(bytes))
+    short_id(&message_id(bytes))
 }
 
 impl Peer {
@@ -447,21 +448,21 @@ impl Peer {
     fn forget(&mut self, topic: TopicId) -> bool {
         self.leave_mesh(topic);
         self.confirmed.remove(topic);
-        self.before.remove(topic);
+        self.subscribed_before_restart.remove(topic);
         self.subscribed.remove(topic)
     }
 
     /// Drops the state of a topic that this node has left, because the next topic may get its number. Returns
     /// whether the peer was subscribed.
-    fn give_up(&mut self, topic: TopicId) -> bool {
+    fn on_topic_left(&mut self, topic: TopicId) -> bool {
         self.backoff.retain(|(other, _)| *other != topic);
-        self.branch.give_up(topic);
+        self.branch.on_topic_left(topic);
         self.forget(topic)
     }
 
     /// Charges message IDs to the peer's budget for this heartbeat, and returns those that fit. Skips
     /// overlong IDs.
-    fn admit<'a>(&mut self, ids: Ids<'a>, now: Instant) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    fn charge_ids<'a>(&mut self, ids: Ids<'a>, now: Instant) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let ids = ids.filter(|id| id.len() <= limits::ID_BYTES);
         let budget = self.budget(now);
         let admitted = ids.clone().count().min(limits::PEER_ID_BUDGET.saturating_sub(budget.ids));

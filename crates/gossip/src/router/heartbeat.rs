@@ -56,48 +56,48 @@ impl Router {
     }
 
     /// Schedules a heartbeat, unless one is pending.
-    pub(super) fn expect_heartbeat(&mut self, now: Instant) {
+    pub(super) fn schedule_heartbeat(&mut self, now: Instant) {
         let due = *self.heartbeat.get_or_insert(now + limits::GOSSIP_HEARTBEAT);
         self.wake_at(due);
     }
 
     /// Handles all expired timers, and computes the next timeout.
     pub(super) fn on_timeout(&mut self, now: Instant) {
-        self.due = None;
-        self.find_stalled(now);
+        self.next_timeout = None;
+        self.detect_stalled(now);
         if self.heartbeat.is_some_and(|due| due <= now) {
             self.heartbeat = None;
             let has_more_work = self.on_heartbeat(now);
             if has_more_work {
-                self.expect_heartbeat(now);
+                self.schedule_heartbeat(now);
             }
         }
-        self.ask(now);
-        if self.noting.is_some_and(|due| due <= now) {
-            self.noting = None;
+        self.request_overdue(now);
+        if self.notes_due.is_some_and(|due| due <= now) {
+            self.notes_due = None;
             self.send_notes(now);
         }
         self.send_deferred(now);
         self.store.expire(now);
-        if self.greeting <= now {
-            self.greeting = now + limits::GREETING;
+        if self.next_greeting <= now {
+            self.next_greeting = now + limits::GREETING;
             for peer in self.peers.values_mut().filter(|peer| !peer.mesh.is_empty()) {
-                if peer.ungreeted == 0 {
+                if peer.greetings_to_skip == 0 {
                     peer.is_greeted = false;
-                    peer.ungreeted = limits::GREETING_ROUNDS - 1;
+                    peer.greetings_to_skip = limits::GREETING_ROUNDS - 1;
                 } else {
-                    peer.ungreeted -= 1;
+                    peer.greetings_to_skip -= 1;
                 }
             }
         }
         // The expired timers may have changed what can be read and sent.
         self.is_dirty = true;
         let is_meshed = self.peers.values().any(|peer| !peer.mesh.is_empty());
-        let pauses = self.peers.values().filter_map(|peer| peer.paused).min();
+        let pauses = self.peers.values().filter_map(|peer| peer.paused_until).min();
         let due = [
             self.heartbeat,
-            self.noting,
-            is_meshed.then_some(self.greeting),
+            self.notes_due,
+            is_meshed.then_some(self.next_greeting),
             pauses,
             self.store.next_timeout(),
         ];
@@ -108,40 +108,40 @@ impl Router {
 
     /// Runs a heartbeat. Returns whether another one is needed.
     fn on_heartbeat(&mut self, now: Instant) -> bool {
-        let mut is_busy = !std::mem::take(&mut self.wanted).is_empty();
+        let mut has_more_work = !std::mem::take(&mut self.requested).is_empty();
         for peer in self.peers.values_mut() {
             // Do not blame a peer that is not being read: its answer may be waiting in the stream.
-            if peer.promise.is_some_and(|asked| now >= asked + limits::PROMISE) {
-                peer.promise = None;
+            if peer.unanswered_since.is_some_and(|asked| now >= asked + limits::PROMISE) {
+                peer.unanswered_since = None;
                 if !peer.is_congesting {
-                    peer.score.on_breach(now);
+                    peer.score.on_violation(now);
                 }
             }
-            let is_pacing = peer.keep_pace(now);
-            is_busy |= is_pacing || peer.promise.is_some();
+            let is_pacing = peer.update_pace(now);
+            has_more_work |= is_pacing || peer.unanswered_since.is_some();
         }
         let topics: Vec<TopicId> = self.topics.iter().map(|(topic, _)| topic).collect();
         for topic in &topics {
             self.trim(*topic, now);
-            is_busy |= self.graft_missing(*topic, now);
+            has_more_work |= self.fill_mesh(*topic, now);
         }
         let offers = self.choose_offers(&topics, now);
-        is_busy |= !offers.is_empty();
+        has_more_work |= !offers.is_empty();
         for (peer, topics) in offers.iter() {
             self.offer(peer, topics, limits::OFFER_TIME, now);
         }
-        is_busy
+        has_more_work
     }
 
     /// Grafts peers if a topic's mesh is too small, has too few [`Sources`], or has too few peers that this
     /// node dialled. Peers that dial this node could otherwise take over the mesh. Returns whether the next
     /// heartbeat may have to continue.
-    pub(super) fn graft_missing(&mut self, topic: TopicId, now: Instant) -> bool {
-        let [wanted, low, _] = self.mesh_sizes;
+    pub(super) fn fill_mesh(&mut self, topic: TopicId, now: Instant) -> bool {
+        let [target, low, _] = self.mesh_sizes;
         let in_mesh = self.mesh(topic).count();
         let is_small = in_mesh < low;
         let missing = if is_small {
-            wanted - in_mesh
+            target - in_mesh
         } else {
             let dialled = self.peers.values().filter(|peer| peer.is_in_mesh(topic) && peer.is_outbound);
             limits::MESH_DIALLED.saturating_sub(dialled.count())
@@ -167,16 +167,16 @@ impl Router {
     /// first. It prefers to keep the [`Sources`], and some peers that this node dialled, because an attacker
     /// cannot choose those.
     fn trim(&mut self, topic: TopicId, now: Instant) {
-        let mut bad = Vec::new();
+        let mut to_prune = Vec::new();
         let mut others = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_in_mesh(topic)) {
             if peer.score.value(now) < 0.0 {
-                bad.push(*id);
+                to_prune.push(*id);
             } else {
                 others.push(*id);
             }
         }
-        let [wanted, low, high] = self.mesh_sizes;
+        let [target, low, high] = self.mesh_sizes;
         if others.len() > high {
             self.rng.shuffle(&mut others);
             let mut sources = Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(low) };
@@ -199,12 +199,12 @@ impl Router {
                     active.push(id);
                 }
             }
-            bad.extend([preferred, active, idle].iter().flatten().skip(wanted));
+            to_prune.extend([preferred, active, idle].iter().flatten().skip(target));
         }
-        for id in &bad {
+        for id in &to_prune {
             self.prune(id, topic, now);
         }
-        if !bad.is_empty() {
+        if !to_prune.is_empty() {
             self.replace_parents();
         }
     }

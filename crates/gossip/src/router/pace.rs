@@ -4,8 +4,8 @@
 //! 64 kbit/s. So a node that reads much from a peer confirms that at each heartbeat with a *receipt*, an
 //! extension of gossipsub. A peer whose stream is full has stalled in either of these cases:
 //!
-//! - It neither reads nor sends for [`Peer::patience`]. Its process has stopped, or its link is dead.
-//! - It reads less than [`limits::LEAST_RATE`] on average, whatever its receipts claim.
+//! - It neither reads nor sends for [`Peer::stall_timeout`]. Its process has stopped, or its link is dead.
+//! - It reads less than [`limits::MIN_RATE`] on average, whatever its receipts claim.
 //!
 //! A forwarder that waits for a slow peer stops reading from the peers that feed it, and passes the slow
 //! peer's receipts on to them. Forwarders can wait for each other in a cycle. A receipt therefore has a
@@ -31,7 +31,7 @@ impl Router {
         // Any RPC counts as progress, because the receipts of a peer that sends much wait behind its
         // messages.
         if receipt.is_some() || peer.is_blocked() {
-            peer.progress = now;
+            peer.last_progress = now;
         }
         let budget = peer.budget(now);
         budget.read += bytes;
@@ -41,7 +41,7 @@ impl Router {
                 self.is_dirty = true;
             }
             peer.receipts = limits::RECEIPTS;
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
         if let Some(count) = receipt {
             self.pass_receipt(from, count, now);
@@ -52,22 +52,22 @@ impl Router {
     /// receipts.
     pub(super) fn pass_receipt(&mut self, taker: &PeerId, count: u8, now: Instant) {
         let Some(taker) = self.peers.get(taker) else { return };
-        let waiting = taker.queue.full_sources();
+        let waiting = taker.queue.paused_origins();
         if waiting.is_empty() {
             return;
         }
         for source in self.peers.values_mut().filter(|peer| waiting.contains(&peer.number)) {
             source.receipts = source.receipts.max(count.min(limits::FORWARDED_RECEIPTS));
         }
-        self.expect_heartbeat(now);
+        self.schedule_heartbeat(now);
     }
 
     /// Detects stalled peers, and drops their queues. A stalled peer counts as outside all meshes until its
     /// stream has room again. Then it is offered the messages that it lacks.
-    pub(super) fn find_stalled(&mut self, now: Instant) {
+    pub(super) fn detect_stalled(&mut self, now: Instant) {
         let mut next = None;
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_blocked() && !peer.is_stalled) {
-            let due = peer.progress + peer.patience();
+            let due = peer.last_progress + peer.stall_timeout();
             if due <= now || peer.credit == 0 || peer.queue.total_bytes() >= self.bounds.queue_bytes {
                 peer.is_stalled = true;
                 let event = Event::Stalled { peer: *id, messages: peer.queue.clear() };
@@ -86,46 +86,48 @@ impl Router {
 impl Peer {
     /// Does the peer's part of a heartbeat: sends a receipt if one is due, and charges the peer's credit if
     /// its stream is full. Returns whether another heartbeat is needed.
-    pub(super) fn keep_pace(&mut self, now: Instant) -> bool {
+    pub(super) fn update_pace(&mut self, now: Instant) -> bool {
         if self.receipts > 0 {
             if self.is_congesting {
                 self.receipts = self.receipts.min(limits::FORWARDED_RECEIPTS);
                 // This node is not reading from the peer, so it cannot see the peer's signs of life.
-                self.progress = now;
+                self.last_progress = now;
             }
             self.receipts -= 1;
             self.outbox.receipt(self.receipts);
         }
         let is_waited_for = self.is_blocked() && !self.is_stalled;
         if is_waited_for {
-            self.waited = self.waited.saturating_add(1);
+            self.blocked_heartbeats = self.blocked_heartbeats.saturating_add(1);
             self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
         }
-        let moved = std::mem::take(&mut self.moved);
+        let moved = std::mem::take(&mut self.sent_since_heartbeat);
         if moved >= TRANSPORT_WINDOW || !self.is_blocked() {
-            self.slow = 0;
+            self.slow_heartbeats = 0;
             self.lags_since = None;
         } else {
             self.lags_since.get_or_insert(now);
-            if now < self.progress + limits::GOSSIP_HEARTBEAT {
-                self.slow = self.slow.saturating_add(1);
+            if now < self.last_progress + limits::GOSSIP_HEARTBEAT {
+                self.slow_heartbeats = self.slow_heartbeats.saturating_add(1);
             }
         }
         is_waited_for || self.receipts > 0
     }
 
     /// Returns how long the peer may neither read nor send before it counts as stalled.
-    pub(super) fn patience(&self) -> Duration {
-        let lags_alive = self.lags_since.is_some_and(|since| self.progress > since + limits::LAST_SIGNS);
+    pub(super) fn stall_timeout(&self) -> Duration {
+        let lags_alive =
+            self.lags_since.is_some_and(|since| self.last_progress > since + limits::IN_FLIGHT_TIME);
         if lags_alive { limits::STALLED_IF_SLOW } else { limits::STALLED }
     }
 
     pub(super) fn is_slow(&self) -> bool {
-        self.slow >= limits::SLOW_HEARTBEATS
+        self.slow_heartbeats >= limits::SLOW_HEARTBEATS
     }
 
     /// Whether a publisher has to wait for the peer's queue.
     pub(super) fn is_full(&self) -> bool {
-        self.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES && self.waited < limits::PUBLISH_HEARTBEATS
+        self.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES
+            && self.blocked_heartbeats < limits::PUBLISH_HEARTBEATS
     }
 }

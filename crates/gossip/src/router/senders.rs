@@ -51,11 +51,9 @@ impl Router {
     #[doc(hidden)]
     pub fn check_receiver(&mut self, topic: TopicId, now: Instant) -> Result<(), PublishError> {
         let is_target = |peer: &mut Peer| {
-            peer.receives(topic, &self.topics)
-                && peer.takes_messages()
-                && peer.score.value(now) >= Score::PUBLISH
+            peer.receives(topic, &self.topics) && peer.is_usable() && peer.score.value(now) >= Score::PUBLISH
         };
-        if self.peers.values_mut().any(is_target) { Ok(()) } else { Err(self.why_no_receiver(topic, now)) }
+        if self.peers.values_mut().any(is_target) { Ok(()) } else { Err(self.no_receiver_error(topic, now)) }
     }
 
     /// Whether a connected peer supports acknowledgements. Browsers and warren up to version 0.3 do not.
@@ -99,7 +97,7 @@ impl Router {
         let Some(span) = Span::decode(bytes) else { return 0 };
         topic.acknowledged.insert(span);
         // Cause an `Event::Writable`, which wakes a publisher that waits for the acknowledgement.
-        self.is_awaited = true;
+        self.is_publisher_waiting = true;
         self.is_dirty = true;
         name.len() + bytes.len() + ACKNOWLEDGEMENT_FRAMING
     }

@@ -10,8 +10,9 @@
 //! A tree is repaired in three ways:
 //! - A node that loses a parent unchokes its other peers at once.
 //! - A node requests a message that was announced but does not arrive, which also unchokes the peer that it
-//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of [`limits::NOTE_PACE`],
-//!   [`limits::NOTE_DELAY`] and [`limits::AWAITED`]. A periodic message can take longer: see `cadence.rs`.
+//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of
+//!   [`limits::NOTE_INTERVAL`], [`limits::NOTE_DELAY`] and [`limits::REQUEST_DELAY`]. A periodic message can
+//!   take longer: see `cadence.rs`.
 //! - Now and then a message is pushed in spite of a choke. If that copy arrives first, its sender becomes the
 //!   parent.
 //!
@@ -23,12 +24,12 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Router, cadence::Cadence, spares::Spare, tag_of};
+use super::{Router, author_tag, cadence::Cadence, spares::Spare};
 use crate::{
     MessageId,
     branch::Awaited,
     limits,
-    message::short,
+    message::short_id,
     peer::Peer,
     queue::Origin,
     score::Score,
@@ -39,7 +40,7 @@ use crate::{
 };
 
 /// A weight for [`Peer::note`] that makes the note go out at once.
-const AT_ONCE: usize = limits::NOTED_BYTES;
+const AT_ONCE: usize = limits::URGENT_NOTE_WEIGHT;
 
 /// This node's position in the tree of one author in one topic.
 pub(super) struct Route {
@@ -52,7 +53,7 @@ pub(super) struct Route {
     pub(super) is_direct: bool,
     /// Until this time, only the author can replace the parent. In a burst, each message may come first on
     /// another path.
-    held: Instant,
+    held_until: Instant,
     pub(super) spare: Spare,
     pub(super) cadence: Cadence,
 }
@@ -77,12 +78,12 @@ impl Router {
         let StoredMessage { topic, author, from: Origin::Peer(parent), .. } = *entry else { return false };
         let at = self.routes.iter().position(|route| route.carries(entry));
         if let Some(route) = at.and_then(|at| self.routes.get(at))
-            && (route.parent == parent || (!is_direct && now < route.held))
+            && (route.parent == parent || (!is_direct && now < route.held_until))
         {
             return route.parent == parent;
         }
         // A requested message has won no race. The next message will show whether the parent has failed.
-        let has_won = author != 0 && !self.wanted.contains(&entry.key());
+        let has_won = author != 0 && !self.requested.contains(&entry.key());
         if !has_won {
             return false;
         }
@@ -91,7 +92,7 @@ impl Router {
             return false;
         }
         // If the spare was faster than the parent, they swap roles. Both are pushing already.
-        let is_swap = entry.overdue != 0;
+        let is_swap = entry.overdue_parent != 0;
         if !is_direct && !is_swap && at.is_some() {
             peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
         }
@@ -103,13 +104,13 @@ impl Router {
             None => (Spare::NONE, Cadence::new(now)),
         };
         if is_swap {
-            spare.peer = entry.overdue;
+            spare.peer = entry.overdue_parent;
         }
-        if self.routes.len() >= limits::ROUTES {
+        if self.routes.len() >= limits::MAX_ROUTES {
             self.routes.remove(0);
         }
-        let held = now + limits::PARENT_HELD;
-        self.routes.push(Route { topic, author, parent, is_direct, held, spare, cadence });
+        let held_until = now + limits::MIN_PARENT_TIME;
+        self.routes.push(Route { topic, author, parent, is_direct, held_until, spare, cadence });
         if is_direct && !is_swap {
             // This node may now be a better parent than the ones that its peers have, so drop their chokes.
             for peer in self.peers.values_mut() {
@@ -123,24 +124,24 @@ impl Router {
     /// or the spare.
     pub(super) fn on_duplicate(&mut self, from: &PeerId, key: u64, now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        if !peer.branch.is_known {
+        if !peer.branch.supports_notes {
             return;
         }
-        if !peer.may_name(limits::PEER_ID_BUDGET, now) {
+        if !peer.charge_id(limits::PEER_ID_BUDGET, now) {
             return;
         }
         let Some(entry) = self.store.find(key) else { return };
         let Some(route) = self.routes.iter_mut().find(|route| route.carries(entry)) else { return };
         let delay = now.duration_since(entry.at);
-        if entry.overdue == peer.number {
-            self.allowance.on_delay(delay, now);
+        if entry.overdue_parent == peer.number {
+            self.spare_budget.on_delay(delay, now);
         }
-        let is_author = entry.author == tag_of(from);
-        let is_fit = is_author || (peer.may_be_spare(entry) && delay < limits::CONGESTED);
+        let is_author = entry.author == author_tag(from);
+        let is_fit = is_author || (peer.may_be_spare(entry) && delay < limits::CONGESTED_DELAY);
         let is_second = is_fit && entry.wants_copy;
         if is_second {
             entry.wants_copy = false;
-            route.spare.single = 0;
+            route.spare.misses = 0;
         }
         if entry.from != Origin::Peer(route.parent) || route.parent == peer.number {
             return;
@@ -156,7 +157,7 @@ impl Router {
                 if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
             peer.note(note, entry.topic, entry.author, weight, &self.topics);
             self.is_dirty = true;
-            self.expect_notes(now);
+            self.schedule_notes(now);
         }
     }
 
@@ -183,13 +184,13 @@ impl Router {
     /// Handles notes of one kind. `ids` has 8 bytes for each note: a short message ID, or an author's tag.
     pub(super) fn on_notes(&mut self, from: &PeerId, note: Note, topic: TopicId, ids: &[u8], now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.branch.is_known = true;
+        peer.branch.supports_notes = true;
         // Announcements get only half of the budget, so that they cannot crowd out the notes that repair a
         // tree.
         let budget = limits::PEER_ID_BUDGET * if note == Note::Have { 1 } else { 2 };
         for id in ids.as_chunks().0.iter().map(|id| u64::from_be_bytes(*id)) {
             let key = topic.key(id);
-            if !peer.may_name(budget, now) {
+            if !peer.charge_id(budget, now) {
                 break;
             }
             match note {
@@ -199,15 +200,15 @@ impl Router {
                         peer.branch.awaited.push(Awaited {
                             topic,
                             id,
-                            due: now + limits::AWAITED,
-                            is_postponed: false,
+                            due: now + limits::REQUEST_DELAY,
+                            was_due: false,
                         });
                     } else if is_new {
                         peer.score.on_forwarded();
                     }
                 }
                 Note::Want => {
-                    peer.branch.asked = Some(now);
+                    peer.branch.last_request = Some(now);
                     if let Some(entry) = self.store.find(key) {
                         peer.branch.choked.remove(topic.key(entry.author));
                         peer.answer(entry, self.bounds.answer_bytes);
@@ -221,35 +222,35 @@ impl Router {
                     if was_choked {
                         // Send the waiting notes at once: the peer may have missed messages that are not
                         // announced yet.
-                        peer.branch.noted_bytes = AT_ONCE;
+                        peer.branch.note_weight = AT_ONCE;
                     }
                 }
             }
         }
         self.is_dirty |= note != Note::Have;
-        if peer.branch.awaited.len() > limits::AWAITED_IDS {
-            peer.ask(limits::AWAITED_IDS / 2, &self.seen, &mut self.wanted, &self.topics, now);
+        if peer.branch.awaited.len() > limits::MAX_AWAITED {
+            peer.request_overdue(limits::MAX_AWAITED / 2, &self.seen, &mut self.requested, &self.topics, now);
             self.is_dirty = true;
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
         if note == Note::Have && self.peers.get(from).is_some_and(|peer| !peer.branch.awaited.is_empty()) {
-            self.wake_at(now + limits::AWAITED);
+            self.wake_at(now + limits::REQUEST_DELAY);
         }
     }
 
     /// Requests the announced messages that have not arrived in time, and schedules the next check.
-    pub(super) fn ask(&mut self, now: Instant) {
+    pub(super) fn request_overdue(&mut self, now: Instant) {
         let mut next = None;
         for peer in self.peers.values_mut().filter(|peer| !peer.branch.awaited.is_empty()) {
-            peer.ask(limits::AWAITED_IDS, &self.seen, &mut self.wanted, &self.topics, now);
+            peer.request_overdue(limits::MAX_AWAITED, &self.seen, &mut self.requested, &self.topics, now);
             next = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next).min();
         }
         if let Some(next) = next {
             // Check in batches, so that a peer cannot cause a separate pass for each ID.
-            self.wake_at(next.max(now + limits::AWAITED / 8));
+            self.wake_at(next.max(now + limits::REQUEST_DELAY / 8));
         }
-        if !self.wanted.is_empty() {
-            self.expect_heartbeat(now);
+        if !self.requested.is_empty() {
+            self.schedule_heartbeat(now);
         }
     }
 
@@ -258,14 +259,14 @@ impl Router {
     /// the message.
     #[doc(hidden)]
     pub fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
-        let key = topic.key(short(id));
+        let key = topic.key(short_id(id));
         for (_, peer) in
             self.peers.iter_mut().filter(|(id, peer)| *id != from && peer.subscribed.contains(topic))
         {
             let unconfirmed = &mut peer.branch.unconfirmed;
             // Beyond the limit, the key 0 stands for all further messages. No peer can confirm it.
-            let entry = (topic, if unconfirmed.len() < limits::UNCONFIRMED { key } else { 0 });
-            if !peer.has.contains(key) && !unconfirmed.contains(&entry) {
+            let entry = (topic, if unconfirmed.len() < limits::MAX_UNCONFIRMED { key } else { 0 });
+            if !peer.known_messages.contains(key) && !unconfirmed.contains(&entry) {
                 unconfirmed.push(entry);
             }
         }
@@ -286,40 +287,40 @@ impl Router {
     /// node would get nothing until a whole history exchange has crossed their link.
     #[doc(hidden)]
     pub fn on_overtaken(&mut self, id: &MessageId, now: Instant) {
-        self.overtaken.insert(short(id), now);
+        self.overtaken.insert(short_id(id), now);
     }
 
     /// Returns whether a message was passed to [`Self::on_overtaken`], and forgets it.
     #[doc(hidden)]
     pub fn take_overtaken(&mut self, id: &MessageId) -> bool {
-        self.overtaken.remove(short(id))
+        self.overtaken.remove(short_id(id))
     }
 
     /// Schedules the sending of waiting notes. The delay is random: of two peers that both have a message,
     /// the first to announce it saves the other one a packet.
-    pub(super) fn expect_notes(&mut self, now: Instant) {
+    pub(super) fn schedule_notes(&mut self, now: Instant) {
         let delay = limits::NOTE_DELAY / 64 * self.rng.u32(32..=64);
-        let due = *self.noting.get_or_insert(now + delay);
+        let due = *self.notes_due.get_or_insert(now + delay);
         self.wake_at(due);
     }
 
     /// Sends the waiting notes on their own, except deferred ones and those for peers that were written to
     /// recently.
     pub(super) fn send_notes(&mut self, now: Instant) {
-        let mut is_left = false;
+        let mut has_waiting_notes = false;
         for peer in self.peers.values_mut() {
-            if peer.branch.notes.is_empty() || peer.branch.deferred.is_some() {
+            if peer.branch.notes.is_empty() || peer.branch.deferred_until.is_some() {
                 continue;
             }
-            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { limits::NOTE_PACE };
-            if peer.branch.written.is_some_and(|written| now < written + pace) {
-                is_left = true;
+            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { limits::NOTE_INTERVAL };
+            if peer.branch.last_write.is_some_and(|written| now < written + pace) {
+                has_waiting_notes = true;
             } else {
                 peer.write_notes(&self.topics);
             }
         }
-        if is_left {
-            self.expect_notes(now);
+        if has_waiting_notes {
+            self.schedule_notes(now);
         }
     }
 }
@@ -327,19 +328,31 @@ impl Router {
 impl Peer {
     /// Queues a message for the peer if `is_pushed`, and otherwise an announcement of it. Returns whether the
     /// message was not pushed and notes are waiting, so that the caller has to schedule them.
-    pub(super) fn pass(&mut self, entry: &StoredMessage, is_pushed: bool, topics: &Topics) -> bool {
+    pub(super) fn push_or_announce(
+        &mut self,
+        entry: &StoredMessage,
+        is_pushed: bool,
+        topics: &Topics,
+    ) -> bool {
         let StoredMessage { topic, ref message, author, from, .. } = *entry;
         if is_pushed {
             self.queue.push(from, author as u32, topic, message.clone());
-        } else if self.subscribed.contains(topic) && self.takes_messages() {
+        } else if self.subscribed.contains(topic) && self.is_usable() {
             self.note(Note::Have, topic, entry.short, message.size(), topics);
         }
         !is_pushed && !self.branch.notes.is_empty()
     }
 
     /// Requests the messages that this peer has announced and that are overdue, and also all but the latest
-    /// `most`. Of the peers that have announced a message, one is asked first, and all others later.
-    fn ask(&mut self, most: usize, seen: &Seen, wanted: &mut Vec<u64>, topics: &Topics, now: Instant) {
+    /// `max`. Of the peers that have announced a message, one is asked first, and all others later.
+    fn request_overdue(
+        &mut self,
+        max: usize,
+        seen: &Seen,
+        requested: &mut Vec<u64>,
+        topics: &Topics,
+        now: Instant,
+    ) {
         let mut all = std::mem::take(&mut self.branch.awaited);
         let is_trusted = self.score.value(now) >= Score::GOSSIP;
         let mut left = all.len();
@@ -349,19 +362,19 @@ impl Peer {
             if seen.contains(key) || !is_trusted {
                 return false;
             }
-            if now >= awaited.due && !awaited.is_postponed {
-                awaited.is_postponed = true;
-                if wanted.contains(&key) {
-                    awaited.due += limits::AWAITED_AGAIN - limits::AWAITED;
+            if now >= awaited.due && !awaited.was_due {
+                awaited.was_due = true;
+                if requested.contains(&key) {
+                    awaited.due += limits::SECOND_REQUEST_DELAY - limits::REQUEST_DELAY;
                 }
             }
-            let waits = now < awaited.due && left < most;
-            if !waits && self.budget(now).wanted < limits::WANTED_OF_PEER {
-                self.budget.wanted += 1;
+            let waits = now < awaited.due && left < max;
+            if !waits && self.budget(now).requested < limits::WANTED_OF_PEER {
+                self.budget.requested += 1;
                 self.note(Note::Want, awaited.topic, awaited.id, AT_ONCE, topics);
-                self.promise.get_or_insert(now);
-                if wanted.len() < limits::WANTED {
-                    wanted.push(key);
+                self.unanswered_since.get_or_insert(now);
+                if requested.len() < limits::WANTED {
+                    requested.push(key);
                 }
             }
             waits
@@ -372,12 +385,12 @@ impl Peer {
 
     /// Queues a note, if the peer supports notes. `bytes` is the note's weight, usually the size of the
     /// message that it refers to. Waiting notes are sent at once when their weights reach
-    /// [`limits::NOTED_BYTES`].
+    /// [`limits::URGENT_NOTE_WEIGHT`].
     pub(super) fn note(&mut self, note: Note, topic: TopicId, id: u64, bytes: usize, topics: &Topics) {
-        if self.branch.is_known {
+        if self.branch.supports_notes {
             self.branch.notes.push((note, topic, id));
-            self.branch.noted_bytes += bytes;
-            self.branch.deferred = None;
+            self.branch.note_weight += bytes;
+            self.branch.deferred_until = None;
             if self.branch.notes.len() >= limits::IDS_PER_RPC {
                 self.write_notes(topics);
             }
@@ -386,7 +399,7 @@ impl Peer {
 
     /// Moves the waiting notes to the outbox if other bytes are about to be sent, or if the notes are urgent.
     pub(super) fn attach_notes(&mut self, topics: &Topics) {
-        if self.branch.noted_bytes >= limits::NOTED_BYTES || self.is_ready() {
+        if self.branch.note_weight >= limits::URGENT_NOTE_WEIGHT || self.is_ready() {
             self.write_notes(topics);
         }
     }
@@ -394,10 +407,11 @@ impl Peer {
     /// Moves the waiting notes to the outbox, without announcements of messages that the peer is known to
     /// have.
     pub(super) fn write_notes(&mut self, topics: &Topics) {
-        self.branch.noted_bytes = 0;
-        self.branch.deferred = None;
+        self.branch.note_weight = 0;
+        self.branch.deferred_until = None;
         let mut notes = std::mem::take(&mut self.branch.notes);
-        notes.retain(|(note, topic, id)| *note != Note::Have || !self.has.contains(topic.key(*id)));
+        notes
+            .retain(|(note, topic, id)| *note != Note::Have || !self.known_messages.contains(topic.key(*id)));
         // Group only adjacent notes. Their order matters, because an unchoke may cancel a choke.
         for run in notes.chunk_by(|one, other| (one.0, one.1) == (other.0, other.1)) {
             let (note, topic, _) = run[0];
@@ -408,10 +422,10 @@ impl Peer {
         }
     }
 
-    /// Charges one ID to the peer's budget for this heartbeat. Returns `false` if it has already used `most`.
-    fn may_name(&mut self, most: usize, now: Instant) -> bool {
+    /// Charges one ID to the peer's budget for this heartbeat. Returns `false` if it has already used `max`.
+    fn charge_id(&mut self, max: usize, now: Instant) -> bool {
         let budget = self.budget(now);
-        if budget.ids >= most {
+        if budget.ids >= max {
             return false;
         }
         budget.ids += 1;

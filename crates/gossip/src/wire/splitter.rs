@@ -47,7 +47,7 @@ impl Splitter {
     /// prefix.
     ///
     /// # Errors
-    /// A length is malformed or above [`limits::GOSSIP_LONG_RPC_BYTES`]. The rest of the stream cannot be
+    /// A length is malformed or above [`limits::MAX_LONG_RPC_BYTES`]. The rest of the stream cannot be
     /// read.
     pub(crate) fn push(&mut self, bytes: &[u8], rpcs: &mut Vec<u8>) -> Result<(), TooLong> {
         let mut held = std::mem::take(&mut self.held);
@@ -62,7 +62,7 @@ impl Splitter {
             } else if self.left == 0 {
                 // Between RPCs. A short one is passed on whole, and a long one switches to reading fields.
                 let Ok(rpc) = next_rpc(&mut rest, self.max_rpc_bytes) else {
-                    let length = varint(&mut rest).filter(|n| *n <= limits::GOSSIP_LONG_RPC_BYTES as u64);
+                    let length = varint(&mut rest).filter(|n| *n <= limits::MAX_LONG_RPC_BYTES as u64);
                     self.left = length.ok_or(TooLong)? as usize;
                     continue;
                 };

@@ -228,11 +228,11 @@ fn a_fast_peer_that_stands_still_is_left_behind_soon() {
 
 #[test]
 fn receipts_without_the_least_rate_hold_nobody_up_for_ever() {
-    let mut room = Room::new(2, &[(0, 1, limits::LEAST_RATE / 4)]);
+    let mut room = Room::new(2, &[(0, 1, limits::MIN_RATE / 4)]);
     let (peer, mut fields, mut receipt) = (room.nodes[1].id, Vec::new(), Vec::new());
     wire::write_receipt(&mut fields, u8::MAX);
     wire::write_rpc(&mut receipt, &fields, &[]);
-    let patience = limits::CREDIT_BYTES / limits::LEAST_RATE;
+    let patience = limits::CREDIT_BYTES / limits::MIN_RATE;
     for second in 0..patience + 3 {
         assert!(room.stalled.is_empty() || second >= patience - 2, "after {second} s");
         room.nodes[0].router.on_bytes(&peer, &receipt, room.now);

@@ -89,7 +89,7 @@ fn lost_packets_stay_out_of_the_99th_percentile_for_about_one_more_copy() {
 fn a_spare_hides_the_next_loss_and_ends_when_the_losses_do() {
     let (mut network, parent) = Network::with_spare();
     assert!(network.lose(parent, REPEATED));
-    let earned = 2 * u64::from(limits::SPARED);
+    let earned = 2 * u64::from(limits::SPARES_PER_LATE_MESSAGE);
     assert!(network.doubled(earned, 0, PAUSE) > earned - 20);
     assert!(network.doubled(50, 0, PAUSE) <= 3, "only probes");
 }
@@ -104,9 +104,11 @@ fn a_metered_peer_is_no_spare() {
 
 #[test]
 fn bulk_traffic_large_messages_and_rare_ones_come_once() {
-    for (bytes, pause) in
-        [(500, Duration::from_millis(5)), (limits::SPARED_BYTES, PAUSE), (0, limits::BUSY_AUTHOR + PAUSE)]
-    {
+    for (bytes, pause) in [
+        (500, Duration::from_millis(5)),
+        (limits::MAX_SPARE_BYTES, PAUSE),
+        (0, limits::BUSY_AUTHOR_PAUSE + PAUSE),
+    ] {
         let (mut network, _) = Network::with_spare();
         network.doubled(130, bytes, pause);
         assert!(network.doubled(100, bytes, pause) <= 5, "{bytes} bytes every {pause:?}");
@@ -116,14 +118,14 @@ fn bulk_traffic_large_messages_and_rare_ones_come_once() {
 #[test]
 fn a_congested_line_gets_no_spare_copies() {
     let (mut network, parent) = Network::with_spare();
-    network.lose(parent, limits::CONGESTED + PAUSE);
+    network.lose(parent, limits::CONGESTED_DELAY + PAUSE);
     assert!(network.doubled(50, 0, PAUSE) <= 8);
 }
 
 #[test]
 fn a_spare_whose_copies_queue_up_is_choked() {
     let (mut network, parent) = Network::with_spare();
-    network.delay = Box::new(move |from, _| limits::CONGESTED * u32::from(from == 3 - parent));
+    network.delay = Box::new(move |from, _| limits::CONGESTED_DELAY * u32::from(from == 3 - parent));
     assert!(network.doubled(100, 0, PAUSE) < 40);
 }
 
@@ -140,7 +142,7 @@ fn a_spare_that_leaves_or_withholds_is_replaced() {
             true => network.disconnect(1, 1),
             false => network.nodes[2].withholds = true,
         }
-        network.doubled(2 * u64::from(limits::SPARE_MISSED), 0, PAUSE);
+        network.doubled(2 * u64::from(limits::MAX_SPARE_MISSES), 0, PAUSE);
         assert_eq!(network.doubled(20, 0, PAUSE), 20);
     }
 }

@@ -7,7 +7,8 @@ const SPREADING: Duration = Duration::from_secs(3);
 
 /// How long a parent can delay a message, with three trips over a link.
 const REPAIRED: Duration = Duration::from_millis(
-    (limits::NOTE_PACE.as_millis() + limits::NOTE_DELAY.as_millis() + limits::AWAITED.as_millis()) as u64
+    (limits::NOTE_INTERVAL.as_millis() + limits::NOTE_DELAY.as_millis() + limits::REQUEST_DELAY.as_millis())
+        as u64
         + 200,
 );
 
@@ -39,7 +40,7 @@ impl Network {
         network.talk(&[0], 3, Duration::from_secs(3));
         let is_choked = |node: usize| {
             let router = &network.nodes[node].router;
-            let key = router.find("den").expect("joined").key(tag_of(&network.nodes[0].id));
+            let key = router.find("den").expect("joined").key(author_tag(&network.nodes[0].id));
             router.peers.get(&network.nodes[3].id).expect("connected").branch.choked.contains(key)
         };
         assert_ne!(is_choked(1), is_choked(2));
@@ -122,7 +123,7 @@ fn other_programs_get_each_message_whole_and_no_notes() {
     network.talk(&[0], 20, Duration::from_secs(1));
     let router = &network.nodes[3].router;
     assert_eq!(router.received(router.find("den").expect("joined")).0, 40);
-    assert!(router.peers.values().all(|peer| !peer.branch.is_known), "a note would have shown it");
+    assert!(router.peers.values().all(|peer| !peer.branch.supports_notes), "a note would have shown it");
 }
 
 #[test]
@@ -165,7 +166,7 @@ fn a_periodic_message_is_announced_late_or_with_the_next_other_message() {
         if has_command {
             network.say(0);
         }
-        network.run(if has_command { REPAIRED } else { limits::NOTE_DEFERRED - limits::NOTE_PACE });
+        network.run(if has_command { REPAIRED } else { limits::MAX_NOTE_DEFERRAL - limits::NOTE_INTERVAL });
         assert!(network.has_all(3), "{has_command}");
     }
 }
@@ -186,11 +187,11 @@ fn a_peer_that_announces_and_does_not_answer_delays_little() {
     network.nodes[parent].withholds = true;
     let text = network.say(0);
     let (mut control, mut rpc) = (Vec::new(), Vec::new());
-    wire::write_notes(&mut control, Note::Have, "den", [short(&message_id(text.as_bytes()))].into_iter());
+    wire::write_notes(&mut control, Note::Have, "den", [short_id(&message_id(text.as_bytes()))].into_iter());
     wire::write_rpc(&mut rpc, &[], &control);
     let liar = network.nodes[parent].id;
     network.nodes[3].router.on_bytes(&liar, &rpc, network.now);
-    network.run(REPAIRED + limits::AWAITED_AGAIN - limits::AWAITED);
+    network.run(REPAIRED + limits::SECOND_REQUEST_DELAY - limits::REQUEST_DELAY);
     assert!(network.has_all(3));
 }
 
@@ -199,7 +200,7 @@ fn a_flood_loses_nothing_when_a_parent_begins_to_withhold() {
     let (mut network, parent) = Network::diamond();
     network.talk(&[0], 100, Duration::from_millis(1));
     network.nodes[parent].withholds = true;
-    network.talk(&[0], 4 * limits::AWAITED_IDS, Duration::from_micros(200));
+    network.talk(&[0], 4 * limits::MAX_AWAITED, Duration::from_micros(200));
     assert!(network.has_all(3));
 }
 
@@ -214,7 +215,9 @@ fn announcements_and_chokes_without_end_take_bounded_memory() {
         let router = &mut network.nodes[0].router;
         router.on_bytes(&peer, &rpc, network.now);
         let branch = &router.peers.get(&peer).expect("connected").branch;
-        assert!(branch.awaited.len() <= limits::AWAITED_IDS && router.wanted.len() <= limits::WANTED_OF_PEER);
+        assert!(
+            branch.awaited.len() <= limits::MAX_AWAITED && router.requested.len() <= limits::WANTED_OF_PEER
+        );
     }
     network.run(Duration::from_secs(60));
     let router = &network.nodes[0].router;
