@@ -11,7 +11,7 @@ use std::{
     io,
     pin::Pin,
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures::io::{AsyncRead, AsyncWrite};
@@ -30,6 +30,10 @@ use super::{
     link::{self, Link},
     wire::{Splitter, TooLong},
 };
+
+/// Time for a peer to replace a stream that was reset. Then the connection is closed, because js-libp2p would
+/// stay silent on it.
+const STREAM_REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The supported versions of gossipsub, the newest first.
 const VERSIONS: [StreamProtocol; 3] = [
@@ -235,7 +239,7 @@ impl Handler {
                 },
                 Err(_) => {
                     self.is_reset = true;
-                    self.inbound_deadline = Some(Delay::new(limits::STREAM_REPLACEMENT_TIMEOUT));
+                    self.inbound_deadline = Some(Delay::new(STREAM_REPLACEMENT_TIMEOUT));
                     cx.waker().wake_by_ref();
                 }
             }

@@ -47,14 +47,6 @@ pub const fn mesh_sizes(degree: usize) -> [usize; 3] {
 /// peers.
 pub(crate) const MESH_SOURCES: usize = 3;
 
-/// Number of messages that have come only from other peers after which a mesh peer counts as idle. Counting
-/// messages instead of time means that a quiet topic makes no peer idle.
-pub(crate) const IDLE_MESSAGES: u8 = 32;
-
-/// A peer that sends or announces one in this many messages is not idle. In a busy topic, an honest peer does
-/// so for about every second message.
-pub(crate) const IDLE_SHARE: u8 = 8;
-
 /// Returns the number of neighbours to which an author with this D pushes its own messages: twelve by
 /// default. That saves these neighbours a hop, and causes no additional copy.
 pub const fn served(degree: usize) -> usize {
@@ -63,29 +55,6 @@ pub const fn served(degree: usize) -> usize {
 
 const _: () = assert!(MESH_SOURCES + MESH_DIALLED <= MESH[0]);
 
-/// How long an author pushes only to its mesh after all mesh peers were slow, which points to its own uplink.
-pub(crate) const SLOW_UPLINK_TIME: Duration = Duration::from_secs(10 * 60);
-
-/// Maximum number of authors, across all topics, for which a node remembers its parent, at about 88 bytes
-/// each. A peer can choke `PEER_IDS` authors. The messages of further authors are pushed to the whole mesh.
-pub(crate) const MAX_ROUTES: usize = 2 * PEER_IDS;
-
-/// Minimum time before a parent is replaced. It exceeds the time that a message takes to spread, because two
-/// nodes could otherwise choose each other.
-pub(crate) const MIN_PARENT_TIME: Duration = Duration::from_secs(1);
-
-/// One in this many messages is pushed in spite of a choke, in case this path has become the faster one. That
-/// costs 0.06 copies for each delivery.
-pub(crate) const PROBE_INTERVAL: u32 = 64;
-
-/// Maximum time that notes wait for other bytes to share a packet with. The actual delay is at least half of
-/// it.
-pub(crate) const NOTE_DELAY: Duration = Duration::from_millis(500);
-
-/// Minimum time since the last write before notes are sent to a mesh peer on their own. For other peers it is
-/// one heartbeat. A separate packet costs as much as 17 notes, and wakes both ends.
-pub(crate) const NOTE_INTERVAL: Duration = Duration::from_secs(1);
-
 /// Maximum delay of the announcement of a periodic message. Sensors that send every 10 s then need no packet
 /// for it.
 pub(crate) const MAX_NOTE_DEFERRAL: Duration = Duration::from_secs(12);
@@ -93,29 +62,9 @@ pub(crate) const MAX_NOTE_DEFERRAL: Duration = Duration::from_secs(12);
 // When a deferred announcement arrives, the peer must still remember that it has seen the message.
 const _: () = assert!(2 * MAX_NOTE_DEFERRAL.as_secs() < SEEN_TIME.as_secs());
 
-/// Time within which an author's messages count as one burst. A period may vary by as much, which covers the
-/// start of a script and the jitter of a mobile link.
-pub(crate) const BURST: Duration = Duration::from_millis(500);
-
-/// Minimum pause between periodic bursts. A faster stream would fall many messages behind while announcements
-/// are deferred.
-pub(crate) const MIN_PERIOD: Duration = Duration::from_secs(4);
-
-/// Total size of the messages that waiting notes refer to at which the notes are sent at once. In a flood,
-/// the cache would soon lose the announced messages.
-pub(crate) const URGENT_NOTE_WEIGHT: usize = STORE_BYTES / 32;
-
 /// How long a node waits for its parent to deliver an announced message before requesting it. A lost packet
 /// is retransmitted within that time.
 pub(crate) const REQUEST_DELAY: Duration = Duration::from_millis(400);
-
-/// How long a node waits before requesting an announced message that it has already requested from another
-/// peer.
-pub(crate) const SECOND_REQUEST_DELAY: Duration = Duration::from_secs(1);
-
-/// Maximum number of one peer's announcements that are waited for, at 32 bytes each. Beyond it, the oldest
-/// messages are requested at once.
-pub(crate) const MAX_AWAITED: usize = 128;
 
 /// Delay behind another peer at which a parent's copy counts as late: its packet was probably lost once.
 /// Jitter stays below this, and a retransmission on a link of 45 ms is above it. See `router/spares.rs`.
@@ -125,37 +74,6 @@ pub const LATE: Duration = Duration::from_millis(75);
 /// packet that was lost twice arrives sooner.
 pub(crate) const CONGESTED_DELAY: Duration = Duration::from_millis(1500);
 
-/// Number of spare copies that each late message earns. Spares therefore stay while more than 0.4 % are late.
-pub(crate) const SPARES_PER_LATE_MESSAGE: u16 = 256;
-
-/// Maximum number of spare copies that can be saved up. Losses come at random intervals.
-pub(crate) const MAX_SPARES: u16 = 3 * SPARES_PER_LATE_MESSAGE;
-
-/// Size of the largest message that gets a spare copy: one packet.
-pub(crate) const MAX_SPARE_BYTES: usize = 1200;
-
-/// Bytes from one peer within a heartbeat above which traffic counts as bulk. In bulk traffic, the following
-/// packets soon reveal a lost one.
-pub(crate) const BULK_BYTES: usize = 32 * 1024;
-
-/// How long no spare copies are earned after bulk traffic or congestion.
-pub(crate) const SPARE_SUSPENSION: Duration = Duration::from_secs(10);
-
-/// Maximum pause between the messages of an author that gets a spare. Finding a spare costs a copy from each
-/// mesh peer, which is not worthwhile for an author that only announces its presence.
-pub(crate) const BUSY_AUTHOR_PAUSE: Duration = Duration::from_secs(12);
-
-/// Number of consecutive messages without a second copy after which another spare is sought.
-pub(crate) const MAX_SPARE_MISSES: u8 = 4;
-
-/// Number of messages after which the search for a spare is repeated. It is rare, since there may be no
-/// second path.
-pub(crate) const SPARE_SEARCH_INTERVAL: u8 = 32;
-
-/// Maximum number of unconfirmed messages that are tracked for one peer, at 16 bytes each. Beyond it, the
-/// peer counts as lacking some. See `Router::on_recovered`.
-pub(crate) const MAX_UNCONFIRMED: usize = 32;
-
 /// Interval between heartbeats, which run only while there is work. A heartbeat repairs meshes and offers
 /// messages (IHAVE) to peers outside them, so a peer that missed a message gets it this much later. New
 /// subscribers are grafted at once.
@@ -164,12 +82,6 @@ pub const GOSSIP_HEARTBEAT: Duration = Duration::from_secs(2);
 /// Default size of the largest RPC that is buffered whole, the same as in rust-libp2p. A longer RPC is read
 /// field by field, and a longer field is skipped.
 pub const GOSSIP_RPC_BYTES: usize = 64 * 1024;
-
-/// Size of the largest RPC that is read at all. A peer that sends a longer one loses its connection.
-///
-/// go-libp2p sends up to 1 MiB. js-libp2p puts all messages that one RPC requests into one answer, and
-/// accepts 4 MiB.
-pub(crate) const MAX_LONG_RPC_BYTES: usize = 4 * 1024 * 1024;
 
 /// Default size of the cache of recent messages, for all topics together. Queues share its copy of a message.
 pub const STORE_BYTES: usize = 1024 * 1024;
@@ -230,13 +142,6 @@ pub const STALLED: Duration = Duration::from_secs(5);
 /// slow.
 pub const STALLED_IF_SLOW: Duration = Duration::from_secs(14);
 
-/// How long a fast peer can seem alive after it has stopped, because its last packets are still in flight.
-pub(crate) const IN_FLIGHT_TIME: Duration = Duration::from_millis(250);
-
-/// Number of heartbeats after which a peer counts as slow, if in each it was alive, had a full stream, and
-/// read less than a transport window (1 Mbit/s). A fast peer that stops has at most two such heartbeats.
-pub(crate) const SLOW_HEARTBEATS: u8 = 3;
-
 /// Minimum average rate, in bytes a second, of a peer that is waited for: 32 kbit/s.
 ///
 /// All subscribers wait for the slowest peer of a mesh, which could otherwise hold up a topic by reading a
@@ -250,14 +155,6 @@ pub const STALLED_BYTES: usize = MIN_RATE * GOSSIP_HEARTBEAT.as_secs() as usize;
 /// window at once and then pause. As a result, a peer that sends receipts but reads nothing is waited for
 /// 64 s.
 pub(crate) const CREDIT_BYTES: usize = TRANSPORT_WINDOW;
-
-/// Bytes from one peer within a heartbeat at which the peer is sent receipts. A chat stays below that, so it
-/// causes no wake-ups for receipts.
-pub(crate) const RECEIPT_BYTES: usize = STALLED_BYTES / 2;
-
-/// Number of heartbeats at which a peer gets a receipt after it has sent that much. While TCP retransmitted
-/// lost packets at 64 kbit/s, nothing could be read for 11 s.
-pub(crate) const RECEIPTS: u8 = 8;
 
 /// Maximum number of receipts for a peer that is not read because of a slower one, and so the number of
 /// forwarders that a receipt can pass. It is small, because forwarders that wait for each other in a cycle do
@@ -349,9 +246,6 @@ pub const SCORE_DECAY: Duration = Duration::from_secs(10);
 /// Interval between the rounds in which subscriptions and GRAFTs are repeated to mesh peers.
 pub const GREETING: Duration = Duration::from_secs(5 * 60);
 
-/// While a stream lasts, its peer is greeted in only one of this many rounds, because a stream loses nothing.
-pub(crate) const GREETING_ROUNDS: u8 = 6;
-
 /// Maximum number of disconnected peers whose scores and subscriptions are remembered, at about 500 bytes
 /// each.
 pub const FORMER_PEERS: usize = 64;
@@ -370,15 +264,6 @@ pub const STREAM_TRIES: u8 = 5;
 /// one.
 pub const STREAM_EXPECTED: Duration = Duration::from_secs(1);
 
-/// Time for a peer to replace a stream that was reset. Then the connection is closed, because js-libp2p would
-/// stay silent on it.
-pub(crate) const STREAM_REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Maximum number of separate ranges in a set of one author's message numbers, at 8 bytes each. Each lost
 /// connection can add a range, until the missing messages are fetched from a history.
 pub const SPANS: usize = 16;
-
-/// Maximum number of ranges while the messages between them are still awaited. A peer that compares histories
-/// by time sends the messages of one millisecond in any order, so every second one of the 5,000 that it
-/// compares may be missing for a moment.
-pub(crate) const MAX_AWAITED_SPANS: usize = 2500 + SPANS;

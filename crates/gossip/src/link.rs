@@ -12,15 +12,14 @@
 mod abridger;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod limits;
 mod slots;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_base::{
     protobuf::{Fields, Value, varint, write_bytes},
-    rate_limit::Bucket,
+    rate_limit::{Bucket, Rate},
 };
 
 pub use self::abridger::{Abridger, Abridgers, Parts, Proof};
@@ -30,6 +29,14 @@ use super::{
     wire::{self, RawMessage},
 };
 use crate::limits::TOPICS;
+
+/// Size of the largest RPC that is abridged. It fits a 4 KiB frame of warren's private rooms, but not a batch
+/// from a pipe.
+const RPC_BYTES: usize = 4096 + 256;
+
+/// Rate at which one connection abridges RPCs. Further RPCs are sent whole, so a fast stream costs almost no
+/// CPU time.
+const ABRIDGING_RATE: Rate = Rate { burst: 128, interval: Duration::from_millis(20) };
 
 /// Whether this build can abridge. The smallest build has no room for the code, and never offers to read
 /// records.
@@ -64,7 +71,7 @@ pub(super) struct Link {
     offers: Vec<(u64, Proof)>,
     outbound: Slots,
     inbound: Slots,
-    /// The state of the rate limit [`limits::ABRIDGING_RATE`].
+    /// The state of the rate limit [`ABRIDGING_RATE`].
     bucket: Option<Bucket>,
     /// Whether the peer waits for a sign of life.
     pub(super) is_asked: bool,
@@ -152,9 +159,7 @@ impl Link {
     }
 
     fn may_abridge(&mut self, rpc: &[u8], now: Instant) -> bool {
-        rpc.len() <= limits::RPC_BYTES
-            && self.reads_records()
-            && limits::ABRIDGING_RATE.admit(&mut self.bucket, now)
+        rpc.len() <= RPC_BYTES && self.reads_records() && ABRIDGING_RATE.admit(&mut self.bucket, now)
     }
 
     fn abridge_message(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
@@ -210,7 +215,7 @@ impl Link {
         let (length, label) = label.split_first()?;
         let (topic, names) = label.split_at_checked((*length).into())?;
         let abridger = self.abridgers.find(topic)?;
-        if record.len() > limits::RPC_BYTES || !self.is_proof_valid(&*abridger, proof) {
+        if record.len() > RPC_BYTES || !self.is_proof_valid(&*abridger, proof) {
             return None;
         }
         join(kind, topic, &*abridger, &Parts { names: names.to_vec(), counters, rest: record.to_vec() })

@@ -25,7 +25,11 @@ mod senders;
 mod spares;
 mod tree;
 
-use std::{collections::VecDeque, sync::Arc, time::Instant};
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use fastrand::Rng;
 use libp2p::{PeerId, swarm::ConnectionId};
@@ -45,6 +49,20 @@ use super::{
     topics::{TopicId, Topics},
     wire::{self, Note, RawMessage},
 };
+
+/// How long an author pushes only to its mesh after all mesh peers were slow, which points to its own uplink.
+const SLOW_UPLINK_TIME: Duration = Duration::from_secs(10 * 60);
+
+/// One in this many messages is pushed in spite of a choke, in case this path has become the faster one. That
+/// costs 0.06 copies for each delivery.
+const PROBE_INTERVAL: u32 = 64;
+
+/// Bytes that each RPC is charged in addition to its length, since an empty one takes time, too.
+const RPC_COST: usize = 4;
+
+/// The lowest of the random ranks in [`Router::targets`]. It is above the numbers of peers, which are the
+/// other ranks.
+const FIRST_RANDOM_RANK: u32 = 1 << 31;
 
 /// The gossipsub state of one node. It does no I/O and takes the time as an argument.
 ///
@@ -340,7 +358,7 @@ impl Router {
             }
         }
         if is_narrow && targets.len() > 1 {
-            self.slow_uplink_until = now + limits::SLOW_UPLINK_TIME;
+            self.slow_uplink_until = now + SLOW_UPLINK_TIME;
         }
         let [target_size, ..] = self.mesh_sizes;
         for (rank, id) in others {
@@ -413,7 +431,7 @@ impl Router {
                     peer.defer(&entry, &self.topics);
                     continue;
                 }
-                let is_pushed = is_target && (!is_choked() || self.rng.u32(..limits::PROBE_INTERVAL) == 0);
+                let is_pushed = is_target && (!is_choked() || self.rng.u32(..PROBE_INTERVAL) == 0);
                 is_noted |= peer.push_or_announce(&entry, is_pushed, &self.topics);
                 is_congested |= is_pushed && peer.queue.bytes(origin) >= limits::FORWARD_BYTES;
                 is_overfull |= is_pushed && peer.queue.total_bytes() >= self.bounds.queue_bytes;
@@ -699,13 +717,6 @@ impl Router {
         self.next_timeout = Some(self.next_timeout.map_or(at, |due| due.min(at)));
     }
 }
-
-/// Bytes that each RPC is charged in addition to its length, since an empty one takes time, too.
-const RPC_COST: usize = 4;
-
-/// The lowest of the random ranks in [`Router::targets`]. It is above the numbers of peers, which are the
-/// other ranks.
-const FIRST_RANDOM_RANK: u32 = 1 << 31;
 
 /// Returns the *tag* that identifies an author in notes: the last 8 bytes of its peer ID, which are part of a
 /// public key or of its hash. The highest bit is set, so a tag is never 0.

@@ -8,6 +8,14 @@ use std::time::Instant;
 
 use super::limits;
 
+/// Number of messages that have come only from other peers after which a mesh peer counts as idle. Counting
+/// messages instead of time means that a quiet topic makes no peer idle.
+pub(super) const IDLE_MESSAGES: u8 = 32;
+
+/// A peer that sends or announces one in this many messages is not idle. In a busy topic, an honest peer does
+/// so for about every second message.
+const IDLE_SHARE: u8 = 8;
+
 /// The offences of a peer. The score that they result in is zero or negative.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Score {
@@ -60,13 +68,13 @@ impl Score {
     /// Records that another peer was the first to deliver a message. Returns whether this peer has just
     /// become idle.
     pub(super) fn on_silence(&mut self) -> bool {
-        self.silence = (self.silence + 1).min(2 * limits::IDLE_MESSAGES);
-        self.silence == limits::IDLE_MESSAGES
+        self.silence = (self.silence + 1).min(2 * IDLE_MESSAGES);
+        self.silence == IDLE_MESSAGES
     }
 
     /// Records that the peer has sent or announced a message that it did not get from this node.
     pub(super) fn on_forwarded(&mut self) {
-        self.silence = self.silence.saturating_sub(limits::IDLE_SHARE);
+        self.silence = self.silence.saturating_sub(IDLE_SHARE);
     }
 
     /// Gives the peer a fresh start, because this node has grafted it.
@@ -75,7 +83,7 @@ impl Score {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.silence >= limits::IDLE_MESSAGES
+        self.silence >= IDLE_MESSAGES
     }
 
     /// Brings the decay up to date before an offence is counted. With a clean record, the decay timer starts

@@ -9,6 +9,11 @@ use std::ops::Range;
 
 use crate::limits;
 
+/// Maximum number of ranges while the messages between them are still awaited. A peer that compares histories
+/// by time sends the messages of one millisecond in any order, so every second one of the 5,000 that it
+/// compares may be missing for a moment.
+const MAX_AWAITED_SPANS: usize = 2500 + limits::SPANS;
+
 /// The position of a message among its author's messages in one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Place {
@@ -129,7 +134,7 @@ impl Spans {
     /// still be filled, so they stay open, up to a much higher limit.
     pub fn close_holes(&mut self, awaited: u32) {
         let given_up = self.ranges.partition_point(|range| range.start <= awaited);
-        let surplus = self.ranges.len().saturating_sub(limits::MAX_AWAITED_SPANS);
+        let surplus = self.ranges.len().saturating_sub(MAX_AWAITED_SPANS);
         let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
         if closed > 0 {
             self.doubt_below(self.ranges[closed].start);
@@ -233,7 +238,7 @@ mod tests {
         spans.close_holes(101);
         assert_eq!([span(7, 0, 101), span(7, 101, 99)].map(|one| spans.missing(one)), [15, 50]);
         (100..3000).for_each(|number| spans.cover(span(7, 2 * number, 1), 101));
-        assert_eq!(spans.iter().count(), limits::MAX_AWAITED_SPANS);
+        assert_eq!(spans.iter().count(), MAX_AWAITED_SPANS);
         spans.close_holes(u32::MAX);
         assert_eq!(spans.iter().count(), limits::SPANS);
         assert!((0..3000).all(|number| spans.missing(span(7, 2 * number, 1)) == 0));

@@ -6,7 +6,16 @@
 
 use warren_base::protobuf::take;
 
-use super::limits;
+/// Number of labels that a stream remembers. Each author in each topic needs one, and so do a topic's control
+/// entries. Beyond this number, the oldest label is replaced, and is sent again when it is needed.
+pub(super) const SLOTS: usize = 32;
+
+/// Maximum size of a label, whose length has to fit into one byte. With warren's longest names, a label has
+/// 222 bytes.
+const LABEL_BYTES: usize = u8::MAX as usize;
+
+/// Maximum size of a message's counters. Those of a warren message from MQTT have 35 bytes.
+const COUNTER_BYTES: usize = 40;
 
 /// The slots of one stream. The writer and the reader update their copies in the same way.
 #[derive(Default)]
@@ -20,14 +29,14 @@ struct Slot {
     /// The proof, the topic and the names. A label matches as a whole or not at all.
     label: Vec<u8>,
     /// The counters after the latest record with this label.
-    counters: [u8; limits::COUNTER_BYTES],
+    counters: [u8; COUNTER_BYTES],
 }
 
 impl Slots {
     /// Appends to `record` what the reader lacks of a label and its counters. Returns `None`, and changes
     /// nothing, if either is too long.
     pub(super) fn write(&mut self, label: &[u8], counters: &[u8], record: &mut Vec<u8>) -> Option<()> {
-        if label.len() > limits::LABEL_BYTES || counters.len() > limits::COUNTER_BYTES {
+        if label.len() > LABEL_BYTES || counters.len() > COUNTER_BYTES {
             return None;
         }
         let known = self.slots.iter().position(|slot| slot.label == label);
@@ -36,7 +45,7 @@ impl Slots {
             Some(at) => (at, &[][..]),
             None => {
                 let at = self.next;
-                self.next = (at + 1) % limits::SLOTS;
+                self.next = (at + 1) % SLOTS;
                 (at, label)
             }
         };
@@ -82,8 +91,8 @@ impl Slots {
     /// counters.
     fn open(&mut self, at: usize, new_label: &[u8]) -> Option<&mut Slot> {
         if !new_label.is_empty() {
-            let slot = Slot { label: new_label.to_vec(), counters: [0; limits::COUNTER_BYTES] };
-            if at == self.slots.len() && at < limits::SLOTS {
+            let slot = Slot { label: new_label.to_vec(), counters: [0; COUNTER_BYTES] };
+            if at == self.slots.len() && at < SLOTS {
                 self.slots.push(slot);
             } else {
                 *self.slots.get_mut(at)? = slot;

@@ -42,7 +42,7 @@ fn any_rpc(random: &mut Rng, authors: u8) -> Vec<u8> {
     match random.u8(..10) {
         0 => acknowledged(topic, &random.u128(..).to_be_bytes()),
         1 => published(topic, b"too short to split"),
-        2 => message(topic, 0, 0, limits::RPC_BYTES - random.usize(..300)),
+        2 => message(topic, 0, 0, RPC_BYTES - random.usize(..300)),
         _ => message(topic, random.u8(..authors), random.u32(..1000), random.usize(..50)),
     }
 }
@@ -108,14 +108,14 @@ fn long_messages_and_floods_are_not_even_copied() {
         let stream = pair.writer.abridge(rpc, pair.now);
         stream.as_ptr() == place
     };
-    assert!(is_untouched(limits::RPC_BYTES));
-    assert_eq!((0..1000).filter(|_| !is_untouched(4)).count(), limits::ABRIDGING_RATE.burst as usize);
+    assert!(is_untouched(RPC_BYTES));
+    assert_eq!((0..1000).filter(|_| !is_untouched(4)).count(), ABRIDGING_RATE.burst as usize);
 }
 
 #[test]
 fn a_peer_fills_only_so_many_slots_and_offers() {
     let (mut slots, mut pair) = (Slots::default(), Pair::new());
-    assert_eq!((0..=255).filter_map(|at| slots.read(&mut &[at, 1, 0, 7][..])).count(), limits::SLOTS);
+    assert_eq!((0..=255).filter_map(|at| slots.read(&mut &[at, 1, 0, 7][..])).count(), slots::SLOTS);
     (0..2 * crate::limits::TOPICS)
         .for_each(|n| pair.subscribe(&n.to_string(), Arc::new(Thirds), Some(Arc::new(Thirds))));
     assert_eq!(pair.writer.offers.len(), crate::limits::TOPICS);

@@ -11,7 +11,15 @@ use std::time::{Duration, Instant};
 use super::Router;
 use crate::{limits, peer::Peer, store::StoredMessage, topics::Topics};
 
-/// The timing of an author's latest *bursts*. A burst consists of the messages within [`limits::BURST`].
+/// Time within which an author's messages count as one burst. A period may vary by as much, which covers the
+/// start of a script and the jitter of a mobile link.
+const BURST: Duration = Duration::from_millis(500);
+
+/// Minimum pause between periodic bursts. A faster stream would fall many messages behind while announcements
+/// are deferred.
+const MIN_PERIOD: Duration = Duration::from_secs(4);
+
+/// The timing of an author's latest *bursts*. A burst consists of the messages within [`BURST`].
 #[derive(Clone, Copy)]
 pub(super) struct Cadence {
     /// When the latest burst began.
@@ -29,11 +37,11 @@ impl Cadence {
     /// equal, returns when the previous burst began.
     fn on_message(&mut self, now: Instant) -> Option<Instant> {
         let pause = now.duration_since(self.latest);
-        if pause >= limits::BURST {
+        if pause >= BURST {
             *self = Cadence { latest: now, pauses_ms: [self.pauses_ms[1], pause.as_millis() as u32] };
         }
         let [before, period] = self.pauses_ms.map(|ms| Duration::from_millis(ms.into()));
-        let is_periodic = period >= limits::MIN_PERIOD && period.abs_diff(before) < limits::BURST;
+        let is_periodic = period >= MIN_PERIOD && period.abs_diff(before) < BURST;
         is_periodic.then(|| self.latest - period)
     }
 }

@@ -16,6 +16,9 @@ use crate::{
     topics::{TopicId, TopicSet},
 };
 
+/// While a stream lasts, its peer is greeted in only one of this many rounds, because a stream loses nothing.
+const GREETING_ROUNDS: u8 = 6;
+
 /// The *sources* of a mesh: peers that forward messages, counting only one in each IP network.
 ///
 /// Other peers are not penalised, since a peer with one neighbour has nothing to forward, and many homes
@@ -84,7 +87,7 @@ impl Router {
             for peer in self.peers.values_mut().filter(|peer| !peer.mesh.is_empty()) {
                 if peer.greetings_to_skip == 0 {
                     peer.is_greeted = false;
-                    peer.greetings_to_skip = limits::GREETING_ROUNDS - 1;
+                    peer.greetings_to_skip = GREETING_ROUNDS - 1;
                 } else {
                     peer.greetings_to_skip -= 1;
                 }

@@ -22,6 +22,21 @@ use crate::{
     queue::Origin,
 };
 
+/// How long a fast peer can seem alive after it has stopped, because its last packets are still in flight.
+const IN_FLIGHT_TIME: Duration = Duration::from_millis(250);
+
+/// Number of heartbeats after which a peer counts as slow, if in each it was alive, had a full stream, and
+/// read less than a transport window (1 Mbit/s). A fast peer that stops has at most two such heartbeats.
+const SLOW_HEARTBEATS: u8 = 3;
+
+/// Bytes from one peer within a heartbeat at which the peer is sent receipts. A chat stays below that, so it
+/// causes no wake-ups for receipts.
+const RECEIPT_BYTES: usize = limits::STALLED_BYTES / 2;
+
+/// Number of heartbeats at which a peer gets a receipt after it has sent [`RECEIPT_BYTES`]. While TCP
+/// retransmitted lost packets at 64 kbit/s, nothing could be read for 11 s.
+const RECEIPTS: u8 = 8;
+
 impl Router {
     /// Records that an RPC with this many useful bytes was read from a peer. `receipt` is the counter of the
     /// receipt in the RPC, if it has one.
@@ -35,12 +50,12 @@ impl Router {
         }
         let budget = peer.budget(now);
         budget.read += bytes;
-        if budget.read >= limits::RECEIPT_BYTES {
+        if budget.read >= RECEIPT_BYTES {
             if peer.receipts == 0 {
-                peer.outbox.receipt(limits::RECEIPTS);
+                peer.outbox.receipt(RECEIPTS);
                 self.is_dirty = true;
             }
-            peer.receipts = limits::RECEIPTS;
+            peer.receipts = RECEIPTS;
             self.schedule_heartbeat(now);
         }
         if let Some(count) = receipt {
@@ -116,13 +131,12 @@ impl Peer {
 
     /// Returns how long the peer may neither read nor send before it counts as stalled.
     pub(super) fn stall_timeout(&self) -> Duration {
-        let lags_alive =
-            self.lags_since.is_some_and(|since| self.last_progress > since + limits::IN_FLIGHT_TIME);
+        let lags_alive = self.lags_since.is_some_and(|since| self.last_progress > since + IN_FLIGHT_TIME);
         if lags_alive { limits::STALLED_IF_SLOW } else { limits::STALLED }
     }
 
     pub(super) fn is_slow(&self) -> bool {
-        self.slow_heartbeats >= limits::SLOW_HEARTBEATS
+        self.slow_heartbeats >= SLOW_HEARTBEATS
     }
 
     /// Whether a publisher has to wait for the peer's queue.

@@ -6,7 +6,7 @@
 //!
 //! The receiving node decides alone, using the ordinary choke and unchoke notes. A message is *late* if the
 //! parent delivers it well after another peer has announced it, or after the spare has delivered it. Each
-//! late message earns [`limits::SPARES_PER_LATE_MESSAGE`] spare copies, so the cost follows the losses and
+//! late message earns [`SPARES_PER_LATE_MESSAGE`] spare copies, so the cost follows the losses and
 //! ends with them. There is no spare where a copy would do harm: for a large message, during bulk traffic, on
 //! a congested link, and if either end is metered.
 
@@ -16,6 +16,33 @@ use libp2p::PeerId;
 
 use super::{Router, author_tag};
 use crate::{limits, peer::Peer, store::StoredMessage, wire::Note};
+
+/// Number of spare copies that each late message earns. Spares therefore stay while more than 0.4 % are late.
+pub(super) const SPARES_PER_LATE_MESSAGE: u16 = 256;
+
+/// Maximum number of spare copies that can be saved up. Losses come at random intervals.
+const MAX_SPARES: u16 = 3 * SPARES_PER_LATE_MESSAGE;
+
+/// Size of the largest message that gets a spare copy: one packet.
+pub(super) const MAX_SPARE_BYTES: usize = 1200;
+
+/// Bytes from one peer within a heartbeat above which traffic counts as bulk. In bulk traffic, the following
+/// packets soon reveal a lost one.
+const BULK_BYTES: usize = 32 * 1024;
+
+/// How long no spare copies are earned after bulk traffic or congestion.
+const SPARE_SUSPENSION: Duration = Duration::from_secs(10);
+
+/// Maximum pause between the messages of an author that gets a spare. Finding a spare costs a copy from each
+/// mesh peer, which is not worthwhile for an author that only announces its presence.
+pub(super) const BUSY_AUTHOR_PAUSE: Duration = Duration::from_secs(12);
+
+/// Number of consecutive messages without a second copy after which another spare is sought.
+pub(super) const MAX_SPARE_MISSES: u8 = 4;
+
+/// Number of messages after which the search for a spare is repeated. It is rare, since there may be no
+/// second path.
+const SPARE_SEARCH_INTERVAL: u8 = 32;
 
 /// This node's budget of spare copies, for all authors together.
 pub(super) struct SpareBudget {
@@ -51,14 +78,14 @@ impl SpareBudget {
         if delay >= limits::CONGESTED_DELAY {
             self.suspend(now);
         } else if delay >= limits::LATE && now >= self.suspended_until && !self.is_metered {
-            self.messages = (self.messages + limits::SPARES_PER_LATE_MESSAGE).min(limits::MAX_SPARES);
+            self.messages = (self.messages + SPARES_PER_LATE_MESSAGE).min(MAX_SPARES);
             self.suspended_until = now + limits::REQUEST_DELAY;
         }
     }
 
     fn suspend(&mut self, now: Instant) {
         self.messages = 0;
-        self.suspended_until = now + limits::SPARE_SUSPENSION;
+        self.suspended_until = now + SPARE_SUSPENSION;
     }
 }
 
@@ -82,11 +109,11 @@ impl Router {
     pub(super) fn plan_spare(&mut self, from: &PeerId, entry: &mut StoredMessage, now: Instant) {
         let Self { peers, routes, spare_budget, topics, .. } = self;
         let Some(&Peer { number, budget, .. }) = peers.get(from) else { return };
-        if budget.read > limits::BULK_BYTES {
+        if budget.read > BULK_BYTES {
             spare_budget.suspend(now);
         }
         let Some(route) = routes.iter_mut().find(|route| route.carries(entry)) else { return };
-        let is_small = entry.message.frame().len() <= limits::MAX_SPARE_BYTES;
+        let is_small = entry.message.frame().len() <= MAX_SPARE_BYTES;
         if is_small && number == route.parent && now >= spare_budget.suspended_until {
             let mut delay = Duration::ZERO;
             for awaited in peers.values().flat_map(|peer| &peer.branch.awaited) {
@@ -99,7 +126,7 @@ impl Router {
             spare_budget.on_delay(if route.is_direct { delay } else { delay / 2 }, now);
         }
         let previous = route.spare.latest.replace(now);
-        let is_busy = previous.is_some_and(|previous| now < previous + limits::BUSY_AUTHOR_PAUSE);
+        let is_busy = previous.is_some_and(|previous| now < previous + BUSY_AUTHOR_PAUSE);
         if !is_small || !is_busy || spare_budget.messages == 0 {
             // The former spare is choked when its next copy arrives.
             route.spare.peer = 0;
@@ -111,8 +138,8 @@ impl Router {
             entry.overdue_parent = route.parent;
         }
         route.spare.misses = route.spare.misses.wrapping_add(1);
-        let search_at = if route.spare.peer == 0 { 1 } else { limits::MAX_SPARE_MISSES };
-        if route.spare.misses % limits::SPARE_SEARCH_INTERVAL == search_at {
+        let search_at = if route.spare.peer == 0 { 1 } else { MAX_SPARE_MISSES };
+        if route.spare.misses % SPARE_SEARCH_INTERVAL == search_at {
             // Let these peers race with the next message. `on_duplicate` chokes all but the one that comes
             // second.
             for (id, peer) in peers.iter_mut() {

@@ -10,9 +10,8 @@
 //! A tree is repaired in three ways:
 //! - A node that loses a parent unchokes its other peers at once.
 //! - A node requests a message that was announced but does not arrive, which also unchokes the peer that it
-//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of
-//!   [`limits::NOTE_INTERVAL`], [`limits::NOTE_DELAY`] and [`limits::REQUEST_DELAY`]. A periodic message can
-//!   take longer: see `cadence.rs`.
+//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of [`NOTE_INTERVAL`],
+//!   [`NOTE_DELAY`] and [`limits::REQUEST_DELAY`]. A periodic message can take longer: see `cadence.rs`.
 //! - Now and then a message is pushed in spite of a choke. If that copy arrives first, its sender becomes the
 //!   parent.
 //!
@@ -20,7 +19,7 @@
 //!
 //! Pushed messages use the ordinary queues, so a slow peer slows down its parent, and in the end the author.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -39,8 +38,41 @@ use crate::{
     wire::{self, Note},
 };
 
+/// Maximum number of authors, across all topics, for which a node remembers its parent, at about 88 bytes
+/// each. A peer can choke [`limits::PEER_IDS`] authors. The messages of further authors are pushed to the
+/// whole mesh.
+const MAX_ROUTES: usize = 2 * limits::PEER_IDS;
+
+/// Minimum time before a parent is replaced. It exceeds the time that a message takes to spread, because two
+/// nodes could otherwise choose each other.
+const MIN_PARENT_TIME: Duration = Duration::from_secs(1);
+
+/// Maximum time that notes wait for other bytes to share a packet with. The actual delay is at least half of
+/// it.
+pub(super) const NOTE_DELAY: Duration = Duration::from_millis(500);
+
+/// Minimum time since the last write before notes are sent to a mesh peer on their own. For other peers it is
+/// one heartbeat. A separate packet costs as much as 17 notes, and wakes both ends.
+pub(super) const NOTE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a node waits before requesting an announced message that it has already requested from another
+/// peer.
+pub(super) const SECOND_REQUEST_DELAY: Duration = Duration::from_secs(1);
+
+/// Maximum number of one peer's announcements that are waited for, at 32 bytes each. Beyond it, the oldest
+/// messages are requested at once.
+pub(super) const MAX_AWAITED: usize = 128;
+
+/// Maximum number of unconfirmed messages that are tracked for one peer, at 16 bytes each. Beyond it, the
+/// peer counts as lacking some. See `Router::on_recovered`.
+const MAX_UNCONFIRMED: usize = 32;
+
+/// Total size of the messages that waiting notes refer to at which the notes are sent at once. In a flood,
+/// the cache would soon lose the announced messages.
+const URGENT_NOTE_WEIGHT: usize = limits::STORE_BYTES / 32;
+
 /// A weight for [`Peer::note`] that makes the note go out at once.
-const AT_ONCE: usize = limits::URGENT_NOTE_WEIGHT;
+const AT_ONCE: usize = URGENT_NOTE_WEIGHT;
 
 /// This node's position in the tree of one author in one topic.
 pub(super) struct Route {
@@ -106,10 +138,10 @@ impl Router {
         if is_swap {
             spare.peer = entry.overdue_parent;
         }
-        if self.routes.len() >= limits::MAX_ROUTES {
+        if self.routes.len() >= MAX_ROUTES {
             self.routes.remove(0);
         }
-        let held_until = now + limits::MIN_PARENT_TIME;
+        let held_until = now + MIN_PARENT_TIME;
         self.routes.push(Route { topic, author, parent, is_direct, held_until, spare, cadence });
         if is_direct && !is_swap {
             // This node may now be a better parent than the ones that its peers have, so drop their chokes.
@@ -228,8 +260,8 @@ impl Router {
             }
         }
         self.is_dirty |= note != Note::Have;
-        if peer.branch.awaited.len() > limits::MAX_AWAITED {
-            peer.request_overdue(limits::MAX_AWAITED / 2, &self.seen, &mut self.requested, &self.topics, now);
+        if peer.branch.awaited.len() > MAX_AWAITED {
+            peer.request_overdue(MAX_AWAITED / 2, &self.seen, &mut self.requested, &self.topics, now);
             self.is_dirty = true;
             self.schedule_heartbeat(now);
         }
@@ -242,7 +274,7 @@ impl Router {
     pub(super) fn request_overdue(&mut self, now: Instant) {
         let mut next = None;
         for peer in self.peers.values_mut().filter(|peer| !peer.branch.awaited.is_empty()) {
-            peer.request_overdue(limits::MAX_AWAITED, &self.seen, &mut self.requested, &self.topics, now);
+            peer.request_overdue(MAX_AWAITED, &self.seen, &mut self.requested, &self.topics, now);
             next = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next).min();
         }
         if let Some(next) = next {
@@ -265,7 +297,7 @@ impl Router {
         {
             let unconfirmed = &mut peer.branch.unconfirmed;
             // Beyond the limit, the key 0 stands for all further messages. No peer can confirm it.
-            let entry = (topic, if unconfirmed.len() < limits::MAX_UNCONFIRMED { key } else { 0 });
+            let entry = (topic, if unconfirmed.len() < MAX_UNCONFIRMED { key } else { 0 });
             if !peer.known_messages.contains(key) && !unconfirmed.contains(&entry) {
                 unconfirmed.push(entry);
             }
@@ -299,7 +331,7 @@ impl Router {
     /// Schedules the sending of waiting notes. The delay is random: of two peers that both have a message,
     /// the first to announce it saves the other one a packet.
     pub(super) fn schedule_notes(&mut self, now: Instant) {
-        let delay = limits::NOTE_DELAY / 64 * self.rng.u32(32..=64);
+        let delay = NOTE_DELAY / 64 * self.rng.u32(32..=64);
         let due = *self.notes_due.get_or_insert(now + delay);
         self.wake_at(due);
     }
@@ -312,7 +344,7 @@ impl Router {
             if peer.branch.notes.is_empty() || peer.branch.deferred_until.is_some() {
                 continue;
             }
-            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { limits::NOTE_INTERVAL };
+            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { NOTE_INTERVAL };
             if peer.branch.last_write.is_some_and(|written| now < written + pace) {
                 has_waiting_notes = true;
             } else {
@@ -365,7 +397,7 @@ impl Peer {
             if now >= awaited.due && !awaited.was_due {
                 awaited.was_due = true;
                 if requested.contains(&key) {
-                    awaited.due += limits::SECOND_REQUEST_DELAY - limits::REQUEST_DELAY;
+                    awaited.due += SECOND_REQUEST_DELAY - limits::REQUEST_DELAY;
                 }
             }
             let waits = now < awaited.due && left < max;
@@ -385,7 +417,7 @@ impl Peer {
 
     /// Queues a note, if the peer supports notes. `bytes` is the note's weight, usually the size of the
     /// message that it refers to. Waiting notes are sent at once when their weights reach
-    /// [`limits::URGENT_NOTE_WEIGHT`].
+    /// [`URGENT_NOTE_WEIGHT`].
     pub(super) fn note(&mut self, note: Note, topic: TopicId, id: u64, bytes: usize, topics: &Topics) {
         if self.branch.supports_notes {
             self.branch.notes.push((note, topic, id));
@@ -399,7 +431,7 @@ impl Peer {
 
     /// Moves the waiting notes to the outbox if other bytes are about to be sent, or if the notes are urgent.
     pub(super) fn attach_notes(&mut self, topics: &Topics) {
-        if self.branch.note_weight >= limits::URGENT_NOTE_WEIGHT || self.is_ready() {
+        if self.branch.note_weight >= URGENT_NOTE_WEIGHT || self.is_ready() {
             self.write_notes(topics);
         }
     }

@@ -9,6 +9,12 @@ use warren_base::protobuf::{MOST_VARINT, take, varint, write_varint};
 use super::{TooLong, next_rpc};
 use crate::limits;
 
+/// Size of the largest RPC that is read at all. A peer that sends a longer one loses its connection.
+///
+/// go-libp2p sends up to 1 MiB. js-libp2p puts all messages that one RPC requests into one answer, and
+/// accepts 4 MiB.
+pub(super) const MAX_LONG_RPC_BYTES: usize = 4 * 1024 * 1024;
+
 /// The key of a field with a wire type that does not exist. Skipped bytes are passed on with this prefix, so
 /// that the router counts them as useless and slows their sender down.
 const MALFORMED: &[u8] = &[7];
@@ -47,7 +53,7 @@ impl Splitter {
     /// prefix.
     ///
     /// # Errors
-    /// A length is malformed or above [`limits::MAX_LONG_RPC_BYTES`]. The rest of the stream cannot be
+    /// A length is malformed or above [`MAX_LONG_RPC_BYTES`]. The rest of the stream cannot be
     /// read.
     pub(crate) fn push(&mut self, bytes: &[u8], rpcs: &mut Vec<u8>) -> Result<(), TooLong> {
         let mut held = std::mem::take(&mut self.held);
@@ -62,7 +68,7 @@ impl Splitter {
             } else if self.left == 0 {
                 // Between RPCs. A short one is passed on whole, and a long one switches to reading fields.
                 let Ok(rpc) = next_rpc(&mut rest, self.max_rpc_bytes) else {
-                    let length = varint(&mut rest).filter(|n| *n <= limits::MAX_LONG_RPC_BYTES as u64);
+                    let length = varint(&mut rest).filter(|n| *n <= MAX_LONG_RPC_BYTES as u64);
                     self.left = length.ok_or(TooLong)? as usize;
                     continue;
                 };

@@ -149,8 +149,8 @@ fn a_malformed_field_ends_a_long_rpc_and_not_the_stream() {
 #[test]
 fn a_stream_with_an_impossible_length_cannot_be_read() {
     let start = |length: usize| framed(&vec![0; length])[..MOST_VARINT].to_vec();
-    assert!(split(&start(limits::MAX_LONG_RPC_BYTES), 1).is_ok());
-    assert_eq!(split(&start(limits::MAX_LONG_RPC_BYTES + 1), 1), Err(TooLong));
+    assert!(split(&start(splitter::MAX_LONG_RPC_BYTES), 1).is_ok());
+    assert_eq!(split(&start(splitter::MAX_LONG_RPC_BYTES + 1), 1), Err(TooLong));
     assert_eq!(split(&[0xff; MOST_VARINT], 1), Err(TooLong));
 }
 

@@ -1,6 +1,7 @@
 //! Spare parents: what they gain on a lossy network, and where they must cost nothing.
 
 use super::*;
+use crate::router::spares::{BUSY_AUTHOR_PAUSE, MAX_SPARE_BYTES, MAX_SPARE_MISSES, SPARES_PER_LATE_MESSAGE};
 
 /// How long TCP takes to repeat a lone packet on a line of 45 ms.
 const REPEATED: Duration = Duration::from_millis(300);
@@ -89,7 +90,7 @@ fn lost_packets_stay_out_of_the_99th_percentile_for_about_one_more_copy() {
 fn a_spare_hides_the_next_loss_and_ends_when_the_losses_do() {
     let (mut network, parent) = Network::with_spare();
     assert!(network.lose(parent, REPEATED));
-    let earned = 2 * u64::from(limits::SPARES_PER_LATE_MESSAGE);
+    let earned = 2 * u64::from(SPARES_PER_LATE_MESSAGE);
     assert!(network.doubled(earned, 0, PAUSE) > earned - 20);
     assert!(network.doubled(50, 0, PAUSE) <= 3, "only probes");
 }
@@ -104,11 +105,9 @@ fn a_metered_peer_is_no_spare() {
 
 #[test]
 fn bulk_traffic_large_messages_and_rare_ones_come_once() {
-    for (bytes, pause) in [
-        (500, Duration::from_millis(5)),
-        (limits::MAX_SPARE_BYTES, PAUSE),
-        (0, limits::BUSY_AUTHOR_PAUSE + PAUSE),
-    ] {
+    for (bytes, pause) in
+        [(500, Duration::from_millis(5)), (MAX_SPARE_BYTES, PAUSE), (0, BUSY_AUTHOR_PAUSE + PAUSE)]
+    {
         let (mut network, _) = Network::with_spare();
         network.doubled(130, bytes, pause);
         assert!(network.doubled(100, bytes, pause) <= 5, "{bytes} bytes every {pause:?}");
@@ -142,7 +141,7 @@ fn a_spare_that_leaves_or_withholds_is_replaced() {
             true => network.disconnect(1, 1),
             false => network.nodes[2].withholds = true,
         }
-        network.doubled(2 * u64::from(limits::MAX_SPARE_MISSES), 0, PAUSE);
+        network.doubled(2 * u64::from(MAX_SPARE_MISSES), 0, PAUSE);
         assert_eq!(network.doubled(20, 0, PAUSE), 20);
     }
 }

@@ -1,15 +1,17 @@
 //! Trees and their repair, and peers that take a place in a mesh for nothing.
 
 use super::*;
+use crate::{
+    router::tree::{MAX_AWAITED, NOTE_DELAY, NOTE_INTERVAL, SECOND_REQUEST_DELAY},
+    score::IDLE_MESSAGES,
+};
 
 /// The time that warren allows a message to reach all members.
 const SPREADING: Duration = Duration::from_secs(3);
 
 /// How long a parent can delay a message, with three trips over a link.
 const REPAIRED: Duration = Duration::from_millis(
-    (limits::NOTE_INTERVAL.as_millis() + limits::NOTE_DELAY.as_millis() + limits::REQUEST_DELAY.as_millis())
-        as u64
-        + 200,
+    (NOTE_INTERVAL.as_millis() + NOTE_DELAY.as_millis() + limits::REQUEST_DELAY.as_millis()) as u64 + 200,
 );
 
 impl Network {
@@ -166,7 +168,7 @@ fn a_periodic_message_is_announced_late_or_with_the_next_other_message() {
         if has_command {
             network.say(0);
         }
-        network.run(if has_command { REPAIRED } else { limits::MAX_NOTE_DEFERRAL - limits::NOTE_INTERVAL });
+        network.run(if has_command { REPAIRED } else { limits::MAX_NOTE_DEFERRAL - NOTE_INTERVAL });
         assert!(network.has_all(3), "{has_command}");
     }
 }
@@ -191,7 +193,7 @@ fn a_peer_that_announces_and_does_not_answer_delays_little() {
     wire::write_rpc(&mut rpc, &[], &control);
     let liar = network.nodes[parent].id;
     network.nodes[3].router.on_bytes(&liar, &rpc, network.now);
-    network.run(REPAIRED + limits::SECOND_REQUEST_DELAY - limits::REQUEST_DELAY);
+    network.run(REPAIRED + SECOND_REQUEST_DELAY - limits::REQUEST_DELAY);
     assert!(network.has_all(3));
 }
 
@@ -200,7 +202,7 @@ fn a_flood_loses_nothing_when_a_parent_begins_to_withhold() {
     let (mut network, parent) = Network::diamond();
     network.talk(&[0], 100, Duration::from_millis(1));
     network.nodes[parent].withholds = true;
-    network.talk(&[0], 4 * limits::MAX_AWAITED, Duration::from_micros(200));
+    network.talk(&[0], 4 * MAX_AWAITED, Duration::from_micros(200));
     assert!(network.has_all(3));
 }
 
@@ -215,9 +217,7 @@ fn announcements_and_chokes_without_end_take_bounded_memory() {
         let router = &mut network.nodes[0].router;
         router.on_bytes(&peer, &rpc, network.now);
         let branch = &router.peers.get(&peer).expect("connected").branch;
-        assert!(
-            branch.awaited.len() <= limits::MAX_AWAITED && router.requested.len() <= limits::WANTED_OF_PEER
-        );
+        assert!(branch.awaited.len() <= MAX_AWAITED && router.requested.len() <= limits::WANTED_OF_PEER);
     }
     network.run(Duration::from_secs(60));
     let router = &network.nodes[0].router;
@@ -267,7 +267,7 @@ fn peers_that_forward_nothing_keep_nobody_out_of_a_mesh() {
     network.run(Duration::from_secs(600));
     assert!((1..=high).all(|node| network.is_in_mesh(0, node)) && !network.is_in_mesh(0, high + 1));
     // It has to wait until it may graft again.
-    network.talk(&[high + 1], 3 * usize::from(limits::IDLE_MESSAGES), limits::PRUNE_BACKOFF / 50);
+    network.talk(&[high + 1], 3 * usize::from(IDLE_MESSAGES), limits::PRUNE_BACKOFF / 50);
     assert!(network.is_in_mesh(0, high + 1));
     assert!((1..=high).all(|node| network.has_all(node)), "they may have no other neighbour");
 }
@@ -279,7 +279,7 @@ fn peers_at_one_address_keep_nobody_out_of_a_mesh_and_lose_nothing_among_themsel
     assert!(network.is_in_mesh(0, high + 1));
 
     let mut homes = Network::crowd(high - 1, |_| 0);
-    homes.talk(&[1, 2], 2 * usize::from(limits::IDLE_MESSAGES), Duration::from_millis(200));
+    homes.talk(&[1, 2], 2 * usize::from(IDLE_MESSAGES), Duration::from_millis(200));
     assert!((1..=high).all(|node| homes.is_in_mesh(0, node)) && homes.has_all(high));
     let now = homes.now;
     assert!(homes.nodes[0].router.peers.values_mut().all(|peer| peer.score.value(now) == 0.0));
