@@ -8,8 +8,8 @@ use crate::{Behaviour, Router, limits};
 /// largest is what go-libp2p accepts.
 const RPC_BYTES: RangeInclusive<usize> = 32 * 1024..=1024 * 1024;
 
-/// Allowed values of D_high. A mesh grows until it has its dialled peers and its sources, so with a lower
-/// value it could be pruned and refilled for ever.
+/// Allowed values of D_high. A mesh grows until it has enough dialled peers and enough forwarding peers, so
+/// with a lower value it could be pruned and refilled for ever.
 const MESH_HIGH: RangeInclusive<usize> = limits::MESH_SOURCES + limits::MESH_DIALLED..=64;
 
 /// Maximum size of the message cache. Each lookup is a linear search.

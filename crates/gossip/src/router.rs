@@ -72,7 +72,7 @@ const FIRST_RANDOM_RANK: u32 = 1 << 31;
 ///    [`on_bytes`](Self::on_bytes), [`on_sent`](Self::on_sent) and
 ///    [`on_disconnected`](Self::on_disconnected).
 /// 2. Call [`poll`](Self::poll) and carry out its [`Action`]s until it returns `None`.
-/// 3. Poll again after each call that takes `&mut self`, and at [`next_timeout`](Self::next_timeout).
+/// 3. Poll again after any other call that takes `&mut self`, and at [`next_timeout`](Self::next_timeout).
 pub struct Router {
     bounds: Bounds,
     topics: Topics,
@@ -379,6 +379,7 @@ impl Router {
     pub fn next_received(&mut self) -> Option<Received> {
         let received = self.inbox.pop_front();
         if self.inbox.is_empty() {
+            // Release the memory that a burst has left behind.
             self.inbox = VecDeque::new();
         }
         received
@@ -431,6 +432,7 @@ impl Router {
                     peer.defer(&entry, &self.topics);
                     continue;
                 }
+                // A choked peer gets an announcement, or now and then the message itself as a probe.
                 let is_pushed = is_target && (!is_choked() || self.rng.u32(..PROBE_INTERVAL) == 0);
                 is_noted |= peer.push_or_announce(&entry, is_pushed, &self.topics);
                 is_congested |= is_pushed && peer.queue.bytes(origin) >= limits::FORWARD_BYTES;

@@ -15,9 +15,14 @@
 //! - Now and then a message is pushed in spite of a choke. If that copy arrives first, its sender becomes the
 //!   parent.
 //!
+//! Notes name a message by its *short ID*, the first 8 bytes of its ID, and an author by its *tag*, 8 bytes
+//! of its peer ID. The tables hold *keys*, which combine one of these with the topic: see [`TopicId::key`].
+//!
 //! While packets get lost, a second peer stays unchoked as a *spare*: see `spares.rs`.
 //!
 //! Pushed messages use the ordinary queues, so a slow peer slows down its parent, and in the end the author.
+//!
+//! warren can also fetch missed messages from a peer's *history*, outside gossip. It reports those here.
 
 use std::time::{Duration, Instant};
 
