@@ -11,7 +11,7 @@ use std::{
     io,
     pin::Pin,
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures::io::{AsyncRead, AsyncWrite};
@@ -28,8 +28,12 @@ use warren_base::{delay::Delay, logs};
 use super::{
     limits,
     link::{self, Link},
-    wire::Splitter,
+    wire::{Splitter, TooLong},
 };
+
+/// Time for a peer to replace a stream that was reset. Then the connection is closed, because js-libp2p would
+/// stay silent on it.
+const STREAM_REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The supported versions of gossipsub, the newest first.
 const VERSIONS: [StreamProtocol; 3] = [
@@ -44,7 +48,8 @@ pub struct Handler {
     inbound: Option<Stream>,
     /// Bytes of the inbound stream that do not make a whole RPC yet.
     received: Splitter,
-    /// Whether the inbound stream was reset. The peer then has to open another one before `expected` expires.
+    /// Whether the inbound stream was reset. The peer then has to open another one before `inbound_deadline`
+    /// expires.
     is_reset: bool,
     is_reading: bool,
     outbound: Outbound,
@@ -58,7 +63,7 @@ pub struct Handler {
     /// Number of consecutive outbound streams that failed to open, or failed soon afterwards.
     failures: u8,
     /// The deadline for the peer to open a stream. See [`HandlerCommand::ExpectStream`] and `is_reset`.
-    expected: Option<Delay>,
+    inbound_deadline: Option<Delay>,
     events: VecDeque<HandlerEvent>,
 }
 
@@ -100,7 +105,7 @@ pub enum HandlerEvent {
     /// The connection does not support gossipsub, or the peer keeps closing its streams.
     Unsupported,
     /// Nothing more can be read from the peer, which may be unaware of that. The connection has to be closed.
-    Deaf,
+    Unreadable,
 }
 
 impl Handler {
@@ -116,7 +121,7 @@ impl Handler {
             offset: 0,
             sent: 0,
             failures: 0,
-            expected: None,
+            inbound_deadline: None,
             events: VecDeque::new(),
         }
     }
@@ -124,7 +129,7 @@ impl Handler {
     /// Returns the link. The test of the constant lets the compiler drop its code from builds without
     /// abridging.
     fn link(&mut self) -> Option<&mut Link> {
-        self.link.as_mut().filter(|_| link::IS_BUILT)
+        if link::IS_BUILT { self.link.as_mut() } else { None }
     }
 
     /// Sends bytes that do not come from the router, if the outbound stream is open. They are not worth
@@ -144,14 +149,29 @@ impl Handler {
             self.failures = 0;
         }
         self.failures += 1;
-        let is_hopeless = self.failures >= limits::STREAM_TRIES;
-        self.close_outbound(if is_hopeless { HandlerEvent::Unsupported } else { HandlerEvent::Lost });
+        let has_failed_too_often = self.failures >= limits::STREAM_TRIES;
+        self.close_outbound(if has_failed_too_often {
+            HandlerEvent::Unsupported
+        } else {
+            HandlerEvent::Lost
+        });
+    }
+
+    /// Handles a peer that has not opened a stream by its deadline.
+    fn on_inbound_missing(&mut self) {
+        if self.is_reset {
+            self.events.push_back(HandlerEvent::Unreadable);
+        } else if matches!(self.outbound, Outbound::Open(..)) {
+            self.close_outbound(HandlerEvent::Lost);
+        }
     }
 
     fn close_outbound(&mut self, why: HandlerEvent) {
         self.outbound = Outbound::Closed;
         self.pending.clear();
-        self.link().map(Link::restart_outbound);
+        if let Some(link) = self.link() {
+            link.restart_outbound();
+        }
         self.offset = 0;
         self.sent = 0;
         self.events.push_back(why);
@@ -162,8 +182,8 @@ impl Handler {
     fn write(&mut self, cx: &mut Context<'_>) {
         let before = self.sent;
         let mut result = Ok(());
-        while let (Outbound::Open(stream, _), Some((bytes, owed))) =
-            (&mut self.outbound, self.pending.front_mut())
+        while let Outbound::Open(stream, _) = &mut self.outbound
+            && let Some((bytes, owed)) = self.pending.front_mut()
         {
             match Pin::new(stream).poll_write(cx, &bytes[self.offset..]) {
                 Poll::Ready(Ok(0)) => result = Err(io::ErrorKind::WriteZero.into()),
@@ -171,7 +191,8 @@ impl Handler {
                     self.offset += count;
                     // The router's last bytes count as sent only when the end of this buffer is written.
                     let left = (bytes.len() - self.offset).min(*owed);
-                    self.sent += std::mem::replace(owed, left) - left;
+                    self.sent += *owed - left;
+                    *owed = left;
                     if self.offset == bytes.len() {
                         self.pending.pop_front();
                         self.offset = 0;
@@ -212,11 +233,13 @@ impl Handler {
             match read {
                 // The peer has closed the stream, and may open another one.
                 Ok(0) => {}
-                Ok(count) if self.received.push(&chunk[..count], &mut rpcs).is_ok() => continue,
-                Ok(_) => is_readable = false,
+                Ok(count) => match self.received.push(&chunk[..count], &mut rpcs) {
+                    Ok(()) => continue,
+                    Err(TooLong) => is_readable = false,
+                },
                 Err(_) => {
                     self.is_reset = true;
-                    self.expected = Some(Delay::new(limits::STREAM_REPLACED));
+                    self.inbound_deadline = Some(Delay::new(STREAM_REPLACEMENT_TIMEOUT));
                     cx.waker().wake_by_ref();
                 }
             }
@@ -227,14 +250,15 @@ impl Handler {
             if let Some(link) = self.link() {
                 rpcs = link.restore(rpcs);
                 // Pending bytes are a sign of life, too, so they make an answer unnecessary.
-                if std::mem::take(&mut link.is_asked) && self.pending.is_empty() {
+                let is_asked = std::mem::take(&mut link.is_asked);
+                if is_asked && self.pending.is_empty() {
                     self.signal(link::ANSWER);
                 }
             }
             self.events.push_back(HandlerEvent::Received(rpcs));
         }
         if !is_readable {
-            self.events.push_back(HandlerEvent::Deaf);
+            self.events.push_back(HandlerEvent::Unreadable);
         }
     }
 }
@@ -256,12 +280,12 @@ impl ConnectionHandler for Handler {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionHandlerEvent<Meshsub, (), HandlerEvent>> {
-        if self.expected.take_if(|due| Pin::new(due).poll(cx).is_ready()).is_some() && self.inbound.is_none()
+        if let Some(deadline) = &mut self.inbound_deadline
+            && Pin::new(deadline).poll(cx).is_ready()
         {
-            if self.is_reset {
-                self.events.push_back(HandlerEvent::Deaf);
-            } else if matches!(self.outbound, Outbound::Open(..)) {
-                self.close_outbound(HandlerEvent::Lost);
+            self.inbound_deadline = None;
+            if self.inbound.is_none() {
+                self.on_inbound_missing();
             }
         }
         if self.events.is_empty() {
@@ -296,7 +320,7 @@ impl ConnectionHandler for Handler {
                 }
             }
             HandlerCommand::Read(is_reading) => self.is_reading = is_reading,
-            HandlerCommand::ExpectStream => self.expected = Some(Delay::new(limits::STREAM_EXPECTED)),
+            HandlerCommand::ExpectStream => self.inbound_deadline = Some(Delay::new(limits::STREAM_EXPECTED)),
         }
     }
 
@@ -309,7 +333,9 @@ impl ConnectionHandler for Handler {
                 self.inbound = Some(stream);
                 self.received.reset();
                 self.is_reset = false;
-                self.link().map(Link::restart_inbound);
+                if let Some(link) = self.link() {
+                    link.restart_inbound();
+                }
                 self.events.push_back(HandlerEvent::Accepted);
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {

@@ -12,24 +12,31 @@
 mod abridger;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod limits;
 mod slots;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_base::{
     protobuf::{Fields, Value, varint, write_bytes},
-    rate_limit::Bucket,
+    rate_limit::{Bucket, Rate},
 };
 
 pub use self::abridger::{Abridger, Abridgers, Parts, Proof};
 use self::slots::Slots;
 use super::{
-    message::{message_id, short},
+    message::{message_id, short_id},
     wire::{self, RawMessage},
 };
 use crate::limits::TOPICS;
+
+/// Size of the largest RPC that is abridged. It fits a 4 KiB frame of warren's private rooms, but not a batch
+/// from a pipe.
+const RPC_BYTES: usize = 4096 + 256;
+
+/// Rate at which one connection abridges RPCs. Further RPCs are sent whole, so a fast stream costs almost no
+/// CPU time.
+const ABRIDGING_RATE: Rate = Rate { burst: 128, interval: Duration::from_millis(20) };
 
 /// Whether this build can abridge. The smallest build has no room for the code, and never offers to read
 /// records.
@@ -64,7 +71,7 @@ pub(super) struct Link {
     offers: Vec<(u64, Proof)>,
     outbound: Slots,
     inbound: Slots,
-    /// The state of the rate limit [`limits::ABRIDGED`].
+    /// The state of the rate limit [`ABRIDGING_RATE`].
     bucket: Option<Bucket>,
     /// Whether the peer waits for a sign of life.
     pub(super) is_asked: bool,
@@ -72,8 +79,16 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn new(local: PeerId, peer: PeerId, abridgers: Abridgers) -> Self {
-        let (offers, outbound, inbound) = Default::default();
-        Link { local, peer, abridgers, offers, outbound, inbound, bucket: None, is_asked: false }
+        Link {
+            local,
+            peer,
+            abridgers,
+            offers: Vec::new(),
+            outbound: Slots::default(),
+            inbound: Slots::default(),
+            bucket: None,
+            is_asked: false,
+        }
     }
 
     /// Whether the peer has offered to read records in any topic.
@@ -109,7 +124,7 @@ impl Link {
                 (&kind @ (MESSAGE_RECORD | CONTROL_RECORD), record) => return self.read_record(kind, record),
                 (&QUESTION_RECORD, _) => self.is_asked = true,
                 (&(PUBLISH | CONTROL), _) => {}
-                _ => self.note_offers(Fields(rpc)),
+                _ => self.record_offers(Fields(rpc)),
             }
             None
         })
@@ -120,7 +135,7 @@ impl Link {
         let mut longer = rpc.to_vec();
         let mut has_offer = false;
         for (is_subscribed, topic) in wire::subscriptions(Fields(rpc)) {
-            let abridger = self.abridgers.find(topic).filter(|_| is_subscribed);
+            let abridger = if is_subscribed { self.abridgers.find(topic) } else { None };
             let proof = abridger.and_then(|abridger| abridger.proof(&self.local, &self.peer));
             write_bytes(&mut longer, OFFER, proof.as_ref().map_or(&[], |proof| proof));
             has_offer |= proof.is_some();
@@ -129,10 +144,10 @@ impl Link {
     }
 
     /// Records the offers in an RPC. Each subscription to a topic, or its end, replaces the earlier offer.
-    fn note_offers(&mut self, rpc: Fields<'_>) {
+    fn record_offers(&mut self, rpc: Fields<'_>) {
         let mut offers = rpc.filter(|(tag, _)| *tag == OFFER);
         for (_, topic) in wire::subscriptions(rpc) {
-            let hash = short(&message_id(topic));
+            let hash = short_id(&message_id(topic));
             self.offers.retain(|(other, _)| *other != hash);
             if let Some((_, Value::Bytes(proof))) = offers.next()
                 && let Ok(proof) = proof.try_into()
@@ -144,9 +159,7 @@ impl Link {
     }
 
     fn may_abridge(&mut self, rpc: &[u8], now: Instant) -> bool {
-        rpc.len() <= limits::RPC_BYTES
-            && self.reads_records()
-            && limits::ABRIDGED.admit(&mut self.bucket, now)
+        rpc.len() <= RPC_BYTES && self.reads_records() && ABRIDGING_RATE.admit(&mut self.bucket, now)
     }
 
     fn abridge_message(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
@@ -178,9 +191,10 @@ impl Link {
         topic: &[u8],
         split: &dyn Fn(&dyn Abridger) -> Option<Parts>,
     ) -> Option<Vec<u8>> {
-        let hash = short(&message_id(topic));
+        let hash = short_id(&message_id(topic));
         let (_, offer) = self.offers.iter().find(|(other, _)| *other == hash)?;
-        let abridger = self.abridgers.find(topic).filter(|abridger| self.is_proved(&**abridger, offer))?;
+        let abridger =
+            self.abridgers.find(topic).filter(|abridger| self.is_proof_valid(&**abridger, offer))?;
         let parts = split(&*abridger)?;
         if join(kind, topic, &*abridger, &parts)? != rpc {
             return None;
@@ -201,7 +215,7 @@ impl Link {
         let (length, label) = label.split_first()?;
         let (topic, names) = label.split_at_checked((*length).into())?;
         let abridger = self.abridgers.find(topic)?;
-        if record.len() > limits::RPC_BYTES || !self.is_proved(&*abridger, proof) {
+        if record.len() > RPC_BYTES || !self.is_proof_valid(&*abridger, proof) {
             return None;
         }
         join(kind, topic, &*abridger, &Parts { names: names.to_vec(), counters, rest: record.to_vec() })
@@ -209,7 +223,7 @@ impl Link {
 
     /// Checks the peer's proof. It compares hashes, so that the timing reveals nothing about the correct
     /// proof.
-    fn is_proved(&self, abridger: &dyn Abridger, proof: &Proof) -> bool {
+    fn is_proof_valid(&self, abridger: &dyn Abridger, proof: &Proof) -> bool {
         abridger.proof(&self.peer, &self.local).is_some_and(|right| message_id(&right) == message_id(proof))
     }
 }

@@ -9,6 +9,11 @@ use std::ops::Range;
 
 use crate::limits;
 
+/// Maximum number of ranges while the messages between them are still awaited. A peer that compares histories
+/// by time sends the messages of one millisecond in any order, so every second one of the 5,000 that it
+/// compares may be missing for a moment.
+const MAX_AWAITED_SPANS: usize = 2500 + limits::SPANS;
+
 /// The position of a message among its author's messages in one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Place {
@@ -78,8 +83,11 @@ impl Span {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Span> {
         let (place, lines) = bytes.split_last_chunk()?;
-        Some(Span { first: Place::decode(place), lines: u32::from_be_bytes(*lines) })
-            .filter(|span| span.first.run != 0)
+        let first = Place::decode(place);
+        if first.run == 0 {
+            return None;
+        }
+        Some(Span { first, lines: u32::from_be_bytes(*lines) })
     }
 
     /// Returns the numbers of the span's messages.
@@ -96,7 +104,8 @@ impl Spans {
 
     /// Makes the set refer to a run. If that is a different run, the set is emptied.
     pub fn set_run(&mut self, run: u64) {
-        if std::mem::replace(&mut self.run, run) != run {
+        if self.run != run {
+            self.run = run;
             self.ranges.clear();
             self.exact_from = 0;
         }
@@ -105,7 +114,7 @@ impl Spans {
     /// Adds a span, unless it belongs to another run. Beyond [`limits::SPANS`] ranges, the earliest range is
     /// forgotten.
     pub fn insert(&mut self, span: Span) {
-        self.unite(span);
+        self.merge(span);
         if self.ranges.len() > limits::SPANS {
             self.ranges.remove(0);
         }
@@ -114,7 +123,7 @@ impl Spans {
     /// Adds a span like [`Self::insert`], but never forgets a message. It calls [`Self::close_holes`]
     /// instead.
     pub fn cover(&mut self, span: Span, awaited: u32) {
-        self.unite(span);
+        self.merge(span);
         self.close_holes(awaited);
     }
 
@@ -125,7 +134,7 @@ impl Spans {
     /// still be filled, so they stay open, up to a much higher limit.
     pub fn close_holes(&mut self, awaited: u32) {
         let given_up = self.ranges.partition_point(|range| range.start <= awaited);
-        let surplus = self.ranges.len().saturating_sub(limits::WAITING_SPANS);
+        let surplus = self.ranges.len().saturating_sub(MAX_AWAITED_SPANS);
         let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
         if closed > 0 {
             self.doubt_below(self.ranges[closed].start);
@@ -165,7 +174,7 @@ impl Spans {
     }
 
     /// Adds a span of this run, and merges it with the ranges that it overlaps or touches.
-    fn unite(&mut self, span: Span) {
+    fn merge(&mut self, span: Span) {
         if span.first.run != self.run || span.lines == 0 {
             return;
         }
@@ -182,10 +191,13 @@ impl Spans {
 
     /// Returns how many messages of a span are not in the set.
     pub fn missing(&self, span: Span) -> u32 {
+        if span.first.run != self.run {
+            return span.lines;
+        }
         let wanted = span.numbers();
-        let shared =
+        let overlap =
             |range: &Range<u32>| range.end.min(wanted.end).saturating_sub(range.start.max(wanted.start));
-        span.lines - if span.first.run == self.run { self.ranges.iter().map(shared).sum() } else { 0 }
+        span.lines - self.ranges.iter().map(overlap).sum::<u32>()
     }
 
     /// Returns the ranges of the set in ascending order.
@@ -226,7 +238,7 @@ mod tests {
         spans.close_holes(101);
         assert_eq!([span(7, 0, 101), span(7, 101, 99)].map(|one| spans.missing(one)), [15, 50]);
         (100..3000).for_each(|number| spans.cover(span(7, 2 * number, 1), 101));
-        assert_eq!(spans.iter().count(), limits::WAITING_SPANS);
+        assert_eq!(spans.iter().count(), MAX_AWAITED_SPANS);
         spans.close_holes(u32::MAX);
         assert_eq!(spans.iter().count(), limits::SPANS);
         assert!((0..3000).all(|number| spans.missing(span(7, 2 * number, 1)) == 0));

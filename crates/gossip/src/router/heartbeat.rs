@@ -16,6 +16,9 @@ use crate::{
     topics::{TopicId, TopicSet},
 };
 
+/// While a stream lasts, its peer is greeted in only one of this many rounds, because a stream loses nothing.
+const GREETING_ROUNDS: u8 = 6;
+
 /// The *sources* of a mesh: peers that forward messages, counting only one in each IP network.
 ///
 /// Other peers are not penalised, since a peer with one neighbour has nothing to forward, and many homes
@@ -56,78 +59,92 @@ impl Router {
     }
 
     /// Schedules a heartbeat, unless one is pending.
-    pub(super) fn expect_heartbeat(&mut self, now: Instant) {
+    pub(super) fn schedule_heartbeat(&mut self, now: Instant) {
         let due = *self.heartbeat.get_or_insert(now + limits::GOSSIP_HEARTBEAT);
         self.wake_at(due);
     }
 
     /// Handles all expired timers, and computes the next timeout.
     pub(super) fn on_timeout(&mut self, now: Instant) {
-        self.due = None;
-        self.find_stalled(now);
-        if self.heartbeat.take_if(|due| *due <= now).is_some() && self.on_heartbeat(now) {
-            self.expect_heartbeat(now);
+        self.next_timeout = None;
+        self.detect_stalled(now);
+        if self.heartbeat.is_some_and(|due| due <= now) {
+            self.heartbeat = None;
+            let has_more_work = self.on_heartbeat(now);
+            if has_more_work {
+                self.schedule_heartbeat(now);
+            }
         }
-        self.ask(now);
-        if self.noting.take_if(|due| *due <= now).is_some() {
+        self.request_overdue(now);
+        if self.notes_due.is_some_and(|due| due <= now) {
+            self.notes_due = None;
             self.send_notes(now);
         }
         self.send_deferred(now);
         self.store.expire(now);
-        if self.greeting <= now {
-            self.greeting = now + limits::GREETING;
+        if self.next_greeting <= now {
+            self.next_greeting = now + limits::GREETING;
             for peer in self.peers.values_mut().filter(|peer| !peer.mesh.is_empty()) {
-                peer.is_greeted &= peer.ungreeted > 0;
-                peer.ungreeted = peer.ungreeted.checked_sub(1).unwrap_or(limits::GREETING_ROUNDS - 1);
+                if peer.greetings_to_skip == 0 {
+                    peer.is_greeted = false;
+                    peer.greetings_to_skip = GREETING_ROUNDS - 1;
+                } else {
+                    peer.greetings_to_skip -= 1;
+                }
             }
         }
         // The expired timers may have changed what can be read and sent.
         self.is_dirty = true;
         let is_meshed = self.peers.values().any(|peer| !peer.mesh.is_empty());
-        let pauses = self.peers.values().filter_map(|peer| peer.paused).min();
+        let pauses = self.peers.values().filter_map(|peer| peer.paused_until).min();
         let due = [
             self.heartbeat,
-            self.noting,
-            is_meshed.then_some(self.greeting),
+            self.notes_due,
+            is_meshed.then_some(self.next_greeting),
             pauses,
             self.store.next_timeout(),
         ];
-        due.into_iter().flatten().for_each(|due| self.wake_at(due));
+        for due in due.into_iter().flatten() {
+            self.wake_at(due);
+        }
     }
 
     /// Runs a heartbeat. Returns whether another one is needed.
     fn on_heartbeat(&mut self, now: Instant) -> bool {
-        let mut is_busy = !std::mem::take(&mut self.wanted).is_empty();
+        let mut has_more_work = !std::mem::take(&mut self.requested).is_empty();
         for peer in self.peers.values_mut() {
             // Do not blame a peer that is not being read: its answer may be waiting in the stream.
-            if peer.promise.take_if(|asked| now >= *asked + limits::PROMISE).is_some() && !peer.is_congesting
-            {
-                peer.score.on_breach(now);
+            if peer.unanswered_since.is_some_and(|asked| now >= asked + limits::PROMISE) {
+                peer.unanswered_since = None;
+                if !peer.is_congesting {
+                    peer.score.on_violation(now);
+                }
             }
-            is_busy |= peer.keep_pace(now) || peer.promise.is_some();
+            let is_pacing = peer.update_pace(now);
+            has_more_work |= is_pacing || peer.unanswered_since.is_some();
         }
         let topics: Vec<TopicId> = self.topics.iter().map(|(topic, _)| topic).collect();
         for topic in &topics {
             self.trim(*topic, now);
-            is_busy |= self.graft_missing(*topic, now);
+            has_more_work |= self.fill_mesh(*topic, now);
         }
         let offers = self.choose_offers(&topics, now);
-        is_busy |= !offers.is_empty();
+        has_more_work |= !offers.is_empty();
         for (peer, topics) in offers.iter() {
             self.offer(peer, topics, limits::OFFER_TIME, now);
         }
-        is_busy
+        has_more_work
     }
 
     /// Grafts peers if a topic's mesh is too small, has too few [`Sources`], or has too few peers that this
     /// node dialled. Peers that dial this node could otherwise take over the mesh. Returns whether the next
     /// heartbeat may have to continue.
-    pub(super) fn graft_missing(&mut self, topic: TopicId, now: Instant) -> bool {
-        let [wanted, low, _] = self.mesh_sizes;
+    pub(super) fn fill_mesh(&mut self, topic: TopicId, now: Instant) -> bool {
+        let [target, low, _] = self.mesh_sizes;
         let in_mesh = self.mesh(topic).count();
         let is_small = in_mesh < low;
         let missing = if is_small {
-            wanted - in_mesh
+            target - in_mesh
         } else {
             let dialled = self.peers.values().filter(|peer| peer.is_in_mesh(topic) && peer.is_outbound);
             limits::MESH_DIALLED.saturating_sub(dialled.count())
@@ -135,14 +152,16 @@ impl Router {
         let sources = self.sources(topic);
         let mut candidates: Vec<PeerId> = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
-            let is_wanted = is_small || missing > 0 && peer.is_outbound || sources.would_gain(peer);
+            let is_wanted = is_small || (missing > 0 && peer.is_outbound) || sources.would_gain(peer);
             if is_wanted && peer.is_candidate(topic, now) {
                 candidates.push(*id);
             }
         }
         self.rng.shuffle(&mut candidates);
         candidates.truncate(missing.max(1));
-        candidates.iter().for_each(|peer| self.graft(peer, topic));
+        for id in &candidates {
+            self.graft(id, topic);
+        }
         let is_growing = !is_small && !candidates.is_empty();
         is_growing || in_mesh + candidates.len() < low.min(self.subscribers(topic).count())
     }
@@ -151,27 +170,44 @@ impl Router {
     /// first. It prefers to keep the [`Sources`], and some peers that this node dialled, because an attacker
     /// cannot choose those.
     fn trim(&mut self, topic: TopicId, now: Instant) {
-        let mut bad = Vec::new();
+        let mut to_prune = Vec::new();
         let mut others = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_in_mesh(topic)) {
-            if peer.score.value(now) < 0.0 { bad.push(*id) } else { others.push(*id) }
+            if peer.score.value(now) < 0.0 {
+                to_prune.push(*id);
+            } else {
+                others.push(*id);
+            }
         }
-        let [wanted, low, high] = self.mesh_sizes;
+        let [target, low, high] = self.mesh_sizes;
         if others.len() > high {
             self.rng.shuffle(&mut others);
             let mut sources = Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(low) };
             let mut dialled = 0;
-            let mut order = [Vec::new(), Vec::new(), Vec::new()];
-            for (id, peer) in others.iter().filter_map(|id| Some((*id, self.peers.get(id)?))) {
+            let mut preferred = Vec::new();
+            let mut active = Vec::new();
+            let mut idle = Vec::new();
+            for id in others {
+                let Some(peer) = self.peers.get(&id) else { continue };
                 let is_dialled = peer.is_outbound && dialled < limits::MESH_DIALLED;
-                dialled += usize::from(is_dialled);
-                let stays = sources.add(peer) || is_dialled;
-                order[if stays { 0 } else { 1 + usize::from(peer.score.is_idle()) }].push(id);
+                if is_dialled {
+                    dialled += 1;
+                }
+                let is_source = sources.add(peer);
+                if is_source || is_dialled {
+                    preferred.push(id);
+                } else if peer.score.is_idle() {
+                    idle.push(id);
+                } else {
+                    active.push(id);
+                }
             }
-            bad.extend(order.iter().flatten().skip(wanted));
+            to_prune.extend([preferred, active, idle].iter().flatten().skip(target));
         }
-        bad.iter().for_each(|id| self.prune(id, topic, now));
-        if !bad.is_empty() {
+        for id in &to_prune {
+            self.prune(id, topic, now);
+        }
+        if !to_prune.is_empty() {
             self.replace_parents();
         }
     }

@@ -10,25 +10,30 @@
 //! A tree is repaired in three ways:
 //! - A node that loses a parent unchokes its other peers at once.
 //! - A node requests a message that was announced but does not arrive, which also unchokes the peer that it
-//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of [`limits::NOTE_PACE`],
-//!   [`limits::NOTE_DELAY`] and [`limits::AWAITED`]. A periodic message can take longer: see `cadence.rs`.
+//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of [`NOTE_INTERVAL`],
+//!   [`NOTE_DELAY`] and [`limits::REQUEST_DELAY`]. A periodic message can take longer: see `cadence.rs`.
 //! - Now and then a message is pushed in spite of a choke. If that copy arrives first, its sender becomes the
 //!   parent.
+//!
+//! Notes name a message by its *short ID*, the first 8 bytes of its ID, and an author by its *tag*, 8 bytes
+//! of its peer ID. The tables hold *keys*, which combine one of these with the topic: see [`TopicId::key`].
 //!
 //! While packets get lost, a second peer stays unchoked as a *spare*: see `spares.rs`.
 //!
 //! Pushed messages use the ordinary queues, so a slow peer slows down its parent, and in the end the author.
+//!
+//! warren can also fetch missed messages from a peer's *history*, outside gossip. It reports those here.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use super::{Router, cadence::Cadence, spares::Spare, tag_of};
+use super::{Router, author_tag, cadence::Cadence, spares::Spare};
 use crate::{
     MessageId,
     branch::Awaited,
     limits,
-    message::short,
+    message::short_id,
     peer::Peer,
     queue::Origin,
     score::Score,
@@ -38,8 +43,41 @@ use crate::{
     wire::{self, Note},
 };
 
+/// Maximum number of authors, across all topics, for which a node remembers its parent, at about 88 bytes
+/// each. A peer can choke [`limits::PEER_IDS`] authors. The messages of further authors are pushed to the
+/// whole mesh.
+const MAX_ROUTES: usize = 2 * limits::PEER_IDS;
+
+/// Minimum time before a parent is replaced. It exceeds the time that a message takes to spread, because two
+/// nodes could otherwise choose each other.
+const MIN_PARENT_TIME: Duration = Duration::from_secs(1);
+
+/// Maximum time that notes wait for other bytes to share a packet with. The actual delay is at least half of
+/// it.
+pub(super) const NOTE_DELAY: Duration = Duration::from_millis(500);
+
+/// Minimum time since the last write before notes are sent to a mesh peer on their own. For other peers it is
+/// one heartbeat. A separate packet costs as much as 17 notes, and wakes both ends.
+pub(super) const NOTE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a node waits before requesting an announced message that it has already requested from another
+/// peer.
+pub(super) const SECOND_REQUEST_DELAY: Duration = Duration::from_secs(1);
+
+/// Maximum number of one peer's announcements that are waited for, at 32 bytes each. Beyond it, the oldest
+/// messages are requested at once.
+pub(super) const MAX_AWAITED: usize = 128;
+
+/// Maximum number of unconfirmed messages that are tracked for one peer, at 16 bytes each. Beyond it, the
+/// peer counts as lacking some. See `Router::on_recovered`.
+const MAX_UNCONFIRMED: usize = 32;
+
+/// Total size of the messages that waiting notes refer to at which the notes are sent at once. In a flood,
+/// the cache would soon lose the announced messages.
+const URGENT_NOTE_WEIGHT: usize = limits::STORE_BYTES / 32;
+
 /// A weight for [`Peer::note`] that makes the note go out at once.
-const AT_ONCE: usize = limits::NOTED_BYTES;
+const AT_ONCE: usize = URGENT_NOTE_WEIGHT;
 
 /// This node's position in the tree of one author in one topic.
 pub(super) struct Route {
@@ -52,7 +90,7 @@ pub(super) struct Route {
     pub(super) is_direct: bool,
     /// Until this time, only the author can replace the parent. In a burst, each message may come first on
     /// another path.
-    held: Instant,
+    held_until: Instant,
     pub(super) spare: Spare,
     pub(super) cadence: Cadence,
 }
@@ -77,30 +115,39 @@ impl Router {
         let StoredMessage { topic, author, from: Origin::Peer(parent), .. } = *entry else { return false };
         let at = self.routes.iter().position(|route| route.carries(entry));
         if let Some(route) = at.and_then(|at| self.routes.get(at))
-            && (route.parent == parent || !is_direct && now < route.held)
+            && (route.parent == parent || (!is_direct && now < route.held_until))
         {
             return route.parent == parent;
         }
         // A requested message has won no race. The next message will show whether the parent has failed.
-        let has_won = author != 0 && !self.wanted.contains(&entry.key());
-        let is_fit = |peer: &&mut Peer| has_won && (is_direct || peer.mesh.contains(topic));
-        let Some(peer) = self.peers.get_mut(from).filter(is_fit) else { return false };
+        let has_won = author != 0 && !self.requested.contains(&entry.key());
+        if !has_won {
+            return false;
+        }
+        let Some(peer) = self.peers.get_mut(from) else { return false };
+        if !is_direct && !peer.mesh.contains(topic) {
+            return false;
+        }
         // If the spare was faster than the parent, they swap roles. Both are pushing already.
-        let is_swap = entry.overdue != 0;
+        let is_swap = entry.overdue_parent != 0;
         if !is_direct && !is_swap && at.is_some() {
             peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
         }
-        let former = at.map(|at| self.routes.remove(at));
-        let (mut spare, cadence) =
-            former.map_or((Spare::NONE, Cadence::new(now)), |route| (route.spare, route.cadence));
+        let (mut spare, cadence) = match at {
+            Some(at) => {
+                let former = self.routes.remove(at);
+                (former.spare, former.cadence)
+            }
+            None => (Spare::NONE, Cadence::new(now)),
+        };
         if is_swap {
-            spare.peer = entry.overdue;
+            spare.peer = entry.overdue_parent;
         }
-        if self.routes.len() >= limits::ROUTES {
+        if self.routes.len() >= MAX_ROUTES {
             self.routes.remove(0);
         }
-        let held = now + limits::PARENT_HELD;
-        self.routes.push(Route { topic, author, parent, is_direct, held, spare, cadence });
+        let held_until = now + MIN_PARENT_TIME;
+        self.routes.push(Route { topic, author, parent, is_direct, held_until, spare, cadence });
         if is_direct && !is_swap {
             // This node may now be a better parent than the ones that its peers have, so drop their chokes.
             for peer in self.peers.values_mut() {
@@ -113,21 +160,25 @@ impl Router {
     /// Handles a second or later copy of a message. Its sender is choked, unless it is the author, the parent
     /// or the spare.
     pub(super) fn on_duplicate(&mut self, from: &PeerId, key: u64, now: Instant) {
-        let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.branch.is_known) else { return };
-        let Some(entry) = peer.may_name(limits::PEER_ID_BUDGET, now).then(|| self.store.find(key)).flatten()
-        else {
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        if !peer.branch.supports_notes {
             return;
-        };
+        }
+        if !peer.charge_id(limits::PEER_ID_BUDGET, now) {
+            return;
+        }
+        let Some(entry) = self.store.find(key) else { return };
         let Some(route) = self.routes.iter_mut().find(|route| route.carries(entry)) else { return };
         let delay = now.duration_since(entry.at);
-        if entry.overdue == peer.number {
-            self.allowance.on_delay(delay, now);
+        if entry.overdue_parent == peer.number {
+            self.spare_budget.on_delay(delay, now);
         }
-        let is_author = entry.author == tag_of(from);
-        let is_fit = is_author || peer.may_be_spare(entry) && delay < limits::CONGESTED;
-        let is_second = is_fit && std::mem::take(&mut entry.wants_copy);
+        let is_author = entry.author == author_tag(from);
+        let is_fit = is_author || (peer.may_be_spare(entry) && delay < limits::CONGESTED_DELAY);
+        let is_second = is_fit && entry.wants_copy;
         if is_second {
-            route.spare.single = 0;
+            entry.wants_copy = false;
+            route.spare.misses = 0;
         }
         if entry.from != Origin::Peer(route.parent) || route.parent == peer.number {
             return;
@@ -136,13 +187,14 @@ impl Router {
         if is_second != was_spare {
             route.spare.peer = if is_second { peer.number } else { 0 };
         }
-        if !(is_author || is_second && was_spare) {
+        let stays_spare = is_second && was_spare;
+        if !is_author && !stays_spare {
             // A new spare needs an unchoke: it may be choked, and have pushed this message only as a probe.
             let (note, weight) =
                 if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
             peer.note(note, entry.topic, entry.author, weight, &self.topics);
             self.is_dirty = true;
-            self.expect_notes(now);
+            self.schedule_notes(now);
         }
     }
 
@@ -155,11 +207,13 @@ impl Router {
                 let topics = if is_direct { &peer.subscribed } else { &peer.mesh };
                 peer.number == parent && topics.contains(topic)
             };
-            let is_whole = peers.values().any(is_parent);
-            for peer in peers.values_mut().filter(|peer| !is_whole && peer.mesh.contains(topic)) {
+            if peers.values().any(is_parent) {
+                return true;
+            }
+            for peer in peers.values_mut().filter(|peer| peer.mesh.contains(topic)) {
                 peer.note(Note::Unchoke, topic, author, AT_ONCE, topics);
             }
-            is_whole
+            false
         });
         self.is_dirty = true;
     }
@@ -167,13 +221,13 @@ impl Router {
     /// Handles notes of one kind. `ids` has 8 bytes for each note: a short message ID, or an author's tag.
     pub(super) fn on_notes(&mut self, from: &PeerId, note: Note, topic: TopicId, ids: &[u8], now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.branch.is_known = true;
+        peer.branch.supports_notes = true;
         // Announcements get only half of the budget, so that they cannot crowd out the notes that repair a
         // tree.
         let budget = limits::PEER_ID_BUDGET * if note == Note::Have { 1 } else { 2 };
         for id in ids.as_chunks().0.iter().map(|id| u64::from_be_bytes(*id)) {
             let key = topic.key(id);
-            if !peer.may_name(budget, now) {
+            if !peer.charge_id(budget, now) {
                 break;
             }
             match note {
@@ -183,51 +237,57 @@ impl Router {
                         peer.branch.awaited.push(Awaited {
                             topic,
                             id,
-                            due: now + limits::AWAITED,
-                            is_postponed: false,
+                            due: now + limits::REQUEST_DELAY,
+                            was_due: false,
                         });
                     } else if is_new {
                         peer.score.on_forwarded();
                     }
                 }
                 Note::Want => {
-                    peer.branch.asked = Some(now);
+                    peer.branch.last_request = Some(now);
                     if let Some(entry) = self.store.find(key) {
                         peer.branch.choked.remove(topic.key(entry.author));
                         peer.answer(entry, self.bounds.answer_bytes);
                     }
                 }
-                Note::Choke => drop(peer.branch.choked.insert(key)),
-                // Send the waiting notes at once: the peer may have missed messages that are not announced
-                // yet.
-                Note::Unchoke if peer.branch.choked.remove(key) => peer.branch.noted_bytes = AT_ONCE,
-                Note::Unchoke => {}
+                Note::Choke => {
+                    peer.branch.choked.insert(key);
+                }
+                Note::Unchoke => {
+                    let was_choked = peer.branch.choked.remove(key);
+                    if was_choked {
+                        // Send the waiting notes at once: the peer may have missed messages that are not
+                        // announced yet.
+                        peer.branch.note_weight = AT_ONCE;
+                    }
+                }
             }
         }
         self.is_dirty |= note != Note::Have;
-        if peer.branch.awaited.len() > limits::AWAITED_IDS {
-            peer.ask(limits::AWAITED_IDS / 2, &self.seen, &mut self.wanted, &self.topics, now);
+        if peer.branch.awaited.len() > MAX_AWAITED {
+            peer.request_overdue(MAX_AWAITED / 2, &self.seen, &mut self.requested, &self.topics, now);
             self.is_dirty = true;
-            self.expect_heartbeat(now);
+            self.schedule_heartbeat(now);
         }
         if note == Note::Have && self.peers.get(from).is_some_and(|peer| !peer.branch.awaited.is_empty()) {
-            self.wake_at(now + limits::AWAITED);
+            self.wake_at(now + limits::REQUEST_DELAY);
         }
     }
 
     /// Requests the announced messages that have not arrived in time, and schedules the next check.
-    pub(super) fn ask(&mut self, now: Instant) {
+    pub(super) fn request_overdue(&mut self, now: Instant) {
         let mut next = None;
         for peer in self.peers.values_mut().filter(|peer| !peer.branch.awaited.is_empty()) {
-            peer.ask(limits::AWAITED_IDS, &self.seen, &mut self.wanted, &self.topics, now);
+            peer.request_overdue(MAX_AWAITED, &self.seen, &mut self.requested, &self.topics, now);
             next = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next).min();
         }
         if let Some(next) = next {
             // Check in batches, so that a peer cannot cause a separate pass for each ID.
-            self.wake_at(next.max(now + limits::AWAITED / 8));
+            self.wake_at(next.max(now + limits::REQUEST_DELAY / 8));
         }
-        if !self.wanted.is_empty() {
-            self.expect_heartbeat(now);
+        if !self.requested.is_empty() {
+            self.schedule_heartbeat(now);
         }
     }
 
@@ -236,14 +296,14 @@ impl Router {
     /// the message.
     #[doc(hidden)]
     pub fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
-        let key = topic.key(short(id));
+        let key = topic.key(short_id(id));
         for (_, peer) in
             self.peers.iter_mut().filter(|(id, peer)| *id != from && peer.subscribed.contains(topic))
         {
             let unconfirmed = &mut peer.branch.unconfirmed;
             // Beyond the limit, the key 0 stands for all further messages. No peer can confirm it.
-            let entry = (topic, if unconfirmed.len() < limits::UNCONFIRMED { key } else { 0 });
-            if !peer.has.contains(key) && !unconfirmed.contains(&entry) {
+            let entry = (topic, if unconfirmed.len() < MAX_UNCONFIRMED { key } else { 0 });
+            if !peer.known_messages.contains(key) && !unconfirmed.contains(&entry) {
                 unconfirmed.push(entry);
             }
         }
@@ -264,37 +324,40 @@ impl Router {
     /// node would get nothing until a whole history exchange has crossed their link.
     #[doc(hidden)]
     pub fn on_overtaken(&mut self, id: &MessageId, now: Instant) {
-        self.overtaken.insert(short(id), now);
+        self.overtaken.insert(short_id(id), now);
     }
 
     /// Returns whether a message was passed to [`Self::on_overtaken`], and forgets it.
     #[doc(hidden)]
     pub fn take_overtaken(&mut self, id: &MessageId) -> bool {
-        self.overtaken.remove(short(id))
+        self.overtaken.remove(short_id(id))
     }
 
     /// Schedules the sending of waiting notes. The delay is random: of two peers that both have a message,
     /// the first to announce it saves the other one a packet.
-    pub(super) fn expect_notes(&mut self, now: Instant) {
-        let delay = limits::NOTE_DELAY / 64 * self.rng.u32(32..=64);
-        let due = *self.noting.get_or_insert(now + delay);
+    pub(super) fn schedule_notes(&mut self, now: Instant) {
+        let delay = NOTE_DELAY / 64 * self.rng.u32(32..=64);
+        let due = *self.notes_due.get_or_insert(now + delay);
         self.wake_at(due);
     }
 
     /// Sends the waiting notes on their own, except deferred ones and those for peers that were written to
     /// recently.
     pub(super) fn send_notes(&mut self, now: Instant) {
-        let mut is_left = false;
-        let is_due = |peer: &&mut Peer| !peer.branch.notes.is_empty() && peer.branch.deferred.is_none();
-        for peer in self.peers.values_mut().filter(is_due) {
-            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { limits::NOTE_PACE };
-            match peer.branch.written.is_some_and(|written| now < written + pace) {
-                true => is_left = true,
-                false => peer.write_notes(&self.topics),
+        let mut has_waiting_notes = false;
+        for peer in self.peers.values_mut() {
+            if peer.branch.notes.is_empty() || peer.branch.deferred_until.is_some() {
+                continue;
+            }
+            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { NOTE_INTERVAL };
+            if peer.branch.last_write.is_some_and(|written| now < written + pace) {
+                has_waiting_notes = true;
+            } else {
+                peer.write_notes(&self.topics);
             }
         }
-        if is_left {
-            self.expect_notes(now);
+        if has_waiting_notes {
+            self.schedule_notes(now);
         }
     }
 }
@@ -302,19 +365,31 @@ impl Router {
 impl Peer {
     /// Queues a message for the peer if `is_pushed`, and otherwise an announcement of it. Returns whether the
     /// message was not pushed and notes are waiting, so that the caller has to schedule them.
-    pub(super) fn pass(&mut self, entry: &StoredMessage, is_pushed: bool, topics: &Topics) -> bool {
+    pub(super) fn push_or_announce(
+        &mut self,
+        entry: &StoredMessage,
+        is_pushed: bool,
+        topics: &Topics,
+    ) -> bool {
         let StoredMessage { topic, ref message, author, from, .. } = *entry;
         if is_pushed {
             self.queue.push(from, author as u32, topic, message.clone());
-        } else if self.subscribed.contains(topic) && self.takes_messages() {
+        } else if self.subscribed.contains(topic) && self.is_usable() {
             self.note(Note::Have, topic, entry.short, message.size(), topics);
         }
         !is_pushed && !self.branch.notes.is_empty()
     }
 
     /// Requests the messages that this peer has announced and that are overdue, and also all but the latest
-    /// `most`. Of the peers that have announced a message, one is asked first, and all others later.
-    fn ask(&mut self, most: usize, seen: &Seen, wanted: &mut Vec<u64>, topics: &Topics, now: Instant) {
+    /// `max`. Of the peers that have announced a message, one is asked first, and all others later.
+    fn request_overdue(
+        &mut self,
+        max: usize,
+        seen: &Seen,
+        requested: &mut Vec<u64>,
+        topics: &Topics,
+        now: Instant,
+    ) {
         let mut all = std::mem::take(&mut self.branch.awaited);
         let is_trusted = self.score.value(now) >= Score::GOSSIP;
         let mut left = all.len();
@@ -324,18 +399,20 @@ impl Peer {
             if seen.contains(key) || !is_trusted {
                 return false;
             }
-            if now >= awaited.due
-                && !std::mem::replace(&mut awaited.is_postponed, true)
-                && wanted.contains(&key)
-            {
-                awaited.due += limits::AWAITED_AGAIN - limits::AWAITED;
+            if now >= awaited.due && !awaited.was_due {
+                awaited.was_due = true;
+                if requested.contains(&key) {
+                    awaited.due += SECOND_REQUEST_DELAY - limits::REQUEST_DELAY;
+                }
             }
-            let waits = now < awaited.due && left < most;
-            if !waits && self.budget(now).wanted < limits::WANTED_OF_PEER {
-                self.budget.wanted += 1;
+            let waits = now < awaited.due && left < max;
+            if !waits && self.budget(now).requested < limits::WANTED_OF_PEER {
+                self.budget.requested += 1;
                 self.note(Note::Want, awaited.topic, awaited.id, AT_ONCE, topics);
-                self.promise.get_or_insert(now);
-                wanted.extend((wanted.len() < limits::WANTED).then_some(key));
+                self.unanswered_since.get_or_insert(now);
+                if requested.len() < limits::WANTED {
+                    requested.push(key);
+                }
             }
             waits
         });
@@ -345,12 +422,12 @@ impl Peer {
 
     /// Queues a note, if the peer supports notes. `bytes` is the note's weight, usually the size of the
     /// message that it refers to. Waiting notes are sent at once when their weights reach
-    /// [`limits::NOTED_BYTES`].
+    /// [`URGENT_NOTE_WEIGHT`].
     pub(super) fn note(&mut self, note: Note, topic: TopicId, id: u64, bytes: usize, topics: &Topics) {
-        if self.branch.is_known {
+        if self.branch.supports_notes {
             self.branch.notes.push((note, topic, id));
-            self.branch.noted_bytes += bytes;
-            self.branch.deferred = None;
+            self.branch.note_weight += bytes;
+            self.branch.deferred_until = None;
             if self.branch.notes.len() >= limits::IDS_PER_RPC {
                 self.write_notes(topics);
             }
@@ -359,7 +436,7 @@ impl Peer {
 
     /// Moves the waiting notes to the outbox if other bytes are about to be sent, or if the notes are urgent.
     pub(super) fn attach_notes(&mut self, topics: &Topics) {
-        if self.branch.noted_bytes >= limits::NOTED_BYTES || self.is_ready() {
+        if self.branch.note_weight >= URGENT_NOTE_WEIGHT || self.is_ready() {
             self.write_notes(topics);
         }
     }
@@ -367,10 +444,11 @@ impl Peer {
     /// Moves the waiting notes to the outbox, without announcements of messages that the peer is known to
     /// have.
     pub(super) fn write_notes(&mut self, topics: &Topics) {
-        self.branch.noted_bytes = 0;
-        self.branch.deferred = None;
+        self.branch.note_weight = 0;
+        self.branch.deferred_until = None;
         let mut notes = std::mem::take(&mut self.branch.notes);
-        notes.retain(|(note, topic, id)| *note != Note::Have || !self.has.contains(topic.key(*id)));
+        notes
+            .retain(|(note, topic, id)| *note != Note::Have || !self.known_messages.contains(topic.key(*id)));
         // Group only adjacent notes. Their order matters, because an unchoke may cancel a choke.
         for run in notes.chunk_by(|one, other| (one.0, one.1) == (other.0, other.1)) {
             let (note, topic, _) = run[0];
@@ -381,11 +459,13 @@ impl Peer {
         }
     }
 
-    /// Charges one ID to the peer's budget for this heartbeat. Returns `false` if it has already used `most`.
-    fn may_name(&mut self, most: usize, now: Instant) -> bool {
+    /// Charges one ID to the peer's budget for this heartbeat. Returns `false` if it has already used `max`.
+    fn charge_id(&mut self, max: usize, now: Instant) -> bool {
         let budget = self.budget(now);
-        let is_admitted = budget.ids < most;
-        budget.ids += usize::from(is_admitted);
-        is_admitted
+        if budget.ids >= max {
+            return false;
+        }
+        budget.ids += 1;
+        true
     }
 }
