@@ -10,7 +10,7 @@ pub(crate) enum BodyLoss {
     Refused,
     /// The budget had no room to fetch it.
     Skipped,
-    /// It was retained, but was evicted to free space.
+    /// The body of a retained message was evicted to free space.
     Evicted,
     /// No member had it.
     Missing,
