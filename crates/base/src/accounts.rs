@@ -1,8 +1,8 @@
-//! Which subsystem holds how much of the heap.
+//! Heap accounting: how many bytes each subsystem holds, for the metrics.
 //!
-//! The thread notes for whom it works, and the program's allocator charges each block to that account until the block is
-//! freed. So a block that changes hands stays with the subsystem that allocated it. A build without the feature `metrics`
-//! counts nothing, and neither does a program that embeds a node.
+//! Each thread has a current [`Account`], and the program's allocator charges each block to that account
+//! until the block is freed. A block that changes hands thus stays with the subsystem that allocated it.
+//! Nothing is counted in a build without the feature `metrics`, or in a program that embeds a node.
 
 use std::{
     cell::Cell,
@@ -11,16 +11,17 @@ use std::{
     task::{Context, Poll},
 };
 
-/// Whether this build counts at all.
+/// Whether this build does heap accounting.
 pub(crate) const IS_BUILT: bool = cfg!(feature = "accounts");
 
-/// A subsystem, as far as the heap is concerned.
+/// A subsystem to which allocations are charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Account {
-    /// Terminal, JSON, pages and metrics; the configuration; what other threads allocate.
+    /// The frontends (terminal, JSON, web pages and metrics), the configuration, and other threads'
+    /// allocations.
     Faces,
     Mqtt,
-    /// The loop, commands and contacts.
+    /// The node's event loop, commands and contacts.
     Node,
     /// Open connections with their buffers, and the circuits of a relay.
     Transport,
@@ -30,18 +31,18 @@ pub enum Account {
     Discovery,
     Nat,
     Mesh,
-    /// Members, keys, and messages that wait for their turn.
+    /// Members, keys, and messages that wait to be delivered in order.
     Rooms,
-    /// Remembered messages and retained values, with their indexes.
+    /// Stored and retained messages, with their indexes.
     History,
-    /// Large values.
+    /// Large payloads.
     Bodies,
     Mail,
     Transfers,
     Tunnels,
 }
 
-/// In the order of [`Account`].
+/// The accounts' names, in the order of [`Account`].
 const NAMES: [&str; Account::Tunnels as usize + 1] = [
     "faces",
     "mqtt",
@@ -62,39 +63,40 @@ const NAMES: [&str; Account::Tunnels as usize + 1] = [
 static BYTES: [AtomicUsize; NAMES.len()] = [const { AtomicUsize::new(0) }; _];
 
 thread_local! {
-    /// The account cannot be passed, since the global allocator takes no argument from the code that allocates. This
-    /// variable has no destructor and no lazy start, since either would allocate.
+    /// The current account. It is thread-local because the global allocator takes no argument from the code
+    /// that allocates. It has no destructor and no lazy initialization, since either would allocate.
     static CURRENT: Cell<Account> = const { Cell::new(Account::Faces) };
 }
 
-/// Makes an account the current one again when it is dropped. It must not be kept across an `await`.
+/// A guard that restores the previous account when it is dropped. It must not be held across an `await`.
 #[must_use]
 pub struct Entered(Account);
 
-/// A future that works for an account.
+/// A future whose allocations are charged to an account.
 pub struct Charged<F>(Account, F);
 
 impl Account {
-    /// For whom this thread works.
+    /// Returns this thread's current account.
     pub(crate) fn current() -> Self {
         if IS_BUILT { CURRENT.get() } else { Account::Faces }
     }
 
-    /// This thread works for the account while the result lives.
+    /// Makes this the thread's current account until the guard is dropped.
     pub fn enter(self) -> Entered {
         let before = Entered(Account::current());
         self.switch();
         before
     }
 
-    /// This thread works for the account until the nearest [`Entered`] is dropped.
+    /// Makes this the thread's current account until the innermost [`Entered`] is dropped.
     pub fn switch(self) {
         if IS_BUILT {
             CURRENT.set(self);
         }
     }
 
-    /// What a future allocates, and the tasks that it spawns, are charged to this account.
+    /// Wraps a future so that its allocations, and those of the tasks that it spawns, are charged to this
+    /// account.
     pub fn charging<F: Future + Unpin>(self, future: F) -> Charged<F> {
         Charged(self, future)
     }
@@ -115,7 +117,8 @@ impl<F: Future + Unpin> Future for Charged<F> {
     }
 }
 
-/// Adds to the account with a number, or to the current one, and returns its number. Less than nothing wraps around.
+/// Adds `bytes` to the account with the given number, or else to the current account, and returns the
+/// account's number. The addition wraps, so a negated size subtracts.
 pub fn charge(number: Option<u8>, bytes: usize) -> u8 {
     let number = number.unwrap_or_else(|| Account::current() as u8);
     if let Some(total) = BYTES.get(usize::from(number)) {
@@ -124,7 +127,7 @@ pub fn charge(number: Option<u8>, bytes: usize) -> u8 {
     number
 }
 
-/// The bytes that each account has asked the allocator for, and not given back.
+/// Returns the name of each account, and the bytes that it has allocated and not freed.
 pub fn totals() -> impl Iterator<Item = (&'static str, usize)> {
     NAMES.into_iter().zip(&BYTES).map(|(name, bytes)| (name, bytes.load(Ordering::Relaxed)))
 }

@@ -1,36 +1,38 @@
-//! Exponential back-off: pauses between attempts that double up to a limit. Pure.
+//! Exponential back-off: pauses between attempts that double up to a limit.
 
 use std::time::Duration;
 
-/// A series of pauses. Its user keeps the place in it: the current pause, or the number of failures.
+/// A series of pauses that double from `first` to `most`. The caller keeps the state: the current pause, or
+/// the number of failures.
 pub struct Backoff {
     pub first: Duration,
     pub most: Duration,
 }
 
 impl Backoff {
-    /// The series that ends after so many doublings.
+    /// Creates a series that reaches its maximum after `doublings` steps.
     pub const fn with_doublings(first: Duration, doublings: u32) -> Self {
         Backoff { first, most: first.saturating_mul(1 << doublings) }
     }
 
-    /// The pause that follows another. After no pause, that is the first.
+    /// Returns the pause that follows `pause`. A zero pause is followed by the first pause.
     pub fn after(&self, pause: Duration) -> Duration {
         pause.saturating_mul(2).max(self.first).min(self.most)
     }
 
-    /// Returns the current pause, and replaces it by the one that follows.
+    /// Returns the current pause, and replaces it with the next.
     pub fn advance(&self, pause: &mut Duration) -> Duration {
         std::mem::replace(pause, self.after(*pause))
     }
 
-    /// The pause that follows so many others.
+    /// Returns the pause after `doublings` earlier pauses.
     pub fn nth(&self, doublings: u32) -> Duration {
         self.first.saturating_mul(1 << doublings.min(u32::BITS - 1)).min(self.most)
     }
 }
 
-/// A pause less up to a `share` of it, so that nodes which fail together do not try again together. `random`: from 0 to 1.
+/// Adds jitter by shortening a pause by up to the fraction `share`, so that nodes which fail together do not
+/// retry together. `random` is from 0 to 1.
 pub fn shorten(pause: Duration, share: f64, random: f64) -> Duration {
     pause.mul_f64(1.0 - share * random.clamp(0.0, 1.0))
 }

@@ -1,13 +1,13 @@
-//! The two forms of base64 (RFC 4648) that warren writes, and which ones it reads. Pure.
+//! Encodes and decodes the two forms of base64 (RFC 4648) that warren uses.
 
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 
-/// base64 with padding (section 4).
+/// Encodes as base64 with padding (section 4).
 pub fn encode(bytes: &[u8]) -> String {
     BASE64.encode(bytes)
 }
 
-/// The bytes of base64 or base64url, with or without padding.
+/// Decodes base64 or base64url, with or without padding.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let digits = if text.len().is_multiple_of(4) { text.trim_end_matches('=') } else { text };
     // At most two of four digits are padding.
@@ -15,12 +15,12 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
     is_padded.then(|| decode_url(&digits.replace('+', "-").replace('/', "_")))?
 }
 
-/// base64url without padding (section 5).
+/// Encodes as base64url without padding (section 5).
 pub fn encode_url(bytes: &[u8]) -> String {
     BASE64URL_NOPAD.encode(bytes)
 }
 
-/// The bytes of base64url without padding.
+/// Decodes base64url without padding.
 pub fn decode_url(text: &str) -> Option<Vec<u8>> {
     BASE64URL_NOPAD.decode(text.as_bytes()).ok()
 }

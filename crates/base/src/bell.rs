@@ -1,4 +1,4 @@
-//! Wake-ups that say whom they are for.
+//! Wakers that record that they were woken, so that a task polls only the futures that have something to do.
 
 use std::{
     panic::RefUnwindSafe,
@@ -12,8 +12,10 @@ use std::{
 
 use futures::task::AtomicWaker;
 
-/// A future that is polled only when it has been woken itself, and not for the futures beside it in its task. An executor
-/// polls its main future whenever any task is woken, so each packet would make the node ask all of its subsystems for events.
+/// Wraps a future so that it is polled only after its own waker was woken, and not whenever its task is.
+///
+/// An executor polls its main future whenever any task is woken. Without this wrapper, each packet would make
+/// the node poll all of its subsystems.
 pub struct WhenWoken<'a, T> {
     future: Pin<&'a mut dyn Future<Output = T>>,
     bell: Bell,
@@ -24,7 +26,7 @@ impl<'a, T> WhenWoken<'a, T> {
         WhenWoken { future, bell: Bell::new() }
     }
 
-    /// Whether a poll would reach the future. If not, the task is woken when that changes.
+    /// Whether the next poll would reach the inner future. If not, the task is woken when that changes.
     pub fn is_woken(&self, cx: &Context<'_>) -> bool {
         self.bell.event.task.register(cx.waker());
         self.bell.event.happened.load(Ordering::Acquire)
@@ -41,11 +43,11 @@ impl<T> Future for WhenWoken<'_, T> {
     }
 }
 
-/// Tells a task that there is something to look at. Unlike a channel, it allocates nothing while the task waits.
+/// A notification flag for one task. Unlike a channel, it allocates nothing while the task waits.
 #[derive(Debug)]
 pub struct Bell {
     event: Arc<Event>,
-    /// Rings it.
+    /// Waking this rings the bell.
     pub waker: Waker,
 }
 
@@ -59,20 +61,20 @@ struct Event {
 impl RefUnwindSafe for Event {}
 
 impl Bell {
-    /// One that has just rung.
+    /// Creates a bell that has already rung, so that the first poll is ready.
     pub fn new() -> Self {
         let event = Arc::new(Event { happened: AtomicBool::new(true), task: AtomicWaker::new() });
         Bell { waker: Waker::from(event.clone()), event }
     }
 
-    /// Makes the next poll ready, and wakes no task.
+    /// Makes the next poll ready, without waking a task.
     pub fn keep_ready(&self) {
         self.event.happened.store(true, Ordering::Release);
     }
 
-    /// Ready if it has rung since it was last ready.
+    /// Returns `Ready` if the bell has rung since the last `Ready`.
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
-        // Registered first, or an event in between would wake no task.
+        // Register first, or an event in between would wake no task.
         self.event.task.register(cx.waker());
         if self.event.happened.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
     }

@@ -1,6 +1,7 @@
 //! The Gregorian calendar, for the dates in logs and certificates.
 
-/// The Gregorian date of a day since 1970. Years begin in March here, so that a leap day is the last day of its year.
+/// Converts days since 1970 to a Gregorian `(year, month, day)`. Internally, years begin in March, so that a
+/// leap day is the last day of its year.
 pub fn date(days: u64) -> (u64, u64, u64) {
     const ERA: u64 = 146_097; // days of 400 years
     let days = days + 719_468; // from the first of March of the year 0

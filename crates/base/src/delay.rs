@@ -1,4 +1,4 @@
-//! A deadline on a timer of async-io.
+//! [`Delay`], a timer whose deadline is cheap to move. It wraps the timer of async-io.
 
 use std::{
     mem,
@@ -12,26 +12,27 @@ use async_io::Timer;
 /// The longest time for which a timer is set. On 32-bit MIPS the reactor cannot wait for more than 68 years.
 const LONGEST_WAIT: Duration = Duration::from_secs(86_400);
 
-/// A needless timer that would fire within this time is cancelled, at most once in this time. On an idle connection that
-/// saves two wake-ups for each packet that is acknowledged, and on a busy one it costs few.
+/// A timer that is no longer needed is cancelled if it would fire within this time, but at most once in this
+/// time. That saves two wake-ups for each acknowledged packet on an idle connection, and costs little on a
+/// busy one.
 const SOON: Duration = Duration::from_secs(1);
 
-/// A future that is ready at a deadline, and at each poll after it.
+/// A future that is ready at a deadline, and at every poll after that.
 ///
-/// Setting a [`Timer`] wakes the reactor, and many deadlines move with each packet. So the timer is set only for a
-/// deadline that comes before it. If it then fires too early, it is set again.
+/// Setting a [`Timer`] wakes the reactor, and many deadlines move with each packet. So the timer is reset
+/// only if the deadline moves earlier. If the timer fires before the deadline, it is set again.
 #[derive(Debug)]
 pub struct Delay {
-    /// `None`: never.
+    /// The deadline, or `None` for never.
     due: Option<Instant>,
-    /// With the time at which it fires.
+    /// The running timer, and when it fires.
     timer: Option<(Instant, Timer)>,
     /// When a needless timer was last cancelled.
     cancelled: Option<Instant>,
 }
 
 impl Delay {
-    /// Ready `duration` from now. A time that the clock cannot hold is never.
+    /// Creates a delay that is ready after `duration`, or never if that overflows the clock.
     pub fn new(duration: Duration) -> Self {
         Delay { due: Instant::now().checked_add(duration), ..Self::never() }
     }

@@ -1,6 +1,8 @@
-//! Keeps the last file descriptors from those who connect, so that the node can still reach its own ports and write its files.
+//! Reserves the last file descriptors, so that incoming connections cannot keep the node from reaching its
+//! own ports and writing its files.
 //!
-//! A new descriptor gets the lowest free number. So if callers are refused the highest numbers, those stay for the node.
+//! A new descriptor gets the lowest free number. So rejecting connections that get the highest numbers keeps
+//! those numbers free for the node.
 
 use std::{io, os::fd::AsRawFd};
 
@@ -12,20 +14,21 @@ use rustix::{
 /// The limit of open files below which the reserves shrink in proportion. An idle node has some 30 open.
 const SMALL_LIMIT: u64 = 128;
 
-/// Who connects, and how many descriptors they leave. Those who are needed to mend a machine leave fewest.
+/// A kind of incoming connection. The value is the number of descriptors that it must leave free. The kinds
+/// that are needed to repair a machine leave the fewest.
 #[derive(Clone, Copy)]
 pub enum Caller {
     Mqtt = 40,
-    /// The health check is among them.
+    /// An HTTP client, including the health check.
     Http = 30,
     /// A peer on TCP, or a client of a forwarded port.
     Network = 22,
-    /// Each then takes four more.
+    /// A client of the control socket, which then needs four more descriptors.
     Control = 12,
 }
 
 impl Caller {
-    /// Fails, as the system would a little later, if a new descriptor is one of those that this caller has to leave.
+    /// Fails with `EMFILE` if `new` is among the descriptors that this kind of caller must leave free.
     pub fn admit(self, new: &impl AsRawFd) -> io::Result<()> {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let reserve = self as u64 * limit.min(SMALL_LIMIT) / SMALL_LIMIT;

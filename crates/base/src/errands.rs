@@ -1,7 +1,8 @@
-//! Work that is quick as a rule, and hangs when a disk or the reader of the log does.
+//! Runs *errands*: short blocking jobs that can hang if a disk or the reader of the log does.
 //!
-//! One thread does the errands in their order. The caller waits for each, so on a sound machine an errand is like a call. Once an
-//! errand has outlasted the patience, no caller waits until the thread has caught up.
+//! One background thread runs the errands in order. The caller waits for each, so on a healthy machine an
+//! errand behaves like a function call. Once an errand exceeds a timeout, the *patience*, callers stop
+//! waiting until the thread has caught up.
 
 use std::{
     collections::VecDeque,
@@ -15,24 +16,27 @@ use crate::{limits, mutex::Mutex, on_thread};
 
 type Errand = Box<dyn FnOnce() + Send>;
 
+/// A queue of errands. Its thread starts on demand, and exits when it is idle.
 pub struct Errands {
-    /// `None`: callers never block.
+    /// How long a caller waits for its errand. With `None`, callers never block.
     patience: Option<Duration>,
     queue: Mutex<Queue>,
-    /// Wakes the thread for an errand, and the callers when none is left.
+    /// Notified when an errand is queued or finished.
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Errand>,
-    /// The waiting errands, and the one that is under way.
+    /// Number of errands that are queued or running.
     unfinished: usize,
+    /// Whether a caller's wait has timed out, and the queue has not been empty since.
     is_behind: bool,
     has_thread: bool,
 }
 
-/// Runs work that may hang with a disk. Returns `None` if it has outlasted the patience; it then ends on its own thread.
+/// Runs `work` on a thread, and waits for its result. Returns `None` after `patience`, while the work
+/// continues in the background.
 pub fn within<T: Send + 'static>(patience: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     Errands::new(patience).fetch(work).try_recv().ok().flatten()
 }
@@ -42,12 +46,14 @@ impl Errands {
         Arc::new(Errands { patience: Some(patience), queue: Mutex::default(), changed: Condvar::new() })
     }
 
-    /// For tasks that await their results. Their number bounds the queue, so no errand is dropped.
+    /// Creates a queue for async tasks, which await their results. The number of tasks bounds the queue, so
+    /// no errand is dropped.
     pub(crate) fn for_tasks() -> Arc<Self> {
         Arc::new(Errands { patience: None, queue: Mutex::default(), changed: Condvar::new() })
     }
 
-    /// Returns `false` if the errand is dropped, because [`limits::ERRANDS`] are unfinished.
+    /// Queues an errand, and waits for it unless the thread is behind. Returns `false` if the errand is
+    /// dropped because the queue is full.
     pub fn run(self: &Arc<Self>, errand: Errand) -> bool {
         let mut queue = self.queue.lock();
         if queue.unfinished >= limits::ERRANDS && self.patience.is_some() {
@@ -56,7 +62,7 @@ impl Errands {
         let shared = self.clone();
         if !queue.has_thread && on_thread::detach(move || shared.work()).is_err() {
             drop(queue);
-            // If the system refuses a thread, a node that may stand still is better than one that forgets.
+            // Without a thread, run the errand here: blocking the node is better than losing the work.
             errand();
             return true;
         }
@@ -72,7 +78,8 @@ impl Errands {
         true
     }
 
-    /// The same with a result, which is there at once unless the thread is behind.
+    /// Like [`Self::run`], but returns a receiver for the result. The result is ready on return unless the
+    /// thread is behind, or this queue is for async tasks.
     pub fn fetch<T: Send + 'static>(
         self: &Arc<Self>,
         errand: impl FnOnce() -> T + Send + 'static,
@@ -83,7 +90,7 @@ impl Errands {
         receiver
     }
 
-    /// Waits until all errands are done, or for the time of the patience.
+    /// Waits until all errands are done, but no longer than the patience.
     pub fn wait(&self) {
         let Some(patience) = self.patience else { return };
         let waited =
@@ -92,6 +99,7 @@ impl Errands {
         queue.is_behind = queue.unfinished > 0;
     }
 
+    /// Whether a wait has timed out, and the thread has not caught up since.
     pub fn is_behind(&self) -> bool {
         self.queue.lock().is_behind
     }

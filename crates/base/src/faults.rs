@@ -1,10 +1,11 @@
-//! The standing faults of a node: what is wrong now, and needs the user.
+//! The list of a node's active faults: problems that persist and need the user's attention.
 //!
-//! One list feeds `status`, the page and the metrics. The log gets a line when a fault begins or its sentence changes, and
-//! one when it ends.
+//! The list feeds `status`, the web page and the metrics. A line is logged when a fault begins, when its
+//! message changes, and when it ends.
 //!
-//! Faults begin before the node exists, as with its key, and on the threads that write its files. So the list is made with
-//! the node's configuration, and each part that reports faults is given a clone.
+//! Faults can begin before the node exists, as when its key is loaded, and on the threads that write its
+//! files. So the list is created with the node's configuration, and each component that reports faults gets a
+//! clone.
 
 use std::{
     fmt::{self, Display},
@@ -16,7 +17,7 @@ use log::Level;
 
 use crate::{errands::Errands, limits, mutex::Mutex};
 
-/// A [`Reporter`] for a [`FaultList`], whose lines in the log are those of the calling module.
+/// Creates a [`Reporter`] for a [`FaultList`] that logs with the target of the calling module.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __faults {
@@ -26,10 +27,10 @@ macro_rules! __faults {
 }
 pub use __faults as faults;
 
-/// The kinds of faults, the gravest first. docs/use/monitoring.md explains each.
+/// The kinds of faults, the most severe first. docs/use/monitoring.md explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Data of the user is in memory only. A node that stops with this fault has failed.
+    /// User data exists only in memory. A node that stops with this fault has failed.
     NotStored,
     NotListening,
     RoomClosed,
@@ -47,28 +48,29 @@ pub enum Kind {
     NotCached,
 }
 
-/// A fault as the frontends see it.
+/// A snapshot of an active fault, for the frontends.
 #[derive(Clone, Debug)]
 pub struct StandingFault {
     pub kind: Kind,
-    /// The path, room, address or option that it is about.
+    /// The path, room, address or option that the fault concerns.
     pub subject: String,
-    /// What is wrong, and what to do.
+    /// Describes the problem and its remedy.
     pub message: String,
     pub lasted: Duration,
 }
 
-/// The faults of one node. A clone is the same list.
+/// The active faults of one node. Clones share the list.
 #[derive(Clone)]
 pub struct FaultList {
+    /// Sorted by kind, and then by age.
     entries: Arc<Mutex<Vec<Entry>>>,
-    /// Runs the probes, which may look at a disk.
+    /// Runs the probes, which may block on a disk.
     errands: Arc<Errands>,
     /// Removes secrets from a message before it is listed.
     redact: fn(&str) -> String,
 }
 
-/// Begins and ends faults of one kind in one list. Each subject has at most one.
+/// Begins and ends faults of one kind in one list. Each subject has at most one fault of that kind.
 #[derive(Clone)]
 pub struct Reporter {
     list: FaultList,
@@ -77,7 +79,7 @@ pub struct Reporter {
     level: Level,
 }
 
-/// Tells whether a fault still stands, where no event announces its end.
+/// Decides whether a fault is still active, for faults whose end no event announces.
 #[derive(Clone)]
 enum Probe {
     Until(Instant),
@@ -113,7 +115,7 @@ impl Kind {
         Kind::NotCached,
     ];
 
-    /// The word for programs.
+    /// Returns the kind's machine-readable name.
     pub fn word(self) -> &'static str {
         match self {
             Kind::NotStored => "not_stored",
@@ -133,13 +135,13 @@ impl Kind {
         }
     }
 
-    /// Whether it matters more than why the node finds no peers.
+    /// Whether this kind matters more to the user than an explanation of why the node finds no peers.
     pub fn is_urgent(self) -> bool {
         self <= Kind::RoomFull
     }
 }
 
-/// A list that keeps messages as they are.
+/// Creates a list that does not redact messages.
 impl Default for FaultList {
     fn default() -> Self {
         FaultList::redacting(str::to_owned)
@@ -163,7 +165,8 @@ impl FaultList {
         Reporter { list: self.clone(), kind, target, level: Level::Warn }
     }
 
-    /// Shows the present faults of another list for as long as they stand there. The other list has logged them.
+    /// Mirrors the current faults of another list, for as long as they are active there. The other list has
+    /// already logged them.
     pub fn include(&self, other: &FaultList) {
         for StandingFault { kind, subject, message, .. } in other.standing(Instant::now()) {
             let other = other.clone();
@@ -176,7 +179,7 @@ impl FaultList {
         }
     }
 
-    /// Ends the faults whose probes find no cause any more.
+    /// Runs the probes, and ends the faults that have expired or whose cause is gone.
     pub fn probe(&self, now: Instant) {
         self.end(&|entry| matches!(entry.probe, Some(Probe::Until(end)) if end <= now));
         let probes: Vec<Probe> = self.entries.lock().iter().filter_map(|entry| entry.probe.clone()).collect();
@@ -192,7 +195,7 @@ impl FaultList {
         }
     }
 
-    /// The gravest first, and of one kind the oldest.
+    /// Returns the active faults, the most severe kind first, and the oldest first within a kind.
     pub fn standing(&self, now: Instant) -> Vec<StandingFault> {
         let fault = |entry: &Entry| StandingFault {
             kind: entry.kind,
@@ -212,7 +215,7 @@ impl FaultList {
         self.entries.lock().iter().map(|entry| entry.kind).collect()
     }
 
-    /// Why data of the user is not on the disk, if some is not.
+    /// Returns the joined messages of the [`Kind::NotStored`] faults, if there are any.
     pub fn why_unsaved(&self) -> Option<String> {
         let entries = self.entries.lock();
         let unsaved = entries.iter().filter(|entry| entry.kind == Kind::NotStored);
@@ -229,17 +232,18 @@ impl FaultList {
 }
 
 impl Reporter {
-    /// `is_shown`: the chat shows the same sentence as an event, so the log has it only with `-v`.
+    /// Logs at the info level instead of as a warning if `is_shown`, which means that the chat shows the same
+    /// message as an event.
     pub fn shown(self, is_shown: bool) -> Self {
         Reporter { level: if is_shown { Level::Info } else { Level::Warn }, ..self }
     }
 
-    /// A fault stands until [`Self::end`].
+    /// Begins a fault that is active until [`Self::end`] is called.
     pub fn begin(&self, subject: &dyn Display, message: String) {
         self.insert(subject, &message, None);
     }
 
-    /// A fault stands for as long as `stands` finds its cause.
+    /// Begins a fault that is active for as long as `stands` returns `true`.
     pub fn begin_while(
         &self,
         subject: &dyn Display,
@@ -249,19 +253,19 @@ impl Reporter {
         self.insert(subject, &message, Some(Probe::While(Arc::new(stands))));
     }
 
-    /// A fault shows only now and then. It stands until it has not occurred for [`limits::FAULT_LAPSE`].
+    /// Reports an intermittent fault. It is active until it has not occurred for [`limits::FAULT_LAPSE`].
     pub fn occur(&self, subject: &dyn Display, message: String) {
         let until = Instant::now() + limits::FAULT_LAPSE;
         self.insert(subject, &message, Some(Probe::Until(until)));
     }
 
-    /// The fault of a subject ends, if it has one.
+    /// Ends the fault of a subject, if it has one.
     pub fn end(&self, subject: &dyn Display) {
         let subject = subject.to_string();
         self.list.end(&|entry| entry.kind == self.kind && entry.subject == subject);
     }
 
-    /// Begins a fault, or without a message ends it.
+    /// Begins a fault if there is a message, and ends it otherwise.
     pub fn set(&self, subject: &dyn Display, message: Option<String>) {
         match message {
             Some(message) => self.begin(subject, message),
@@ -269,7 +273,7 @@ impl Reporter {
         }
     }
 
-    /// These subjects and messages are all the faults of the kind now.
+    /// Replaces all faults of this kind with the given pairs of subject and message.
     pub fn set_all(&self, all: Vec<(String, String)>) {
         let stands = |entry: &Entry| all.iter().any(|(subject, _)| *subject == entry.subject);
         self.list.end(&|entry| entry.kind == self.kind && !stands(entry));
@@ -278,7 +282,7 @@ impl Reporter {
 
     fn insert(&self, subject: &dyn Display, message: &str, probe: Option<Probe>) {
         let Reporter { kind, target, level, .. } = *self;
-        // The error of a configuration may quote an invitation, and operators see the list.
+        // A configuration error may quote an invitation, and operators can see the list.
         let subject = subject.to_string();
         let message = (self.list.redact)(message);
         let mut entries = self.list.entries.lock();

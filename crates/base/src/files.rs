@@ -1,4 +1,5 @@
-//! Reads that cannot hang, and atomic writes.
+//! File system helpers: reads that do not hang on pipes or devices, atomic writes, and access to `/proc` and
+//! `/sys`. All of them do blocking I/O.
 
 pub mod durable;
 pub mod mounts;
@@ -22,7 +23,8 @@ use rustix::{
 
 use crate::{limits, spelling::is_quote};
 
-/// Opens a regular file for reading. Anything else could stop the node until something writes to it.
+/// Opens a regular file for reading. Other kinds of files are rejected, since they could block the node until
+/// something writes to them.
 ///
 /// # Errors
 /// Those of the file system; [`io::ErrorKind::InvalidInput`] if it is not a regular file.
@@ -34,8 +36,8 @@ pub fn open(path: &Path) -> io::Result<fs::File> {
     }
 }
 
-/// Reads a file, or what is written to a pipe or device, as `/dev/stdin` or a shell's `<(...)` may be. Reads little more than
-/// `most` bytes.
+/// Reads a file, or a pipe or device such as `/dev/stdin` or a shell's `<(...)`. Stops soon after `most`
+/// bytes, so a longer result means that the input is too large.
 ///
 /// # Errors
 /// Those of the file system; [`io::ErrorKind::TimedOut`] if nothing more is written to a pipe for [`limits::PIPE_WAIT`], and
@@ -50,7 +52,7 @@ pub fn read_any(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     }
     let mut buffer = [0; 4096];
     while bytes.len() as u64 <= most {
-        // A named pipe without a writer would be at its end.
+        // Poll first: reading a named pipe that has no writer yet would report the end of the file.
         let wait = Timespec { tv_sec: limits::PIPE_WAIT.as_secs().cast_signed(), tv_nsec: 0 };
         if poll(&mut [PollFd::new(&file, PollFlags::IN)], Some(&wait))? == 0 {
             let why = format!("it is a pipe, to which nothing was written for {} s", wait.tv_sec);
@@ -70,18 +72,18 @@ pub fn read_any(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A file of `/proc` or `/sys`; empty if the system has none or hides it. Names in such files need not be UTF-8, so both the
-/// path and the result are [`os_text`].
+/// Reads a file in `/proc` or `/sys`. The result is empty if the file is missing or hidden. Names in such
+/// files need not be UTF-8, so both the path and the result are [`os_text`].
 pub fn system_text(path: &str) -> String {
     os_text::with_mark(&fs::read(os_text::decode(path)).unwrap_or_default(), os_text::MARK)
 }
 
-/// The path of this program, as a word of a command line.
+/// Returns the path of this program, for use in a command line.
 pub fn own_program() -> String {
     env::current_exe().map_or("warren".into(), os_text::encode)
 }
 
-/// The name of this machine, without its domain.
+/// Returns the name of this machine, without its domain.
 pub fn host_name() -> Option<String> {
     system_text("/proc/sys/kernel/hostname")
         .trim()
@@ -91,12 +93,12 @@ pub fn host_name() -> Option<String> {
         .map(os_text::shown)
 }
 
-/// The word behind a name in a file of `/proc` or `/sys`.
+/// Returns the word that follows `name` in the text of a file in `/proc` or `/sys`.
 pub fn system_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.split_once(name)?.1.split_whitespace().next()
 }
 
-/// Opens a file for reading, and does not wait for a writer of a named pipe.
+/// Opens any kind of file for reading, without waiting for the writer of a named pipe.
 pub fn open_any(path: &Path) -> io::Result<fs::File> {
     fs::OpenOptions::new().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)
 }
@@ -105,17 +107,17 @@ fn irregular() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file")
 }
 
-/// Writes a temporary file beside the target, syncs it and renames it. Its mode is 0600; a missing directory is
-/// created.
+/// Replaces a file atomically, by writing a temporary file beside it, syncing that and renaming it. The mode
+/// is 0600, and a missing directory is created.
 ///
 /// # Errors
-/// Those of the file system, and [`io::ErrorKind::InvalidInput`] if there is something else than a regular file, such as
-/// `/dev/null`; it is then unchanged.
+/// Those of the file system, and [`io::ErrorKind::InvalidInput`] if `path` is not a regular file, such as
+/// `/dev/null`. It is then left unchanged.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, None)
 }
 
-/// The same. `make_way` moves the old file away, once the new one is complete.
+/// Like [`write_atomically`], but calls `make_way` to move the old file away once the new one is complete.
 pub(crate) fn replace(
     path: &Path,
     bytes: &[u8],
@@ -128,7 +130,8 @@ pub(crate) fn replace(
     replace_with(path, &mut fill, make_way)
 }
 
-/// The same for contents that `fill` writes, which also gets the temporary path. The file stays this user's.
+/// Replaces a file atomically with the contents that `fill` writes. `fill` also gets the temporary path, and
+/// `make_way` can move the old file away before the rename. The new file is owned by the current user.
 pub fn replace_with(
     path: &Path,
     fill: &mut dyn FnMut(&mut fs::File, &Path) -> io::Result<()>,
@@ -161,8 +164,8 @@ pub fn replace_with(
     })
 }
 
-/// Removes the temporary files that interrupted writes of `path` left behind, since flash is small. To be called only
-/// while no other process writes `path`.
+/// Removes the temporary files that interrupted writes of `path` have left, since flash is small. Call this
+/// only while no other process writes `path`.
 pub fn remove_leftovers(path: &Path) {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name().map(os_text::encode)) else {
         return;
@@ -177,13 +180,13 @@ pub fn remove_leftovers(path: &Path) {
     }
 }
 
-/// The name of the file for which [`write_atomically`] makes a temporary one of this name.
+/// If this is the name of a temporary file of [`write_atomically`], returns the name of its target.
 pub fn target_of(temporary: &str) -> Option<&str> {
     let (name, id) = temporary.strip_suffix(".tmp")?.rsplit_once('.')?;
     (!id.is_empty() && id.bytes().all(|b| b.is_ascii_digit())).then_some(name)
 }
 
-/// Creates a directory and its missing parents, for the owner only.
+/// Creates a directory and its missing parents, accessible only to the owner.
 ///
 /// # Errors
 /// Those of the file system.
@@ -191,7 +194,7 @@ pub fn make_private_dir(dir: &Path) -> io::Result<()> {
     durable::make_dirs(dir)
 }
 
-/// The path with the home directory in place of `~` or `$HOME`. An absolute one loses the quotes around it.
+/// Expands a leading `~` or `$HOME` to the home directory, and strips the quotes around an absolute path.
 pub fn expanded(text: &str) -> String {
     let is_edge = |c: char| c.is_whitespace() || is_quote(c);
     let path = if text.starts_with(is_edge) { text.trim_matches(is_edge) } else { text };
@@ -202,7 +205,8 @@ pub fn expanded(text: &str) -> String {
     }
 }
 
-/// Opens one name in a folder, unless it is a link. A path that is opened in such steps does not lead out of its folder.
+/// Opens one name in a directory, without following a symbolic link. Opening each component of a path in this
+/// way keeps links from leading out of the directory.
 pub fn open_in(folder: impl AsFd, name: &[u8], flags: OFlags) -> rustix::io::Result<fs::File> {
     let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     rustix::fs::openat(folder, name, flags, Mode::RUSR | Mode::WUSR).map(fs::File::from)

@@ -1,8 +1,8 @@
 //! Maps and sets in sorted vectors, for tables of up to some hundred entries.
 //!
-//! They have the order of `BTreeMap` and `BTreeSet`, and take less memory: a B-tree allocates eleven places for its first
-//! entry, and many of these tables exist once per connection or room. An insertion moves all later entries, so a table
-//! that can have thousands of entries is a `BTreeMap`.
+//! They iterate in the same order as `BTreeMap` and `BTreeSet`, but take less memory: a B-tree allocates
+//! eleven slots for its first entry, and many of these tables exist once per connection or topic. An
+//! insertion moves all later entries, so use a `BTreeMap` for a table that can have thousands.
 
 /// A map in a sorted vector.
 #[derive(Clone, Debug)]
@@ -15,7 +15,7 @@ impl<K, V> Default for FlatMap<K, V> {
 }
 
 impl<K: Ord, V> FlatMap<K, V> {
-    /// The index of the key, or the index at which to insert it.
+    /// Returns the index of the key, or else the index at which to insert it.
     fn find(&self, key: &K) -> Result<usize, usize> {
         self.0.binary_search_by(|(other, _)| other.cmp(key))
     }
@@ -40,7 +40,7 @@ impl<K: Ord, V> FlatMap<K, V> {
         self.find(key).ok().map(|at| &mut self.0[at].1)
     }
 
-    /// The value of the key, after inserting `new` if the key was missing.
+    /// Returns the value of the key, after inserting `new` if the key was missing.
     pub fn get_or_insert(&mut self, key: K, new: V) -> &mut V {
         let at = self.find(&key).unwrap_or_else(|at| {
             self.0.insert(at, (key, new));

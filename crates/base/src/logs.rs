@@ -1,4 +1,5 @@
-//! The macros with which all of warren logs. They give each line the target that its module had in earlier releases.
+//! The logging macros that all of warren uses. They work like those of the crate `log`, but give each line
+//! the target that its module had in earlier releases.
 
 pub mod targets;
 
@@ -6,7 +7,7 @@ use std::{fmt, panic::Location};
 
 use log::{Level, Record};
 
-/// The macros of the crate `log`, with the caller's [target](targets).
+/// Logs at a given level, with the caller's [target](targets).
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __log_at {
@@ -44,7 +45,8 @@ pub fn is_enabled(level: Level) -> bool {
     level <= log::STATIC_MAX_LEVEL && level <= log::max_level()
 }
 
-/// Builds the record in one place, which the macros of `log` would do at each of several hundred.
+/// Builds and logs a record. The macros of `log` would inline this code at each of several hundred call
+/// sites.
 #[track_caller]
 pub fn write(level: Level, target: &&str, text: fmt::Arguments<'_>) {
     let mut record = Record::builder();

@@ -1,10 +1,11 @@
-//! One budget for the memory of the process and the kernel's buffers of its sockets.
+//! A single budget for the memory of the process and the kernel's buffers for its sockets.
 //!
-//! Each subsystem has a limit of its own, and together these exceed a small machine. So the program measures what it takes, which
-//! includes libraries and the allocator's waste, and the subsystems adapt: see [`Usage::window`] and [`Share`]. None of them goes
-//! below a floor, so a node that stays over its budget still works.
+//! Each subsystem has its own limit, but together these limits exceed a small machine. So the program
+//! measures its actual usage, including libraries and allocator overhead, and the subsystems adapt: see
+//! [`Usage::window`] and [`Share`]. None of them shrinks below a minimum, so a node that stays over its
+//! budget still works.
 //!
-//! A node inside another program has no budget, since the memory of that process is not its own.
+//! A node that is embedded in another program has no budget, since the process's memory is not its own.
 
 pub mod limits;
 pub mod machine;
@@ -21,7 +22,7 @@ use std::{
 pub use self::usage::{Pressure, Share, Usage};
 use crate::mutex::Mutex;
 
-/// Whether this build has subsystems whose limits add up to more than the least budget.
+/// Whether this build has subsystems whose limits add up to more than the minimum budget.
 pub const IS_BUILT: bool = cfg!(feature = "memory-budget");
 
 static METER: Mutex<Meter> = Mutex::new(Meter { socket_bytes: || 0, latest: None, waker: None });
@@ -38,19 +39,20 @@ struct Meter {
 
 struct Measurement {
     usage: Usage,
-    /// When the process is measured again, and when its sockets are.
+    /// When the process is next measured. The sockets are measured less often, at `sockets_due`.
     due: Instant,
     sockets_due: Instant,
 }
 
-/// Names the function that returns the kernel's memory for all sockets of the process. It needs `unsafe`.
+/// Sets the function that returns the kernel's memory for all sockets of the process. The program supplies
+/// it, because it needs `unsafe`.
 pub fn set_socket_meter(socket_bytes: fn() -> usize) {
     if IS_BUILT {
         METER.lock().socket_bytes = socket_bytes;
     }
 }
 
-/// Gives the process a budget that suits the machine and `--keep-bytes`.
+/// Enables the budget, with a size that suits the machine and `--keep-bytes`.
 pub fn begin(keep_bytes: usize, now: Instant) {
     if IS_BUILT {
         let usage = Usage { budget: machine::Machine::this().budget(keep_bytes), ..Usage::default() };
@@ -58,7 +60,8 @@ pub fn begin(keep_bytes: usize, now: Instant) {
     }
 }
 
-/// What the process takes, if it has a budget. Only a call measures, so an idle node is never woken for that.
+/// Returns the memory usage, or `None` if the process has no budget. A new measurement is taken if one is
+/// due. There is no timer, so an idle node is never woken to measure.
 pub fn usage(now: Instant) -> Option<Usage> {
     let mut meter = IS_BUILT.then(|| METER.lock())?;
     let Meter { socket_bytes, latest, waker } = &mut *meter;
@@ -80,25 +83,25 @@ pub fn usage(now: Instant) -> Option<Usage> {
     Some(*usage)
 }
 
-/// The same, but measured now.
+/// Like [`usage`], but always measures the process anew.
 pub fn measure() -> Option<Usage> {
     let now = IS_BUILT.then(Instant::now)?;
     METER.lock().latest.as_mut()?.due = now;
     usage(now)
 }
 
-/// The budget in bytes. Without one, any size is below it.
+/// Returns the budget in bytes, or `usize::MAX` if there is none.
 pub fn budget() -> usize {
     IS_BUILT.then(|| Some(METER.lock().latest.as_ref()?.usage.budget)).flatten().unwrap_or(usize::MAX)
 }
 
-/// See [`Usage::window`].
+/// Returns [`Usage::window`] of the latest measurement, or `usize::MAX` if there is no budget.
 pub fn window() -> usize {
     if IS_BUILT { WINDOW.load(Ordering::Relaxed) } else { usize::MAX }
 }
 
-/// On a small machine, has the kernel drop a synced file from its cache. It would otherwise drop code, which a router
-/// has to decompress again.
+/// On a small machine, asks the kernel to drop a synced file from the page cache. The kernel would otherwise
+/// drop code, which a router has to decompress again.
 pub fn drop_cached(file: &File) {
     if budget() < limits::AMPLE_BYTES {
         // It is only advice.
@@ -106,7 +109,8 @@ pub fn drop_cached(file: &File) {
     }
 }
 
-/// Wakes a task that has a [`Share`] and may sleep while others fill the memory. There is one such task.
+/// Registers a waker for the next measurement that finds the memory full. It is for a task that has a
+/// [`Share`] and may sleep while others fill the memory. Only one waker is kept.
 #[allow(dead_code, reason = "only the MQTT server uses it")]
 pub fn wake_when_full(waker: &Waker) {
     METER.lock().waker = Some(waker.clone());

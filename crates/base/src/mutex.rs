@@ -1,7 +1,7 @@
 //! A mutex that a panic does not poison.
 //!
-//! A panic ends the program. Where the library's user unwinds instead, destructors still have to get at the data. The mutex
-//! of `parking_lot` would take `UnwindSafe` from the public types that hold one.
+//! A panic aborts the warren program. If a user of the library unwinds instead, destructors still need access
+//! to the data. The mutex of `parking_lot` would remove `UnwindSafe` from the public types that hold one.
 
 use std::sync::{self, MutexGuard, PoisonError};
 

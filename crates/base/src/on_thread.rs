@@ -1,7 +1,7 @@
 //! Runs blocking work, such as disk I/O, on a thread of its own.
 //!
-//! smol's crate for that, `blocking`, keeps its last thread for ever and wakes it twice a second: more than everything
-//! else that an idle node does.
+//! smol's crate for this, `blocking`, keeps its last thread forever and wakes it twice a second, which is
+//! more than everything else that an idle node does.
 
 use std::{io, sync::Once, thread, time::Duration};
 
@@ -22,7 +22,7 @@ pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     Ok(receiver)
 }
 
-/// The same with a future of the result.
+/// Like [`on_thread`], but returns a future of the result.
 pub fn begin<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<oneshot::Receiver<T>> {
@@ -31,23 +31,23 @@ pub fn begin<T: Send + 'static>(
     detach(move || drop(sender.send(work()))).map(|()| receiver)
 }
 
-/// The same for a task, which waits for the result.
+/// Runs `work` on a new thread, and awaits its result.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     begin(work)?.await.map_err(io::Error::other)
 }
 
-/// The same for work without a result.
+/// Runs `work` on a new thread, without waiting for it.
 pub fn detach(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     start(Box::new(work), limits::THREAD_STACK_BYTES).map(drop)
 }
 
-/// The same with a stack of any size, for a thread that is to be joined.
+/// Runs `work` on a new thread with the given stack size, and returns the handle to join it.
 pub fn start(work: Box<dyn FnOnce() + Send>, stack_bytes: usize) -> io::Result<thread::JoinHandle<()>> {
     thread::Builder::new().name("on_thread".into()).stack_size(stack_bytes).spawn(work)
 }
 
-/// Starts the threads of async-io and futures-timer. These crates start them at their first use, and panic if the system
-/// refuses, so three threads are tried before: those two, and one for [`on_thread`].
+/// Starts the threads of async-io and futures-timer. These crates start them on first use, and panic if that
+/// fails. So this first tests that three threads can be created: those two, and one for [`on_thread`].
 ///
 /// # Errors
 /// The system refuses threads or descriptors: a limit of the user, the container or the memory is reached.

@@ -9,7 +9,7 @@ use std::{
 /// A network: an address and the number of its leading bits that are significant, such as `10.1.0.0/16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Prefix {
-    /// The other bits are zero.
+    /// The network address. The bits after the prefix are zero.
     ip: IpAddr,
     len: u8,
 }
@@ -26,7 +26,7 @@ pub enum PrefixError {
 }
 
 impl Prefix {
-    /// The network of `len` bits that contains `ip`. A length beyond the address means all of it.
+    /// Returns the network of `len` bits that contains `ip`. `len` is capped at the size of the address.
     pub fn of(ip: IpAddr, len: u8) -> Self {
         match ip {
             IpAddr::V4(ip) => {
@@ -42,7 +42,7 @@ impl Prefix {
         }
     }
 
-    /// The network that probably has one owner: an IPv4 /24, or an IPv6 /48.
+    /// Returns the network around `ip` that probably has one owner: an IPv4 /24, or an IPv6 /48.
     ///
     /// A /24 is the smallest network that is routed; a /48 is what one site gets (RFC 6177, section 2, and common
     /// practice).
@@ -51,7 +51,7 @@ impl Prefix {
         Self::of(ip, if ip.is_ipv4() { 24 } else { 48 })
     }
 
-    /// The network that is probably one home or machine: an IPv4 address, or an IPv6 /64.
+    /// Returns the network around `ip` that is probably one home or machine: an IPv4 address, or an IPv6 /64.
     pub fn of_host(ip: IpAddr) -> Self {
         let ip = ip.to_canonical();
         Self::of(ip, if ip.is_ipv4() { 32 } else { 64 })

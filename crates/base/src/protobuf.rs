@@ -1,6 +1,7 @@
-//! Protobuf without a type for each message: fields are read in place, and written one by one.
+//! A minimal protobuf codec that needs no type for each message. Fields are read in place and written one by
+//! one.
 
-/// The fields of a protobuf message, in the order of their bytes. Ends early at a malformed field.
+/// An iterator over the tags and values of a message's fields, in wire order. It stops at a malformed field.
 #[derive(Clone, Copy)]
 pub struct Fields<'a>(pub &'a [u8]);
 
@@ -12,25 +13,26 @@ pub enum Value<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// `None` if a field is malformed. Messages inside of fields are not looked at.
+    /// Validates a message, and returns `None` if a field is malformed. Nested messages are not checked.
     pub fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut rest = Fields(bytes);
         while rest.next().is_some() {}
         rest.0.is_empty().then_some(Fields(bytes))
     }
 
-    /// The first field with this tag. An absent one is empty.
+    /// Returns the bytes of the first field with this tag, or an empty slice if it is absent or a number.
     pub fn bytes(mut self, wanted: u64) -> &'a [u8] {
         let value = self.find_map(|(tag, value)| (tag == wanted).then_some(value));
         if let Some(Value::Bytes(bytes)) = value { bytes } else { &[] }
     }
 
+    /// Returns the first field with this tag, if it is a varint.
     pub fn number(mut self, wanted: u64) -> Option<u64> {
         let value = self.find_map(|(tag, value)| (tag == wanted).then_some(value));
         if let Some(Value::Number(number)) = value { Some(number) } else { None }
     }
 
-    /// The well-formed messages in the fields with this tag.
+    /// Returns the well-formed nested messages with this tag.
     pub fn messages(self, wanted: u64) -> impl Iterator<Item = Fields<'a>> {
         self.filter_map(move |(tag, value)| match value {
             Value::Bytes(bytes) if tag == wanted => Fields::read(bytes),
@@ -60,10 +62,10 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
-/// Bytes of the longest varint.
+/// Maximum length of a varint in bytes.
 pub const MOST_VARINT: usize = 10;
 
-/// Reads a number. As other protobuf readers do, this accepts one that is longer than necessary.
+/// Reads a varint and advances `bytes`. Like other protobuf readers, it accepts an overlong encoding.
 pub fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for (at, byte) in bytes.iter().take(MOST_VARINT).enumerate() {
@@ -76,6 +78,7 @@ pub fn varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
+/// Splits `length` bytes off the start of `bytes`.
 pub fn take<'a>(bytes: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
     let (taken, rest) = bytes.split_at_checked(length)?;
     *bytes = rest;
@@ -90,7 +93,7 @@ pub fn write_varint(into: &mut Vec<u8>, mut number: u64) {
     into.push(number as u8);
 }
 
-/// The key of a field of bytes.
+/// Writes the key of a length-delimited field.
 pub fn write_key(into: &mut Vec<u8>, tag: u64) {
     write_varint(into, tag << 3 | 2);
 }
@@ -105,7 +108,7 @@ pub fn write_number(into: &mut Vec<u8>, tag: u64, number: u64) {
     write_varints(into, &[tag << 3, number]);
 }
 
-/// So many varints in a row.
+/// Reads `N` consecutive varints.
 pub fn varints<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     let mut numbers = [0; N];
     for number in &mut numbers {

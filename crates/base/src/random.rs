@@ -1,9 +1,11 @@
-//! Random numbers that nobody can guess. For those that need not be secret there is `fastrand`.
+//! Cryptographically secure random numbers. Use `fastrand` for numbers that need not be secret.
 
 use std::io;
 
 use ring::rand::{SecureRandom, SystemRandom};
 
+/// Returns an array of random bytes.
+///
 /// # Errors
 /// The system has no random numbers.
 pub fn bytes<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
@@ -11,6 +13,7 @@ pub fn bytes<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
     fill(&mut bytes).map(|()| bytes)
 }
 
+/// Fills a buffer with random bytes. Fails if the system has no source of randomness.
 pub fn fill(bytes: &mut [u8]) -> io::Result<()> {
     #[cfg(any(test, feature = "testing"))]
     if SEEDED.with_borrow_mut(|seeded| seeded.as_mut().map(|rng| rng.fill(bytes))).is_some() {
@@ -24,7 +27,8 @@ thread_local! {
     static SEEDED: std::cell::RefCell<Option<fastrand::Rng>> = const { std::cell::RefCell::new(None) };
 }
 
-/// Makes the keys that a test's thread draws from now on repeatable. They differ from `fastrand`'s numbers for that seed.
+/// Makes this thread's random bytes repeatable, for tests. They differ from `fastrand`'s output for the same
+/// seed.
 #[cfg(any(test, feature = "testing"))]
 pub fn seed(seed: u64) {
     SEEDED.set(Some(fastrand::Rng::with_seed(seed).fork()));

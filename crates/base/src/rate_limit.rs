@@ -1,4 +1,7 @@
-//! Rate limits as token buckets, and the pace of warnings. Pure.
+//! Token-bucket rate limits, and [`Tally`], which limits how often a warning is logged.
+//!
+//! A [`Rate`] holds the parameters, and the caller stores the state as a [`Bucket`], where `None` is a full
+//! bucket. The time is passed as an argument.
 
 use std::time::{Duration, Instant};
 
@@ -11,29 +14,30 @@ pub struct Rate {
     pub interval: Duration,
 }
 
-/// A token bucket, as the time at which it is full again: each event delays that by the interval of the rate.
+/// The state of a token bucket: the time at which it is full again. Each event adds one interval to that
+/// time.
 pub type Bucket = Instant;
 
 impl Rate {
-    /// The bucket after one more event; without a `bucket`, of a full one. `None`: there is no token for this event.
+    /// Takes one token, and returns the new state of the bucket, or `None` if it has no token.
     pub fn take(&self, bucket: Option<Bucket>, now: Instant) -> Option<Bucket> {
         self.take_many(bucket, 1, now)
     }
 
-    /// The same for several events at once, as for an amount of data.
+    /// Like [`Self::take`], but takes `count` tokens, as for an amount of data.
     pub fn take_many(&self, bucket: Option<Bucket>, count: u32, now: Instant) -> Option<Bucket> {
         let full = bucket.map_or(now, |full| full.max(now)) + self.interval * count;
         (full <= now + self.interval * self.burst).then_some(full)
     }
 
-    /// Whether a bucket has a token. If so, the token is taken.
+    /// Takes a token if the bucket has one, and returns whether it did.
     pub fn admit(&self, bucket: &mut Option<Bucket>, now: Instant) -> bool {
         let used = self.take(*bucket, now);
         *bucket = used.or(*bucket);
         used.is_some()
     }
 
-    /// The same for the bucket of a key, in a table that [`store`] keeps to `most` keys.
+    /// Like [`Self::admit`], for the bucket of `key` in a table that [`store`] limits to `most` keys.
     pub fn admit_key<K: Ord>(
         &self,
         table: &mut FlatMap<K, Bucket>,
@@ -46,27 +50,28 @@ impl Rate {
         true
     }
 
-    /// From when on a bucket has a token, but `earliest` at the earliest.
+    /// Returns when the bucket next has a token, but no time before `earliest`.
     pub fn next_token(&self, bucket: Option<Bucket>, earliest: Instant) -> Instant {
         let first = bucket.and_then(|full| full.checked_sub(self.interval * (self.burst - 1)));
         first.map_or(earliest, |first| first.max(earliest))
     }
 
-    /// The tokens that a bucket lacks.
+    /// Returns the number of tokens that a bucket lacks.
     fn used(&self, bucket: Option<Bucket>, now: Instant) -> u32 {
         let lack = bucket.map_or(Duration::ZERO, |full| full.saturating_duration_since(now));
         lack.as_micros().div_ceil(self.interval.as_micros().max(1)) as u32
     }
 }
 
-/// Whether a network may take a token of all when it has used some itself, as [`crate::net::shares::has_slot`] decides on slots:
-/// only while more are left than it has used. So when few are left, the networks that have used least come first.
+/// Whether one network, with the bucket `own`, may take a token from the shared bucket `all`. It may only
+/// while more tokens are left than it has used. So when few are left, the networks that have used least come
+/// first. `shares::has_slot` in `warren-net` applies this rule to slots.
 pub fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket>), now: Instant) -> bool {
     own.0.used(own.1, now) < all.0.burst.saturating_sub(all.0.used(all.1, now))
 }
 
-/// Stores the bucket of a key. A table with `most` others forgets the bucket that is full first, which loses least.
-/// A new key also makes it forget those that have been full for [`limits::BUCKET_AGE`].
+/// Stores the bucket of a key. For a new key, a table that has `most` keys evicts the bucket that refills
+/// first, which loses the least. A smaller table evicts the buckets that have been full for a long time.
 pub fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, most: usize, key: K, bucket: Bucket) {
     if !table.contains_key(&key) {
         let is_full = table.len() >= most;
@@ -77,10 +82,11 @@ pub fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, most: usize, key: K, bucket
     table.insert(key, bucket);
 }
 
-/// Counts events for a warning that sums them up, with a pause between two warnings. `T` is the time of its user's clock.
+/// Counts events for a summary warning, and enforces a pause between two warnings. `T` is the caller's time
+/// type.
 #[derive(Debug)]
 pub struct Tally<T = Instant> {
-    /// Events that no warning has named yet.
+    /// Number of events that no warning has reported yet.
     count: usize,
     /// The end of the pause after the latest warning.
     quiet_until: Option<T>,
@@ -101,7 +107,8 @@ impl<T: Copy + Ord> Tally<T> {
         self.count
     }
 
-    /// The count for a warning, if one is due. The following warning then waits until `next`.
+    /// If a warning is due, returns and resets the count. The following warning is then held back until
+    /// `next`.
     pub fn take(&mut self, now: T, next: T) -> Option<usize> {
         if self.count == 0 || Some(now) < self.quiet_until {
             return None;
@@ -110,12 +117,12 @@ impl<T: Copy + Ord> Tally<T> {
         Some(std::mem::take(&mut self.count))
     }
 
-    /// The count for a last warning, even during a pause.
+    /// Returns and resets the count for a final warning, even during a pause.
     pub fn flush(&mut self) -> Option<usize> {
         Some(std::mem::take(self).count).filter(|count| *count > 0)
     }
 
-    /// When a warning that is held back is due.
+    /// Returns when a warning that is being held back is due.
     pub fn due(&self) -> Option<T> {
         self.quiet_until.filter(|_| self.count > 0)
     }

@@ -1,4 +1,5 @@
-//! Reads hosts and addresses as people type and paste them, with quotes, invisible characters or a URL around them.
+//! Lenient parsers for hosts and addresses that people type or paste, which may come with quotes, invisible
+//! characters or a URL around them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -6,14 +7,15 @@ use libp2p::Multiaddr;
 
 use crate::limits;
 
-/// The port of a peer whose address has none.
+/// The default port of a peer's address.
 pub const PEER_PORT: u16 = 4001;
 
 pub fn is_quote(c: char) -> bool {
     matches!(c, '"' | '\'' | '`' | '«' | '»' | '‘'..='‟' | '‹' | '›' | '「' | '」')
 }
 
-/// A value without invisible characters, and without the blanks, quotes, brackets, Markdown and full stop around it.
+/// Removes invisible characters from a value, and strips the white space, quotes, brackets, Markdown and
+/// final punctuation around it.
 pub fn bare(text: &str) -> String {
     let mut visible = String::new();
     text.chars().filter(|c| c.is_control() || !is_invisible(*c)).for_each(|c| visible.push(c));
@@ -30,12 +32,13 @@ pub fn bare(text: &str) -> String {
     }
 }
 
-/// A [`bare`] word in small letters.
+/// Returns the [`bare`] text in ASCII lower case.
 pub fn keyword(text: &str) -> String {
     bare(text).to_ascii_lowercase()
 }
 
-/// `HOST`, `HOST:PORT`, `[IPv6]:PORT`, `:PORT` with an empty host, or a URL without TLS. The port is not read yet.
+/// Splits `HOST`, `HOST:PORT`, `[IPv6]:PORT`, `:PORT` or a URL without TLS into host and port. The host may
+/// be empty, and the port is not validated.
 pub fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
     let text = bare(text);
     let text = match text.split_once("://") {
@@ -57,7 +60,7 @@ pub fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
     is_host.then(|| (host.into(), port.map(|port| port.trim().into())))
 }
 
-/// Decodes `%20`.
+/// Decodes percent-encoding. Returns `None` if an escape is malformed or the result is not UTF-8.
 pub fn decode_percent(word: &str) -> Option<String> {
     let mut parts = word.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
@@ -69,6 +72,7 @@ pub fn decode_percent(word: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
+/// Parses an IP address. `localhost` is the IPv4 loopback address, and `*` or an empty host is `0.0.0.0`.
 pub fn ip(host: &str) -> Option<IpAddr> {
     match &*keyword(host) {
         "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
@@ -77,8 +81,9 @@ pub fn ip(host: &str) -> Option<IpAddr> {
     }
 }
 
-/// A multiaddr in any letter case, or what [`host_and_port`] takes, perhaps with `/p2p/PEER` behind it. The latter is
-/// TCP unless its scheme says otherwise, and a port alone is on all interfaces.
+/// Parses a multiaddr in any letter case, or any form that [`host_and_port`] accepts, optionally followed by
+/// `/p2p/PEER`. The latter forms mean TCP unless a scheme says otherwise, and a port alone means all
+/// interfaces.
 ///
 /// # Errors
 /// The cause, without the value.
@@ -104,7 +109,7 @@ pub fn multiaddr(text: &str) -> Result<Multiaddr, String> {
     if addr.is_empty() { "/" } else { &addr }.parse().map_err(|e| format!("{e}"))
 }
 
-/// The multiaddr of a host and a port. `None`: the text is something else.
+/// Converts a host and a port to the text of a multiaddr. Returns `None` if the text has another form.
 fn spelled_out(text: &str) -> Result<Option<String>, &'static str> {
     let Some((host, port)) = host_and_port(text).filter(|_| !text.is_empty()) else { return Ok(None) };
     let is_number = |word: &str| word.parse::<u16>().is_ok();
@@ -136,7 +141,7 @@ fn spelled_out(text: &str) -> Result<Option<String>, &'static str> {
     Ok(Some([if zone.is_empty() { "" } else { "/ip6zone/" }, zone, &host, before, &port, after].concat()))
 }
 
-/// Unicode's `Default_Ignorable_Code_Point`, control characters, and the empty Braille pattern.
+/// Whether `c` is [`unprintable`], a Unicode `Default_Ignorable_Code_Point`, or the empty Braille pattern.
 pub fn is_invisible(c: char) -> bool {
     let is_ignorable = matches!(
         c,
@@ -147,8 +152,8 @@ pub fn is_invisible(c: char) -> bool {
     is_ignorable || unprintable(c) || c == '\u{2800}'
 }
 
-/// Characters that could move a terminal's cursor, hide text or reverse it: control characters, and the bidirectional
-/// and invisible formatting characters.
+/// Whether `c` could move a terminal's cursor, hide text or reverse it. This covers control characters, and
+/// the bidirectional and invisible formatting characters.
 pub fn unprintable(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')

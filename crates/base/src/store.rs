@@ -1,15 +1,16 @@
-//! The store for a node's state: one policy for all files beside the key.
+//! Stores a node's state files. [`StateFile`] applies one policy to all files beside the key:
 //!
-//! - A write is atomic, and runs on a thread. Whoever waits for it learns the result. One that fails is a standing fault, and is
-//!   tried again until it works or a later write replaces it.
-//! - A write that the disk does not answer counts as failed until it ends.
-//! - A write fails while the directory is missing or on another mount. The next start would not find the file.
+//! - A write is atomic, and runs on a thread. Callers can wait for its result. A failed write is reported as a
+//!   fault, and is retried until it succeeds or a later write replaces it.
+//! - A write to a disk that does not respond counts as failed until it finishes.
+//! - A write fails while the directory is missing or on another mount, since the next start would not find
+//!   the file.
 //! - A damaged file is never overwritten: the write that replaces it first renames it to `NAME.damaged`.
-//! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused. When it can be
-//!   read again, its owner takes the bytes and merges them with what has changed in memory.
+//! - A file of a later version, or an unreadable file, is left alone, and all writes to it are rejected. When
+//!   it becomes readable, the subsystem that owns it merges its contents with the changes in memory.
 //!
-//! A format names its version in its first line, as `warren private rooms 1` or `# warren clock 1`. The formats without such a
-//! line are of version 1, and gain the line with version 2.
+//! A format names its version in its first line, such as `warren private rooms 1` or `# warren clock 1`. A
+//! format without such a line is version 1, and gains the line with version 2.
 
 mod disk;
 mod drive;
@@ -42,13 +43,14 @@ use crate::{
     files, limits, text_input,
 };
 
-/// Bytes in which the first line of a file has ended if it names a version, even in UTF-16.
+/// Maximum length in bytes of a first line that names a version, even in UTF-16.
 const VERSION_LINE_BYTES: usize = 256;
 
-/// Another process holds a lock.
+/// The error for a lock that another process holds.
 pub struct InUse;
 
-/// Locks a file or a directory until the result is dropped. A file system without locks is not an error.
+/// Locks a file or directory until the returned file is dropped, waiting up to `patience`. Returns `Ok(None)`
+/// if the path cannot be opened. A file system without locks is not an error.
 pub fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
     let Ok(file) = fs::File::open(path) else { return Ok(None) };
     if try_lock(&file, FlockOperation::NonBlockingLockExclusive, patience) {
@@ -58,7 +60,7 @@ pub fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> 
     }
 }
 
-/// Returns `false` if another process has held the lock for all that time.
+/// Tries to take a lock. Returns `false` if another process holds it for all of `patience`.
 fn try_lock(file: &fs::File, operation: FlockOperation, patience: Duration) -> bool {
     let began = Instant::now();
     while rustix::fs::flock(file.as_fd(), operation) == Err(Errno::WOULDBLOCK) {
@@ -77,7 +79,7 @@ pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Adds bytes to a file. After a failure, its end is in doubt.
+/// Appends to a file and syncs it. After a failure, the file may end with a part of the bytes.
 pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().append(true).open(path)?;
     wait_for_lock(&file, FlockOperation::LockExclusive);
@@ -86,16 +88,17 @@ pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     written.and_then(|()| files::durable::sync(&file))
 }
 
-/// Examines a file while no [`append`] is under way, so that its length is not in the middle of a record.
+/// Returns a file's metadata while no [`append`] is in progress, so that its length does not end inside a
+/// record.
 pub fn between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
-    // A lock that lasts is of another kind, as that of a key or of a cursor's file.
+    // A lock that outlasts this wait has another purpose, such as the lock on a key or a cursor file.
     try_lock(file, FlockOperation::NonBlockingLockShared, limits::APPEND_PATIENCE);
     let about = file.metadata();
     wait_for_lock(file, FlockOperation::Unlock);
     about
 }
 
-/// Changes the lock of an open file.
+/// Locks or unlocks an open file, blocking until that succeeds.
 pub fn wait_for_lock(file: &fs::File, operation: FlockOperation) {
     // A file system without locks is not an error.
     let _ = rustix::io::retry_on_intr(|| rustix::fs::flock(file, operation));
@@ -106,7 +109,7 @@ pub fn exists(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok()
 }
 
-/// Whether a path or one of its directories is a link that leads nowhere, as to a disk that is not mounted.
+/// Whether a path or one of its ancestors is a dangling link, such as a link to a disk that is not mounted.
 pub fn has_broken_link(path: &Path) -> bool {
     path.ancestors().any(|path| matches!(path.try_exists(), Ok(false)) && exists(path))
 }
@@ -121,7 +124,7 @@ pub fn is_later(bytes: &[u8]) -> bool {
         && version > b"1".as_slice()
 }
 
-/// The path with something behind its name.
+/// Appends a suffix to a path's file name.
 pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
@@ -133,7 +136,7 @@ pub fn set_aside(path: &Path) -> io::Result<()> {
     set_aside_as(path, path)
 }
 
-/// The same under the name of another path on its disk.
+/// Like [`set_aside`], but derives the new name from `name`, a path on the same disk.
 pub fn set_aside_as(path: &Path, name: &Path) -> io::Result<()> {
     match find_aside(name, false) {
         _ if !exists(path) => Ok(()),
@@ -142,12 +145,12 @@ pub fn set_aside_as(path: &Path, name: &Path) -> io::Result<()> {
     }
 }
 
-/// A file that [`set_aside`] has made of this one, and that the user has not removed yet.
+/// Returns a copy that [`set_aside`] has made of this file, if the user has not removed it yet.
 pub fn damaged_copy(path: &Path) -> Option<PathBuf> {
     find_aside(path, true)
 }
 
-/// Reports a damaged file. The fault stands until the file has changed and the user has removed its damaged copies.
+/// Reports a damaged file. The fault is active until the file has changed and its damaged copies are removed.
 pub fn report_damage(reporter: &Reporter, path: &Path, message: String) {
     let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
     let file = path.to_owned();
@@ -156,7 +159,8 @@ pub fn report_damage(reporter: &Reporter, path: &Path, message: String) {
     reporter.begin_while(&path.display(), message, stands);
 }
 
-/// Reports what an earlier run has set aside of a file, until the user removes it.
+/// Reports a damaged copy that an earlier start has left, as a fault that is active until the user removes
+/// the copy.
 pub fn report_damaged_copy(path: &Path, faults: &FaultList) {
     if let Some(copy) = damaged_copy(path) {
         let name = path.display();
@@ -167,6 +171,7 @@ pub fn report_damaged_copy(path: &Path, faults: &FaultList) {
     }
 }
 
+/// Returns the first name for a damaged copy of `path` that exists if `is_taken`, or that is free otherwise.
 fn find_aside(path: &Path, is_taken: bool) -> Option<PathBuf> {
     let aside = |number| match number {
         1 => with_suffix(path, ".damaged"),

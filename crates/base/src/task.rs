@@ -1,4 +1,4 @@
-//! Runs and wakes tasks.
+//! Helpers to spawn and wake async tasks.
 
 use std::task::Waker;
 
@@ -6,13 +6,13 @@ use smol::{Executor, Task, future::Boxed};
 
 use crate::accounts::{self, Account};
 
-/// Runs a task until it ends or its handle is dropped. All tasks have one type for the executor, which would otherwise be in the
-/// binary once for each.
+/// Spawns a task, which runs until it finishes or its handle is dropped. The future is boxed, so that the
+/// executor's code is not instantiated for each type of future.
 pub fn spawn(executor: &Executor<'static>, task: impl Future<Output = ()> + Send + 'static) -> Task<()> {
     spawn_boxed(executor, Account::current(), Box::pin(task))
 }
 
-/// The same for a task that works for another account than its spawner.
+/// Spawns a boxed task whose allocations are charged to `account`.
 pub fn spawn_boxed(executor: &Executor<'static>, account: Account, task: Boxed<()>) -> Task<()> {
     if accounts::IS_BUILT { executor.spawn(account.charging(task)) } else { executor.spawn(task) }
 }

@@ -34,7 +34,7 @@ pub fn ip(text: &str) -> IpAddr {
     text.parse().expect("an IP address")
 }
 
-/// A peer without a key. Peers are in the order of their numbers.
+/// Returns a peer ID without a key. The IDs sort in the order of their numbers.
 pub fn peer(number: usize) -> PeerId {
     let mut bytes = vec![0x12, 0x20];
     bytes.extend([0; 24]);
@@ -50,14 +50,14 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// White space between the digits is skipped.
+/// Decodes hexadecimal digits, ignoring white space.
 pub fn from_hex(text: &str) -> Vec<u8> {
     let digits: String = text.split_whitespace().collect();
     let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal");
     (0..digits.len()).step_by(2).map(byte).collect()
 }
 
-/// A swarm with upstream's Noise and yamux, which closes unused connections after `idle`.
+/// Creates a swarm with upstream's Noise and yamux, which closes unused connections after `idle`.
 pub fn swarm_on<T, B: NetworkBehaviour>(
     transport: T,
     version: Version,

@@ -1,8 +1,8 @@
-//! The one reader of text, for files and streams as editors, shells and spreadsheets write them.
+//! Decodes text files and streams, as editors, shells and spreadsheets write them.
 //!
-//! Text is UTF-8 or UTF-16, with or without a byte-order mark, and its lines end with LF, CRLF or CR. Any other encoding is
-//! refused, since its letters would have to be guessed. In a file, blanks around a line, empty lines and comments mean nothing.
-//! The lines of a stream may be messages, and keep all of that.
+//! Text is UTF-8 or UTF-16, with or without a byte-order mark, and its lines end with LF, CRLF or CR. Any
+//! other encoding is rejected, since it would have to be guessed. In a file, white space around a line, empty
+//! lines and comments are ignored. The lines of a stream may be messages, so they keep all of those.
 
 mod encoding;
 mod stream;
@@ -15,21 +15,21 @@ pub use self::{
 };
 use crate::files;
 
-/// Why bytes are no text, and what to do. It follows "is" or "it is".
+/// The error text for input in an unsupported encoding. It follows "is" or "it is".
 pub const NOT_TEXT: &str =
     "not UTF-8, but perhaps Windows-1252 (ANSI), a mix with UTF-16, or binary; save it as UTF-8";
 
 /// Reads a file or a pipe of at most `most` bytes, as [`decode`] does.
 ///
 /// # Errors
-/// A sentence without the name of the file: it is unreadable or too large, or a line is no text.
+/// A message without the file's name, if the file is unreadable or too large, or a line is not valid text.
 pub fn read(path: &Path, most: u64) -> Result<String, String> {
     let bytes = files::read_any(path, most).map_err(|e| e.to_string())?;
     if bytes.len() as u64 > most {
         return Err(format!("it has more than {most} bytes"));
     }
     let (text, is_whole) = tidy(&bytes);
-    // The letters of a comment do not matter.
+    // Invalid bytes in a comment do not matter.
     let is_bad = |line: &str| line.contains('\0') || !is_whole && without_comment(line).contains('\u{fffd}');
     if let Some((number, _)) = entries(&text).find(|(_, line)| is_bad(line)) {
         return Err(format!("line {number} is {NOT_TEXT}"));
@@ -37,12 +37,13 @@ pub fn read(path: &Path, most: u64) -> Result<String, String> {
     Ok(text)
 }
 
-/// The text of a file with LF as its line end, and without blanks around its lines. What is no text becomes U+FFFD.
+/// Decodes a file, converts its line ends to LF, and trims each line. Invalid bytes become U+FFFD.
 pub fn decode(bytes: &[u8]) -> String {
     tidy(bytes).0
 }
 
-/// Gives each line of a state file to `read`, except its header and empty ones. Returns whether all of the file was understood.
+/// Calls `read` for each line of a state file, except the header and empty lines. Returns whether the file
+/// starts with `header` and `read` accepted every line.
 pub fn read_lines(bytes: &[u8], header: &str, read: &mut dyn FnMut(&str) -> Option<()>) -> bool {
     let text = decode(bytes);
     let mut is_whole = text.starts_with(header);
@@ -52,29 +53,31 @@ pub fn read_lines(bytes: &[u8], header: &str, read: &mut dyn FnMut(&str) -> Opti
     is_whole
 }
 
-/// The lines of a decoded text that are neither empty nor comments, each with its number from 1.
+/// Returns the lines of a decoded text that are neither empty nor comments, with their numbers from 1.
 pub fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(text.split('\n')).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// What stands before the first `#` that follows a blank.
+/// Strips a trailing comment, which starts at the first `#` that follows white space.
 pub fn without_comment(value: &str) -> &str {
     cut_comment(value, |before, _| before.ends_with(is_blank)).trim_end_matches(is_blank)
 }
 
-/// What stands before the first `#` that begins a comment. `is_comment` gets the texts on both sides of each `#`.
+/// Returns the text before the first `#` that begins a comment. `is_comment` gets the texts before and after
+/// each `#`.
 pub fn cut_comment(value: &str, is_comment: impl Fn(&str, &str) -> bool) -> &str {
     let mut sides = value.match_indices('#').map(|(at, _)| (&value[..at], &value[at + 1..]));
     sides.find(|(before, after)| is_comment(before, after)).map_or(value, |(before, _)| before)
 }
 
-/// White space, the no-break space among it, and what is invisible at the edge of a line: the byte-order mark of a file that
-/// was appended to another, a zero-width space from a web page, and the end mark of DOS.
+/// Whether `c` is white space (including the no-break space) or invisible at the edge of a line: the
+/// byte-order mark of a concatenated file, a zero-width space from a web page, or the end-of-file mark of
+/// DOS.
 pub(crate) fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}' | '\x1a')
 }
 
-/// Also returns whether all was text.
+/// Like [`decode`], but also returns whether all bytes were valid.
 fn tidy(bytes: &[u8]) -> (String, bool) {
     let bytes = to_utf8(bytes);
     let text = String::from_utf8_lossy(&bytes);

@@ -13,12 +13,12 @@ use smol::future;
 
 use crate::delay::Delay;
 
-/// The result of `future`, or `None` if it takes longer than `time`.
+/// Returns the result of `future`, or `None` if it takes longer than `time`.
 pub fn timeout<T>(time: Duration, future: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
     timeout_or(time, future.map(Some), || None)
 }
 
-/// The same for I/O.
+/// Like [`timeout`], for an I/O operation.
 ///
 /// # Errors
 /// [`io::ErrorKind::TimedOut`]; otherwise those of `part`.
@@ -29,7 +29,7 @@ pub fn io_timeout<T>(
     timeout_or(time, part, || Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// The result of `future`, or that of `late` if it takes longer than `time`.
+/// Returns the result of `future`, or that of `late` if it takes longer than `time`.
 pub fn timeout_or<T>(
     time: Duration,
     future: impl Future<Output = T>,
@@ -39,7 +39,7 @@ pub fn timeout_or<T>(
     future::or(future, future::poll_fn(move |cx| patience.poll(cx).map(|()| late())))
 }
 
-/// A timer that starts when it is first polled: a future that is ready at once costs none.
+/// A timer that starts when it is first polled, so that a future which is ready at once needs no timer.
 struct Patience {
     time: Duration,
     delay: Option<Delay>,

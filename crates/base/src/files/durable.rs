@@ -1,8 +1,9 @@
-//! Makes what warren has written outlast a power cut. Every sync of a file or a directory is in here. All functions block.
+//! Makes writes survive a power cut. Every sync of a file or directory goes through this module. All
+//! functions block.
 //!
-//! A file gets its name in four steps: sync the file, rename it, sync the file again, and sync its directory. The third step is
-//! for FAT, which keeps the size and the place of a file in its entry in the directory. A rename makes an empty entry there, and
-//! only a sync of the file itself fills that in.
+//! A file gets its final name in four steps: sync the file, rename it, sync the file again, and sync its
+//! directory. The third step is for FAT, which keeps a file's size and location in its directory entry. A
+//! rename creates an empty entry, and only a sync of the file itself fills that in.
 
 use std::{
     fs::{self, File},
@@ -13,8 +14,8 @@ use std::{
 
 use rustix::io::{Errno, retry_on_intr};
 
-/// Has the disk store the contents of a file, or the entries of a directory. It is no error if the file cannot be synced by its
-/// nature, as a pipe, or a directory on some file systems.
+/// Flushes a file's contents or a directory's entries to the disk. Succeeds if the file does not support
+/// syncing, such as a pipe, or a directory on some file systems.
 pub fn sync(file: impl AsFd) -> io::Result<()> {
     match retry_on_intr(|| rustix::fs::fsync(&file)) {
         Err(Errno::INVAL | Errno::NOTSUP | Errno::NOSYS) => Ok(()),
@@ -22,7 +23,8 @@ pub fn sync(file: impl AsFd) -> io::Result<()> {
     }
 }
 
-/// The same by a path. A directory in which this user may write but not read cannot be synced.
+/// Like [`sync`], but takes a path. Does nothing if this user may not read the path, since it cannot be
+/// synced then.
 pub fn sync_path(path: &Path) -> io::Result<()> {
     match super::open_any(path) {
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
@@ -30,35 +32,36 @@ pub fn sync_path(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes out all files of the file system that has `file`: one call for each file of a folder would take far longer. A [`sync`]
-/// of any file there has to follow, since on FAT and through FUSE only that empties the cache of the device.
+/// Flushes the whole file system that contains `file`, which is much faster than syncing each file of a
+/// folder. A [`sync`] of any file there must follow, since on FAT and through FUSE only that flushes the
+/// device's cache.
 pub fn sync_file_system(file: &File) -> io::Result<()> {
     Ok(rustix::fs::syncfs(file)?)
 }
 
-/// Has the disk store a file or a directory that has just got the name `path`, by its creation or by a rename.
+/// Syncs a file or directory that was just created as `path` or renamed to it, and then its parent directory.
 pub fn settle(file: &File, path: &Path) -> io::Result<()> {
     sync(file)?;
     sync_path(dir_of(path))
 }
 
-/// Renames a file whose contents are synced, within its directory.
+/// Durably renames a file within its directory. Its contents must already be synced.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_path(to)?;
     sync_path(dir_of(to))
 }
 
-/// Creates a directory and its missing parents, for the owner only.
+/// Durably creates a directory and its missing parents, accessible only to the owner.
 pub(super) fn make_dirs(dir: &Path) -> io::Result<()> {
     let missing = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).count();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    // The outermost comes first, since each gets the owner of its parent.
+    // Start with the outermost directory, since each inherits the owner of its parent.
     (0..missing).rev().filter_map(|up| dir.ancestors().nth(up)).for_each(super::owner::inherit);
     dir.ancestors().take(missing).try_for_each(|made| settle(&File::open(made)?, made))
 }
 
-/// The directory that has the entry of a path.
+/// Returns the parent directory of a path, or `.` if it has none.
 pub fn dir_of(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -1,4 +1,5 @@
-//! The file system that a path is on.
+//! Finds the mount that a path is on, by parsing `/proc/self/mountinfo`. This is used to detect a missing
+//! disk, and to give advice that depends on the type of the file system.
 
 use std::{
     ffi::OsString,
@@ -11,7 +12,7 @@ use rustix::process::{getegid, geteuid};
 
 use super::os_text;
 
-/// Symbolic links that are followed in one path. Linux gives up after as many.
+/// Maximum number of symbolic links that are followed in one path, as in Linux.
 const MOST_LINKS: usize = 40;
 
 /// A line of `/proc/self/mountinfo`. See proc_pid_mountinfo(5).
@@ -24,6 +25,7 @@ pub struct Mount {
     /// The directory of the file system that appears at the mount point.
     root: PathBuf,
     pub point: PathBuf,
+    /// The type of the file system, such as `ext4`.
     pub kind: String,
     /// The options of the file system, such as the layers of an overlay.
     pub options: String,
@@ -38,9 +40,10 @@ impl Mount {
         MountTable::read().disk(&nearest_existing(path)?).cloned()
     }
 
-    /// How to make its files this user's alone, if `chown` and `chmod` cannot.
+    /// Returns advice on how to make files private to this user, if `chown` and `chmod` do not work on this
+    /// mount.
     pub fn advice(self) -> Option<String> {
-        // The last one is exFAT or NTFS through FUSE. FAT ignores new options at a remount.
+        // `fuseblk` is exFAT or NTFS through FUSE. FAT ignores new options on a remount.
         matches!(self.kind.as_str(), "vfat" | "msdos" | "exfat" | "fuseblk").then(|| {
             let point = self.point.display();
             let user = geteuid().as_raw();

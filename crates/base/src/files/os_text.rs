@@ -1,7 +1,7 @@
-//! Paths that are not UTF-8, in places that take only text: the parser of the command line, JSON, and the public types.
+//! Represents paths that are not UTF-8 as strings, for the command-line parser, JSON and the public types.
 //!
-//! Each byte that is no part of a character is written as NUL, `x` and two hexadecimal digits. No path and no argument has a
-//! NUL, so all other text means itself, and the system refuses a path that was not decoded.
+//! Each invalid byte is escaped as NUL, `x` and two hexadecimal digits. No path or argument contains a NUL,
+//! so all other text is unchanged, and the system rejects a path that was not decoded.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -9,19 +9,21 @@ use std::{
     path::PathBuf,
 };
 
-/// What stands before the digits of a byte.
+/// The prefix of an escaped byte.
 pub const MARK: &str = "\0x";
 
+/// Converts a path to text, escaping the bytes that are not UTF-8.
 pub fn encode(path: impl AsRef<OsStr>) -> String {
     with_mark(path.as_ref().as_bytes(), MARK)
 }
 
+/// Reverses [`encode`].
 pub fn decode(text: impl AsRef<str>) -> PathBuf {
     let mut parts = text.as_ref().split(MARK);
     let mut bytes = Vec::from(parts.next().unwrap_or_default());
     for part in parts {
         let byte = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        // No slash or dot can hide behind the mark.
+        // ASCII is never unescaped, so an escape cannot hide a slash or a dot.
         match byte.filter(|byte| !byte.is_ascii()) {
             Some(byte) => bytes.extend([byte].iter().chain(&part.as_bytes()[2..])),
             None => bytes.extend(MARK.bytes().chain(part.bytes())),
@@ -30,12 +32,12 @@ pub fn decode(text: impl AsRef<str>) -> PathBuf {
     OsString::from_vec(bytes).into()
 }
 
-/// For people: such a byte as `\xE9`.
+/// Makes encoded text readable, by writing escaped bytes like `\xE9`.
 pub fn shown(text: &str) -> String {
     text.replace(MARK, "\\x")
 }
 
-/// Bytes as text, with `mark` and two digits for each one that is no part of a character.
+/// Converts bytes to text, writing each invalid byte as `mark` and two hexadecimal digits.
 pub fn with_mark(bytes: &[u8], mark: &str) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {

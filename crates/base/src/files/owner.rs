@@ -1,4 +1,5 @@
-//! What root makes in another user's directory becomes that user's. Otherwise one run by hand would take a service's files away.
+//! Gives the files that root creates in another user's directory to that user. Otherwise, running warren once
+//! by hand as root would lock a service out of its own files.
 
 use std::{
     fs::{File, Metadata},
@@ -14,18 +15,19 @@ use rustix::{fs::OFlags, process::geteuid};
 
 use super::open_in;
 
-/// Gives a new folder, or a new file that is still empty, the owner of its directory. Opens and closes the file.
+/// Gives a new directory, or a new file that is still empty, the owner of its parent. Opens and closes the
+/// file.
 pub fn inherit(path: &Path) {
     succeed(path, None);
 }
 
-/// The same for a name in an open folder.
+/// Like [`inherit`], for a name in an open directory.
 pub fn inherit_in(folder: &File, name: &[u8]) {
     // Some file systems keep no owners.
     let _ = hand_over(folder, name, None);
 }
 
-/// The same for a file that may replace a `former` one, whose owner it then gets.
+/// Like [`inherit`], but a file that replaces a `former` file gets that file's owner.
 pub fn succeed(path: &Path, former: Option<Metadata>) {
     let name = path.file_name().unwrap_or_default().as_bytes();
     // Some file systems keep no owners.
@@ -41,7 +43,7 @@ fn hand_over(folder: &File, name: &[u8], former: Option<Metadata>) -> io::Result
     }
     let file = open_in(folder, name, OFlags::RDONLY)?;
     let about = file.metadata()?;
-    // The directory's owner may have put a link to another file in the place of the new one.
+    // The directory's owner may have replaced the new file with a hard link to another file.
     let is_new = about.is_dir() || about.len() == 0 && about.nlink() == 1;
     if is_new { fchown(file, Some(owner.uid()), Some(owner.gid())) } else { Ok(()) }
 }

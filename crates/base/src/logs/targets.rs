@@ -1,8 +1,10 @@
-//! The targets of log lines. Filters and scripts name them, so a module keeps the target that it had in 0.3. Pure.
+//! Maps module paths to log targets. Users' filters and scripts name the targets, so a module keeps the
+//! target that it had in 0.3, wherever its code lives.
 
 const CRATE: &str = "warren::";
 
-/// Released targets, and the modules that have them. A submodule stands below its parent, since the last match counts.
+/// Pairs of a released target and the module that has it. A submodule must follow its parent, since the last
+/// match wins.
 const MOVED: &[(&str, &str)] = &[
     ("bodies", "engine::blobs"),
     ("config", "engine::settings"),
@@ -33,12 +35,12 @@ const MOVED: &[(&str, &str)] = &[
     ("v0_2", "compat::v0_2"),
 ];
 
-/// Each crate beside the main one, and the module path that its code has in `MOVED` and in filters.
+/// Each crate other than the main one, and the module path that its code has in `MOVED` and in filters.
 const CRATES: [(&str, &str); 3] =
     [("warren_base", "base"), ("warren_gossip", "net::gossip"), ("warren_net", "net")];
 
-/// The target of the module that calls this. It is computed at compile time, so that it also reaches the logger of a program
-/// that uses the library.
+/// Expands to the log target of the calling module. It is computed at compile time, so that it also applies
+/// when a program that uses the library installs its own logger.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __log_target {
@@ -51,7 +53,7 @@ macro_rules! __log_target {
 }
 pub use __log_target as target;
 
-/// The parts of a module's target.
+/// Returns three strings whose concatenation is the target of a module.
 pub const fn parts(module: &'static str) -> [&'static str; 3] {
     let (folder, path) = locate(module);
     let mut row = MOVED.len();
@@ -89,6 +91,7 @@ const fn strip_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     }
 }
 
+/// Concatenates strings at compile time. `N` must be their total length.
 pub const fn join<const N: usize>(mut parts: &[&str]) -> [u8; N] {
     let mut bytes = [0; N];
     let mut free = bytes.as_mut_slice();
@@ -101,7 +104,7 @@ pub const fn join<const N: usize>(mut parts: &[&str]) -> [u8; N] {
     bytes
 }
 
-/// Adds rules to a filter, so that it may also name modules by their paths.
+/// Adds rules to a `RUST_LOG` filter, so that it can also name modules by their actual paths.
 pub fn translate(filter: &str) -> String {
     // A text to search for follows the slash.
     let rules = filter.split('/').next().unwrap_or_default().split(',').map(str::trim);

@@ -1,95 +1,107 @@
-//! The size of the memory budget, and the order in which subsystems give way.
+//! The size of the memory budget, and the order in which subsystems release memory as it fills.
+//!
+//! A *mark* is a level of usage, in sixteenths of the budget. A constant named `..._PART` is a divisor: 4
+//! means a quarter.
 
 use std::time::Duration;
 
-/// The least budget. Unit: bytes. A router with 64 MB has some 27 MB for all its programs and their code.
+/// Minimum budget. A router with 64 MB has some 27 MB for all its programs and their code.
 pub const LEAST_BYTES: usize = 12 * 1024 * 1024;
 
-/// The budget is this part of the machine's memory, which has other programs to run ...
+/// Divisor of the machine's memory that caps the budget, since the machine has other programs to run.
 pub(super) const MACHINE_PART: u64 = 6;
 
-/// ... or this part of the service's limit, which also counts stacks, or cached files.
+/// Divisor of the service's memory limit that caps the budget, since that limit also counts stacks or cached
+/// files.
 pub(super) const LIMIT_PART: u64 = 2;
 
-/// The budget holds `--keep-bytes` so many times: messages, retained values and large values may each take that much.
+/// The budget is at least this multiple of `--keep-bytes`: messages, retained messages and large payloads may
+/// each take that much.
 pub const KEEP_TIMES: usize = 3;
 
-/// The marks below are so many parts of the budget. The parts above the last mark are for what is under way.
+/// Number of parts into which the marks divide the budget. The parts above the last mark are for data in
+/// flight.
 pub(super) const PARTS: usize = 16;
 
-/// From this mark on, the pressure is called tight.
+/// The mark at which the pressure becomes tight.
 pub(super) const TIGHT_MARK: usize = 8;
 
-/// At this mark, windows and caches have their least size. They come first, because that loses nothing.
+/// The mark at which windows and caches reach their minimum size. They shrink first, because that loses
+/// nothing.
 pub(super) const FULL_MARK: usize = 11;
 
-/// From this mark on, further forwarded connections wait, and so do the large messages of Noise ...
+/// The mark from which new forwarded connections and large Noise messages wait.
 pub(super) const EXHAUSTED_MARK: usize = 14;
 
-/// ... which look again after this time.
+/// Interval at which work that waits for memory checks again.
 pub const RETRY: Duration = Duration::from_millis(250);
 
-/// Above this mark, the floors of the stores are halved. Full retained values and heavy traffic leave no room for more.
+/// The mark above which the stores' minimum sizes are halved. A full set of retained messages and heavy
+/// traffic leave no space for more.
 pub(super) const LAST_MARK: usize = 15;
 
-/// One window or cache may take this part of what is left below [`FULL_MARK`], since several of them grow at once.
+/// Divisor of the space below [`FULL_MARK`] that one window or cache may take, since several grow at once.
 pub(super) const WINDOW_PART: usize = 6;
 
-/// The least size of a window or cache. Unit: bytes. 20 Mbit/s at 50 ms.
+/// Minimum size of a window or cache: 20 Mbit/s at 50 ms.
 pub(super) const WINDOW_LEAST_BYTES: usize = 128 * 1024;
 
-/// When a store has to give way.
+/// The marks at which a store stops growing and starts shrinking.
 #[derive(Clone, Copy)]
 pub struct Terms {
-    /// It grows up to this mark.
+    /// The mark up to which the store may grow.
     pub(super) stops: usize,
-    /// It shrinks above this one. A burst of traffic between the two costs nothing that is stored.
+    /// The mark above which the store shrinks. A burst of traffic between the two marks evicts nothing.
     pub(super) shrinks: usize,
-    /// Up to [`LAST_MARK`], it may have this part of the budget.
+    /// Divisor of the budget that the store may always hold, up to [`LAST_MARK`].
     pub(super) floor_part: usize,
 }
 
-/// Old messages go first: other members or the disk may have them. A router keeps a thousand lines.
+/// Terms for old messages, which are evicted first: other members or the disk may have them. A router keeps a
+/// thousand messages.
 pub const MESSAGES: Terms = Terms { stops: FULL_MARK, shrinks: 12, floor_part: 24 };
 
-/// Large values can be fetched again. A router keeps a value of 500 kB and its successor.
+/// Terms for large payloads, which can be fetched again. A router keeps one of 500 kB and its successor.
 pub const LARGE_VALUES: Terms = Terms { stops: 12, shrinks: 13, floor_part: 12 };
 
-/// What waits for absent MQTT clients goes last, because nobody else has it for them.
+/// Terms for the queues of absent MQTT clients, which are evicted last because nobody else has them.
 #[allow(dead_code, reason = "only the MQTT server uses it")]
 pub const SESSIONS: Terms = Terms { stops: 13, shrinks: EXHAUSTED_MARK, floor_part: 24 };
 
-/// A store loses at most this part at one measurement: the others may free enough.
+/// Divisor of its size that a store loses at most in one measurement, since other stores may free enough.
 pub(super) const SHRINK_PART: usize = 8;
 
-/// The least and the most time between two measurements. Each costs a router half a millisecond.
+/// Minimum and maximum time between two measurements. Each costs a router half a millisecond.
 pub(super) const INTERVAL: [Duration; 2] = [Duration::from_millis(40), Duration::from_secs(10)];
 
-/// Between those, the next measurement comes before traffic of this rate can fill the budget. Unit: bytes a millisecond.
+/// Assumed growth of the usage, in bytes per millisecond. Within [`limits::INTERVAL`], the next measurement
+/// comes before this rate can fill the budget.
 pub(super) const GROWTH_RATE: usize = 100_000;
 
-/// Sockets are measured one by one, so the pause is so many times as long as that took.
+/// The pause between two measurements of the sockets, as a multiple of the time that the last one took.
+/// Sockets are measured one by one.
 pub(super) const SOCKETS_PAUSE: u32 = 200;
 
-/// From this budget on, buffers and cached files are left to the kernel. Unit: bytes. It gives a socket a 128th of the machine.
+/// The budget from which socket buffers and cached files are left to the kernel, which gives a socket a 128th
+/// of the machine's memory.
 pub const AMPLE_BYTES: usize = 48 * 1024 * 1024;
 
-/// What the kernel is asked to queue for a local client's socket otherwise. Unit: bytes. 250 Mbit/s at 1 ms ...
+/// Receive buffer of a local client's socket on a small machine: 250 Mbit/s at 1 ms.
 pub(super) const SOCKET_BYTES: usize = 32 * 1024;
 
-/// ... and this much under pressure.
+/// Receive buffer of such a socket under memory pressure, and its limit of unsent data.
 pub(super) const SOCKET_LEAST_BYTES: usize = 8 * 1024;
 
-/// The segments of such a socket are those of Ethernet. Unit: bytes. With the 64 KiB of the loopback interface, not one would fit
-/// into its buffer, and the kernel would give the other end a buffer for twenty.
+/// Segment size of such a socket, as on Ethernet. With the 64 KiB of the loopback interface, not one segment
+/// would fit into its buffer, and the kernel would give the other end a buffer for twenty.
 pub(super) const SEGMENT_BYTES: u32 = 1460;
 
-/// The data of all peers that the node has not read may take this part of the budget.
+/// Divisor of the budget for the data of all peers that the node has not read yet.
 pub const UNREAD_PART: usize = 4;
 
-/// A buffer that is sized once, such as the pages of the database, may take this part.
+/// Divisor of the budget for a buffer that is sized once, such as the database's page cache.
 pub const BUFFER_PART: usize = 32;
 
-/// On a small machine, a stream of QUIC holds at most this part of the budget. On the smallest that is 256 KiB, or 40 Mbit/s
-/// at 50 ms, which is about what its processor can decrypt.
+/// Divisor of the budget for one QUIC stream on a small machine. On the smallest that is 256 KiB, or 40
+/// Mbit/s at 50 ms, which is about what its processor can decrypt.
 pub const STREAM_PART: usize = 48;

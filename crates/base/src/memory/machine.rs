@@ -1,11 +1,12 @@
-//! What the kernel tells of the memory of this machine and this process.
+//! Reads the machine's memory size, the process's limits and its usage from `/proc` and `/sys`, and derives
+//! the memory budget.
 
 use super::limits;
 use crate::files;
 
 /// The memory that a process can have, in bytes.
 pub struct Machine {
-    /// Of the whole machine. 0: unknown.
+    /// The memory of the whole machine, or 0 if unknown.
     pub total: u64,
     /// The lowest limit of this process and its control groups.
     pub limit: u64,
@@ -16,19 +17,19 @@ impl Machine {
         Self::read(&files::system_text)
     }
 
-    /// `read` returns a file of the system, or nothing.
+    /// Reads the sizes through `read`, which returns the text of a system file, or an empty string.
     pub fn read(read: &dyn Fn(&str) -> String) -> Self {
         // OpenWrt's service is limited in this way.
         let data = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
         let mut limit = data.unwrap_or(u64::MAX);
         for line in read("/proc/self/cgroup").lines() {
-            // Version 2 names no controller.
+            // A line of cgroup v2 names no controller.
             let (root, name, group) = match (line.split_once("::"), line.split_once(":memory:")) {
                 (Some((_, group)), _) => ("", "max", group),
                 (_, Some((_, group))) => ("/memory", "limit_in_bytes", group),
                 _ => continue,
             };
-            // The limits of the groups above hold, too, and a container may see its own group as the topmost one.
+            // The limits of parent groups apply too, and a container may see its own group as the root.
             let mut group = Some(group);
             while let Some(path) = group {
                 let text = read(&format!("/sys/fs/cgroup{root}{path}/memory.{name}"));
@@ -39,6 +40,7 @@ impl Machine {
         Machine { total: bytes_of(&read("/proc/meminfo"), "MemTotal:"), limit }
     }
 
+    /// Returns the memory budget in bytes for this machine and the value of `--keep-bytes`.
     pub fn budget(&self, keep_bytes: usize) -> usize {
         let share = (self.total / limits::MACHINE_PART).min(self.limit / limits::LIMIT_PART);
         let least = keep_bytes.saturating_mul(limits::KEEP_TIMES).max(limits::LEAST_BYTES);
@@ -46,13 +48,14 @@ impl Machine {
     }
 }
 
-/// The memory of this process that the kernel cannot drop and read again. 0 without `/proc`, or before Linux 4.5.
+/// Returns the process's anonymous and swapped memory, which the kernel cannot drop and read again. The
+/// result is 0 without `/proc`, or before Linux 4.5.
 pub(super) fn process_bytes() -> usize {
     let status = files::system_text("/proc/self/status");
     (bytes_of(&status, "RssAnon:") + bytes_of(&status, "VmSwap:")) as usize
 }
 
-/// Of a field in kB.
+/// Returns the value of a field that is given in kB, in bytes, or 0 if it is missing.
 fn bytes_of(text: &str, field: &str) -> u64 {
     number(files::system_field(text, field)).unwrap_or(0).saturating_mul(1024)
 }

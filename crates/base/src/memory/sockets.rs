@@ -1,5 +1,5 @@
-//! Keeps the kernel's buffers small for the sockets of forwarded ports and MQTT. Their other ends are near, and need little.
-//! The sockets of peers are bounded by the windows of their streams.
+//! Keeps the kernel's buffers small for the sockets of forwarded ports and MQTT clients. Their other ends are
+//! nearby, so small buffers suffice. The sockets of peers are bounded by their streams' windows instead.
 
 use std::time::Instant;
 
@@ -7,7 +7,8 @@ use socket2::Socket;
 
 use super::{Pressure, limits};
 
-/// For a TCP socket before it connects or listens. An accepted socket inherits the sizes.
+/// Limits the buffers of a TCP socket if the memory budget is small. Call this before the socket connects or
+/// listens. Accepted sockets inherit the sizes.
 pub fn bound(socket: &Socket) {
     let Some(usage) = super::usage(Instant::now()).filter(|usage| usage.budget < limits::AMPLE_BYTES) else {
         return;

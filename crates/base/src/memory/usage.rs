@@ -1,4 +1,7 @@
-//! What a measurement of the memory allows. Pure.
+//! Derives from one measurement of the memory how much each subsystem may use.
+//!
+//! Windows and caches follow [`Usage::window`], and stores that can evict data follow a [`Share`]. The
+//! thresholds, called *marks*, are in sixteenths of the budget.
 
 use std::time::Duration;
 
@@ -10,7 +13,7 @@ pub struct Usage {
     pub budget: usize,
     /// The heap and the stacks, as far as they were ever written.
     pub process: usize,
-    /// What the kernel holds for the sockets.
+    /// The kernel's memory for the process's sockets.
     pub sockets: usize,
     /// Counts the measurements from 1.
     pub(super) serial: u32,
@@ -26,10 +29,10 @@ pub enum Pressure {
     Full,
 }
 
-/// The part of the budget for a store that can drop what it holds.
+/// Tracks the allowance of a store that can evict its contents.
 #[derive(Default)]
 pub struct Share {
-    /// Of the measurement that it has followed.
+    /// The serial number of the last measurement that was applied.
     serial: u32,
 }
 
@@ -46,38 +49,41 @@ impl Usage {
         }
     }
 
-    /// Returns the bytes that a store may hold under any pressure but the last.
+    /// Returns the bytes that a store may hold under all but the highest pressure.
     pub fn floor(&self, terms: Terms) -> usize {
         self.budget / terms.floor_part
     }
 
-    /// Whether what can wait is to wait.
+    /// Whether memory is so short that work which can wait should wait.
     pub fn is_exhausted(&self) -> bool {
         self.left(limits::EXHAUSTED_MARK) == 0
     }
 
-    /// The most for one cache, or for one window of data that is under way. A smaller window makes its sender wait.
+    /// Returns the maximum size of one cache, or of one window of data in flight. A smaller window makes its
+    /// sender wait.
     pub fn window(&self) -> usize {
         (self.left(limits::FULL_MARK) / limits::WINDOW_PART).max(limits::WINDOW_LEAST_BYTES)
     }
 
-    /// For how long this measurement is good enough.
+    /// Returns how long this measurement stays valid.
     pub(super) fn interval(&self) -> Duration {
         let [least, most] = limits::INTERVAL;
         Duration::from_millis((self.left(limits::FULL_MARK) / limits::GROWTH_RATE) as u64).clamp(least, most)
     }
 
+    /// Converts a mark to bytes.
     fn mark(&self, parts: usize) -> usize {
         self.budget / limits::PARTS * parts
     }
 
+    /// Returns the bytes that are left below a mark.
     fn left(&self, parts: usize) -> usize {
         self.mark(parts).saturating_sub(self.used())
     }
 }
 
 impl Pressure {
-    /// The word for programs.
+    /// Returns the machine-readable name.
     pub fn word(self) -> &'static str {
         match self {
             Pressure::None => "none",
@@ -88,7 +94,8 @@ impl Pressure {
 }
 
 impl Share {
-    /// Returns how many bytes the store may hold, once for each measurement. `held` returns how many it holds.
+    /// Returns how many bytes the store may hold, or `None` if this measurement was already applied. `held`
+    /// returns the store's current size.
     pub fn follow(&mut self, usage: &Usage, terms: Terms, held: &dyn Fn() -> usize) -> Option<usize> {
         (std::mem::replace(&mut self.serial, usage.serial) != usage.serial).then(|| {
             let held = held();

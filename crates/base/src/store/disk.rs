@@ -1,14 +1,15 @@
-//! Which file system a store is on, and how much of it a store that can drop old data may take.
+//! Queries the size, free space and mount point of a file system, and derives how much a store that can evict
+//! old data may use.
 
 use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
-/// No such store grows into the last tenth of a disk.
+/// A store leaves one part in this many of its disk free.
 const FREE_PART: u64 = 10;
 
-/// In bytes. As for df(1), the blocks that are reserved for root are no part of it.
+/// The size and free space of a file system, in bytes. As in df(1), blocks reserved for root are excluded.
 #[derive(Clone, Copy)]
 pub struct Disk {
     pub size: u64,
@@ -16,7 +17,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// That of a path, which need not exist yet. Some file systems report no size at all.
+    /// Queries the file system of a path, which need not exist yet. Returns `None` if it reports no size.
     pub fn of(path: &Path) -> Option<Disk> {
         let disk = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
         let blocks = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
@@ -24,14 +25,14 @@ impl Disk {
         (disk.f_blocks > 0).then(|| Disk { size: bytes(blocks), free: bytes(disk.f_bavail) })
     }
 
-    /// The most that a store may take in all, if it has taken so many bytes.
+    /// Returns the maximum total size of a store that currently uses `taken` bytes.
     pub fn allows(self, taken: u64) -> u64 {
         self.free.saturating_add(taken).saturating_sub(self.size.div_ceil(FREE_PART))
     }
 }
 
-/// Where the file system of a directory is mounted. Unlike its device, that is the same after a stick was plugged in again.
-/// `None`: the directory is missing.
+/// Returns the mount point of a directory's file system, or `None` if the directory is missing. Unlike the
+/// device number, it stays the same when a USB stick is plugged in again.
 pub(super) fn mount_point(dir: &Path) -> Option<PathBuf> {
     let device = |path: &Path| path.metadata().ok().map(|about| about.dev());
     let own = device(dir);

@@ -1,4 +1,5 @@
-//! Calls to a disk that tasks wait for. A thread makes them in their order, so a disk that hangs holds only that thread.
+//! Async access to a disk that may hang. One thread runs the operations in order, so a hanging disk blocks
+//! only that thread, and the waiting tasks get a timeout.
 
 use std::{
     fs::File,
@@ -16,16 +17,18 @@ use futures::future::BoxFuture;
 
 use crate::{errands::Errands, files::durable, memory, timeout::timeout};
 
-/// A clone has the same thread.
+/// A queue of operations for one disk. Clones share the thread.
 #[derive(Clone)]
 pub struct Drive {
     errands: Arc<Errands>,
+    /// The timeout of each operation.
     patience: Duration,
-    /// A call has outlasted the patience, and none has returned since.
+    /// Whether an operation has timed out, and the thread has not caught up since.
     is_silent: Arc<AtomicBool>,
 }
 
-/// The part of an open file from an offset on. The drive also closes it, since that can hang, too.
+/// An open file on a [`Drive`], with offsets relative to `start`. The drive's thread also closes the file,
+/// since closing can hang too.
 pub struct DriveFile {
     drive: Drive,
     /// `None` only during the drop.
@@ -38,7 +41,8 @@ impl Drive {
         Drive { errands: Errands::for_tasks(), patience, is_silent: Arc::default() }
     }
 
-    /// Begins the work at once. It fails with [`io::ErrorKind::TimedOut`] if the disk is silent, and may then still be done later.
+    /// Queues `work` at once, and returns a future of its result. Fails with [`io::ErrorKind::TimedOut`] if
+    /// the disk does not respond, in which case the work may still run later.
     pub fn call<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -54,16 +58,17 @@ impl Drive {
         })
     }
 
-    /// Begins work that nobody waits for. A silent disk gets it later.
+    /// Queues work whose result nobody awaits. It is queued even while the disk does not respond.
     pub fn detach(&self, work: impl FnOnce() + Send + 'static) {
         self.errands.run(Box::new(work));
     }
 
+    /// Wraps an open file, whose offsets then count from `start`.
     pub fn adopt(&self, file: File, start: u64) -> DriveFile {
         DriveFile { drive: self.clone(), file: Some(Arc::new(file)), start }
     }
 
-    /// Refuses further calls until the thread has caught up.
+    /// Rejects further calls until the thread has caught up, and returns the timeout error.
     fn give_up(&self) -> io::Error {
         let is_silent = self.is_silent.clone();
         if !self.is_silent.swap(true, Ordering::Relaxed) {
@@ -89,7 +94,8 @@ impl DriveFile {
         self.call(move |file| file.write_all_at(&bytes, offset))
     }
 
-    /// Syncs the file, which has that path, and frees its cache.
+    /// Syncs the file and the directory of its `path`. On a small machine, also drops the file from the page
+    /// cache.
     pub fn settle(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
         self.call(move |file| durable::settle(file, &path).map(|()| memory::drop_cached(file)))
     }

@@ -1,4 +1,8 @@
-//! One file of the store, and the thread that writes it.
+//! [`StateFile`], one file of a node's state, and the background thread that writes it.
+//!
+//! The file's *owner*, the subsystem whose state it holds, reads it once and then queues writes without
+//! blocking. Failures are reported as faults, and failed writes are retried. The parent module lists the
+//! guarantees.
 
 use std::{
     io,
@@ -18,30 +22,33 @@ use crate::{
     on_thread,
 };
 
+/// The end of the message about a file of a later version. [`StateFile::is_unreadable`] tests for it.
 const IS_LATER: &str = "is of a later warren, and is left alone; upgrade this one";
 
-/// Receives why a file lacks the latest write, if it does. It must not block.
+/// A callback that gets the error of the latest write, or `None` if it succeeded. It must not block.
 type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
 
-/// The result of the writes that had begun when it was asked for.
+/// A future of the result of all writes that were queued before it was created.
 pub type Written = oneshot::Receiver<io::Result<()>>;
 
-/// A file that only this node writes. The default is no file: the state of a temporary identity, whose writes do nothing.
+/// A file that only this node writes. The default value has no file and ignores writes, for a temporary
+/// identity.
 #[derive(Default)]
 pub struct StateFile {
     writer: Option<Arc<Writer>>,
     blockage: Arc<Mutex<Blockage>>,
 }
 
+/// The state of a file that could not be read, and so must not be overwritten.
 #[derive(Default)]
 struct Blockage {
-    /// Why nothing may be written.
+    /// Why writes are rejected.
     obstacle: Option<String>,
     /// See [`StateFile::take_returned`].
     returned: Option<Option<Vec<u8>>>,
 }
 
-/// What the node shares with the thread, which runs only while there is something to write.
+/// The state that is shared with the writer thread, which runs only while there is something to write.
 struct Writer {
     path: PathBuf,
     /// The mount point of the directory, if that existed when the file was read.
@@ -49,7 +56,7 @@ struct Writer {
     /// See [`StateFile::follow_later_mounts`].
     follows_mounts: bool,
     faults: FaultList,
-    /// The fault that a failed write is.
+    /// The kind of fault that a failed write causes.
     unwritten: Kind,
     queue: Mutex<Queue>,
     /// Ends the thread's pause after a failure.
@@ -58,42 +65,45 @@ struct Writer {
 
 #[derive(Default)]
 struct Queue {
-    /// The next write. A later one replaces or extends it, so a slow disk costs no memory.
+    /// The next write. A later write replaces or extends it, so a slow disk does not build up a queue.
     bytes: Option<Vec<u8>>,
+    /// Whether `bytes` are to be appended, instead of replacing the file.
     is_appended: bool,
-    /// They are told when all writes before them have ended.
+    /// Callbacks that wait for all queued writes.
     waiters: Vec<Waiter>,
-    /// Those who wait only for the write that is under way.
+    /// Callbacks that wait only for the write in progress.
     served: Vec<Waiter>,
     /// Why the latest write failed.
     failure: Option<String>,
-    /// The next write sets the present file aside.
+    /// Whether the next write first renames the current file as damaged.
     is_damaged: bool,
     has_thread: bool,
-    /// The node has ended, and another one may own the file: nothing is tried again.
+    /// Whether the [`StateFile`] was dropped. Nothing is retried then, since another node may own the file.
     is_closed: bool,
 }
 
 impl Queue {
-    /// Whether a write has waited behind one that hung or failed. The fault stands until that write is stored, too.
+    /// Whether a write is queued behind one that hung or failed. The fault stays active until that write is
+    /// stored too.
     fn has_backlog(&self) -> bool {
         self.failure.is_some() && self.bytes.is_some()
     }
 }
 
 impl StateFile {
-    /// Reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a later version; the last two
-    /// are a standing fault, and an [obstacle](Self::obstacle).
+    /// Opens and reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a
+    /// later version. The last two cases cause a fault and an [obstacle](Self::obstacle).
     pub fn open(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
         Self::open_as(Kind::NotStored, path, most, faults)
     }
 
-    /// The same for a file that the next start can do without: a node that could not write it still stops with success.
+    /// Like [`Self::open`], for a file that the next start can do without. A node that could not write it
+    /// still exits with success.
     pub fn open_cache(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
         Self::open_as(Kind::NotCached, path, most, faults)
     }
 
-    /// `unwritten`: the fault that a failed write is.
+    /// Opens a file whose failed writes cause a fault of the kind `unwritten`.
     fn open_as(
         unwritten: Kind,
         path: Option<&Path>,
@@ -121,7 +131,8 @@ impl StateFile {
         (file, bytes)
     }
 
-    /// A file that the node should have, and cannot.
+    /// Creates a placeholder for a file that the node should have but cannot. It rejects all writes with
+    /// `why`.
     pub fn refusing(why: String) -> Self {
         StateFile {
             writer: None,
@@ -129,7 +140,7 @@ impl StateFile {
         }
     }
 
-    /// Refuses writes, and reports a fault whose probe reads the file again.
+    /// Rejects further writes, and reports a fault whose probe tries to read the file again.
     fn block(&self, why: String, most: u64) {
         let Some(writer) = &self.writer else { return };
         self.blockage.lock().obstacle = Some(why.clone());
@@ -149,8 +160,8 @@ impl StateFile {
         faults!(writer.faults, Kind::Unreadable).begin_while(&writer.path.display(), why, stands);
     }
 
-    /// If the file has become readable since it was opened, returns once what [`Self::open`] would have. Writes work from then
-    /// on, and the owner has to repeat the refused ones.
+    /// If the file has become readable since it was opened, returns the bytes that [`Self::open`] would have,
+    /// once. Writes work from then on, and the owner has to repeat the rejected ones.
     pub fn take_returned(&self) -> Option<Option<Vec<u8>>> {
         let mut blockage = self.blockage.lock();
         let bytes = blockage.returned.take()?;
@@ -158,20 +169,21 @@ impl StateFile {
         Some(bytes)
     }
 
-    /// Lets writes go to a disk that is mounted over the directory later, and replace the unread file there. To be called before
-    /// the first write.
+    /// Allows writes to a disk that is later mounted over the directory, where they replace the unread file.
+    /// Call this before the first write.
     pub fn follow_later_mounts(&mut self) {
         if let Some(writer) = self.writer.as_mut().and_then(Arc::get_mut) {
             writer.follows_mounts = true;
         }
     }
 
-    /// Why every write is refused, in a sentence.
+    /// Returns the reason why all writes are rejected, if they are.
     pub fn obstacle(&self) -> Option<String> {
         self.blockage.lock().obstacle.clone()
     }
 
-    /// Whether the obstacle is one that can pass, unlike a later version.
+    /// Whether writes are rejected for a reason that may pass, rather than because the file is of a later
+    /// version.
     pub fn is_unreadable(&self) -> bool {
         self.obstacle().is_some_and(|why| !why.ends_with(IS_LATER))
     }
@@ -186,8 +198,8 @@ impl StateFile {
         self.writer.as_ref().is_some_and(|writer| writer.queue.lock().failure.is_some())
     }
 
-    /// The owner could not read all of the file. It stays in its place until its successor is complete, so that what is left of
-    /// it can be read again after a start with a full disk.
+    /// Reports that the owner could not parse all of the file. The file stays in place until its replacement
+    /// is complete, so that the intact part can be read again after a start with a full disk.
     pub fn set_damaged(&self) {
         if let Some(writer) = &self.writer
             && !std::mem::replace(&mut writer.queue.lock().is_damaged, true)
@@ -200,17 +212,19 @@ impl StateFile {
         }
     }
 
-    /// Begins to replace the file.
+    /// Queues a write that replaces the file.
     pub fn write(&self, bytes: Vec<u8>) {
         self.enqueue(Some((bytes, false)), None);
     }
 
-    /// Begins to add to the file. If that fails, it is not tried again, and the owner has to [write](Self::write) all.
+    /// Queues an append. A failed append is not retried, so the owner must then [write](Self::write) the
+    /// whole file.
     pub fn append(&self, bytes: Vec<u8>) {
         self.enqueue(Some((bytes, true)), None);
     }
 
-    /// Calls `waiter`, perhaps on another thread, when all writes so far have ended. A failed one is tried again first.
+    /// Calls `waiter`, possibly on another thread, when all writes so far have finished. A failed write is
+    /// retried first.
     pub fn when_written(&self, waiter: Waiter) {
         match self.obstacle() {
             None if self.writer.is_some() => self.enqueue(None, Some(waiter)),
@@ -218,7 +232,7 @@ impl StateFile {
         }
     }
 
-    /// The same for a loop or a task.
+    /// Like [`Self::when_written`], but returns a future.
     pub fn written(&self) -> Written {
         let (sender, receiver) = oneshot::channel();
         self.when_written(Box::new(move |failure| {
@@ -228,19 +242,21 @@ impl StateFile {
         receiver
     }
 
-    /// Waits until all writes have ended, as a node does before it ends.
+    /// Waits until all writes have finished, as a node does before it exits.
     pub async fn flush(&self) {
-        // A failure is a standing fault.
+        // A failure is reported as a fault.
         let _ = self.written().await;
     }
 
-    /// Replaces the file, and blocks until that has ended: only for the start and the end of a node.
+    /// Replaces the file, and blocks until the write has finished. Use this only while a node starts or
+    /// stops.
     pub fn write_now(&self, bytes: Vec<u8>) {
         self.write(bytes);
-        // A failure is a standing fault.
+        // A failure is reported as a fault.
         let _ = future::block_on(self.written());
     }
 
+    /// Queues a write, a waiter or both, and starts the thread if needed. The `bool` is `true` for an append.
     fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {
         let (Some(writer), true) = (&self.writer, self.is_on_disk()) else { return };
         let mut queue = writer.queue.lock();
@@ -256,7 +272,7 @@ impl StateFile {
         if !std::mem::replace(&mut queue.has_thread, true) {
             drop(queue);
             let shared = writer.clone();
-            // If the system refuses a thread, a node that stands still for a write is better than one that forgets.
+            // Without a thread, write here: blocking the node is better than losing the data.
             if on_thread::detach(move || shared.work(true)).is_err() {
                 writer.work(false);
             }
@@ -264,7 +280,8 @@ impl StateFile {
     }
 }
 
-/// Reads one byte more than `most`, so that a longer file shows. Fails with the reason why the file has to be left alone.
+/// Reads up to `most + 1` bytes, so that the caller can detect an oversized file. Returns `None` for a
+/// missing file. The error says why the file must not be overwritten.
 fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
     let name = path.display();
     match super::read(path, most + 1) {
@@ -275,8 +292,8 @@ fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
     }
 }
 
-/// Whether an error means that there is no file. A directory that cannot be searched may have one. If even the directory
-/// cannot be seen, as in another user's home, it is not this user's.
+/// Whether an error means that the file does not exist. A directory that cannot be searched may still contain
+/// it. If even the directory is not visible, as in another user's home, the file is not this user's.
 pub(super) fn is_missing(path: &Path, error: &io::Error) -> bool {
     let is_absent = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
     !super::exists(path) && (is_absent || !path.parent().is_some_and(super::exists))
@@ -292,7 +309,7 @@ impl Drop for StateFile {
 }
 
 impl Writer {
-    /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
+    /// Writes until the queue is empty. If `may_pause`, it waits and retries after a failure.
     fn work(self: &Arc<Self>, may_pause: bool) {
         let mut queue = self.queue.lock();
         let mut retry = None;
@@ -334,7 +351,7 @@ impl Writer {
         queue.has_thread = false;
     }
 
-    /// Waits until the next attempt is due, somebody waits for it, or the node has ended.
+    /// Waits until the next attempt is due, a waiter is queued, or the file is closed.
     fn pause<'a>(
         self: &'a Arc<Self>,
         mut queue: MutexGuard<'a, Queue>,
@@ -344,7 +361,7 @@ impl Writer {
             let rest = retry.next.saturating_duration_since(Instant::now());
             queue = self.wake.wait_timeout(queue, rest).unwrap_or_else(PoisonError::into_inner).0;
             let bytes = queue.bytes.as_ref().map_or(0, Vec::len);
-            // The disk may be slow to answer, and the node must not wait for that.
+            // Release the lock, since the disk may be slow and the node must not wait for it.
             drop(queue);
             let watch = self.watch();
             let is_due = retry.is_due(&self.path, bytes, Instant::now());
@@ -357,7 +374,8 @@ impl Writer {
         queue
     }
 
-    /// While the disk is silent, nobody waits for it. The next write that ends replaces the fault.
+    /// Watches one disk operation. If the disk stops responding, this reports a fault and fails all waiters.
+    /// The next write that finishes replaces the fault.
     fn watch(self: &Arc<Self>) -> Watch {
         let writer = self.clone();
         let on_silent = move |why: String| {
@@ -369,13 +387,14 @@ impl Writer {
         Watch::calling(&self.path, Box::new(on_silent))
     }
 
+    /// Whether the directory is still on the mount on which the file was read.
     fn is_in_place(&self) -> bool {
         let Some(then) = &self.mount else { return true };
         mount_point(dir_of(&self.path))
             .is_some_and(|now| now == *then || self.follows_mounts && now.starts_with(then))
     }
 
-    /// Returns why it failed.
+    /// Performs one write. Returns the error message if it fails.
     fn write(self: &Arc<Self>, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
         let _watch = self.watch();
         let result = match is_appended {

@@ -1,12 +1,15 @@
-//! Notes where the disks of directories are mounted. What a node stores below a mount point without its disk vanishes when the
-//! disk comes. A directory on the note's own disk has no entry, or one with an empty mount point.
+//! Records the mount point of each data directory in a file, the *note*, to detect that a disk is not
+//! mounted.
+//!
+//! Anything that a node stores below a mount point without its disk is hidden once the disk is mounted. A
+//! directory on the note's own disk has no entry, or an entry with an empty mount point.
 //!
 //! ```text
 //! note = "warren disks 1\n", (directory, NUL, mount point, NUL, ["disk:", directory, NUL, mount point, NUL])*
 //! ```
 //!
-//! The second pair confirms that a disk was mounted at the point. Version 0.5 also noted directories that were only bound onto
-//! themselves. It takes the second pair for the entry of a directory that it never uses.
+//! The second pair confirms that a disk was mounted at the point. Version 0.5 also recorded directories that
+//! were only bound onto themselves. It reads the second pair as the entry of a directory that it never uses.
 
 use std::{
     ffi::OsStr,
@@ -28,25 +31,26 @@ use crate::{
 
 const FIRST_LINE: &str = "warren disks 1\n";
 
-/// Begins the first word of a pair that confirms an entry. No absolute path begins like this.
+/// The prefix of a pair that confirms an entry. No absolute path begins like this.
 const CONFIRMATION: &str = "disk:";
 
-/// All methods block.
+/// The recorded mount points, by directory. All methods block.
 #[derive(Clone)]
 pub struct MountNote {
-    /// `None`: the note is in memory only.
+    /// The note's file, or `None` if the note is in memory only.
     path: Option<PathBuf>,
     entries: FlatMap<String, Entry>,
-    /// The file could be read, or there is none. Until then it is not written.
+    /// Whether the file was read, or found to be missing. Until then it is not written.
     is_read: bool,
-    /// The file had no valid beginning. The next update reports that, and the next change replaces it.
+    /// Whether the file's first line was invalid. The next update reports that, and the next change replaces
+    /// the file.
     pub is_damaged: bool,
 }
 
 #[derive(Clone, PartialEq)]
 struct Entry {
     point: PathBuf,
-    /// The point is known to have had a disk, and not only a directory that was bound onto itself.
+    /// Whether the point is known to have had a disk, and not only a directory that was bound onto itself.
     is_confirmed: bool,
 }
 
@@ -58,7 +62,8 @@ impl MountNote {
         note
     }
 
-    /// Fails while the file cannot be read. Nothing tells a missing disk from a new directory then.
+    /// Reads the file unless that was already done. Fails while it is unreadable, since a missing disk cannot
+    /// be told from a new directory then.
     fn check_readable(&mut self) -> io::Result<()> {
         let (Some(path), false) = (&self.path, self.is_read) else { return Ok(()) };
         let name = path.display();
@@ -82,7 +87,8 @@ impl MountNote {
         Ok(())
     }
 
-    /// Returns the mount point that a directory has had, if no disk is mounted there now. For a caller that misses a file.
+    /// Returns the recorded mount point of a directory if no disk is mounted there. For a caller that misses
+    /// a file.
     pub fn missing_disk(&mut self, dir: &Path) -> io::Result<Option<&Path>> {
         let entry = self.entry(dir)?.filter(|entry| entry.lacks_disk(&MountTable::read()));
         Ok(entry.map(|entry| &*entry.point))
@@ -107,16 +113,17 @@ impl MountNote {
         self.entries.contains_key(&name_of(dir))
     }
 
-    /// The directory is on its disk now.
+    /// Records the current mount point of a directory, or removes its entry if it is on the note's own disk.
     pub fn update(&mut self, dir: &Path, faults: &FaultList) {
         self.set(dir, self.other_disk(dir), faults);
     }
 
-    /// The same, but a directory on the note's own disk gets an entry, too.
+    /// Like [`Self::update`], but a directory on the note's own disk also gets an entry.
     pub fn enter(&mut self, dir: &Path, faults: &FaultList) {
         self.set(dir, Some(self.other_disk(dir).unwrap_or_default()), faults);
     }
 
+    /// Returns the mount point of a directory, unless it is on the note's own disk.
     fn other_disk(&self, dir: &Path) -> Option<PathBuf> {
         let own = self.path.as_deref().and_then(mount_point);
         mount_point(dir).filter(|point| Some(point) != own.as_ref())
@@ -174,8 +181,8 @@ impl Entry {
     }
 }
 
-/// Reads the pairs behind the first line. A confirmation counts only for the point that it repeats, since 0.5 may have changed
-/// the entry after a downgrade.
+/// Parses the pairs after the first line. A confirmation counts only for the point that it repeats, since 0.5
+/// may have changed the entry after a downgrade.
 fn parse(pairs: &[u8]) -> FlatMap<String, Entry> {
     let mut entries = FlatMap::default();
     let mut confirmations = Vec::new();
@@ -213,7 +220,7 @@ fn name_of(dir: &Path) -> String {
     path::absolute(dir).unwrap_or_default().components().collect::<PathBuf>().display().to_string()
 }
 
-/// The path without links, as far as it exists.
+/// Resolves the links in the part of a path that exists.
 fn resolved(dir: &Path) -> Option<PathBuf> {
     let dir = path::absolute(dir).ok()?;
     dir.ancestors().find_map(|part| Some(part.canonicalize().ok()?.join(dir.strip_prefix(part).ok()?)))

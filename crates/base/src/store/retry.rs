@@ -1,4 +1,4 @@
-//! When a write that has failed is tried again.
+//! Schedules the retries of a failed write: with exponential back-off, and rarely while the disk is full.
 
 use std::{
     path::Path,
@@ -10,7 +10,7 @@ use crate::{backoff::Backoff, limits};
 
 const PAUSES: Backoff = Backoff { first: limits::STORE_RETRY, most: limits::STORE_RETRY_MOST };
 
-/// A series of failures.
+/// The retry state after one or more consecutive failures.
 pub struct Retry {
     /// When the latest write failed.
     failed: Instant,
@@ -20,13 +20,13 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// A write has failed, perhaps after others.
+    /// Returns the state after a failed write. `earlier` is the state after the previous failure, if any.
     pub fn after(earlier: Option<Retry>, now: Instant) -> Self {
         let pause = PAUSES.after(earlier.map_or(Duration::ZERO, |earlier| earlier.pause));
         Retry { failed: now, pause, next: now + pause }
     }
 
-    /// Whether to write so many bytes to a path now. If not, [`Self::next`] is in the future.
+    /// Whether to retry writing `bytes` bytes to `path` now. If not, [`Self::next`] is in the future.
     pub fn is_due(&mut self, path: &Path, bytes: usize, now: Instant) -> bool {
         if now >= self.next && now < self.failed + limits::STORE_RETRY_FULL && lacks_room(path, bytes) {
             self.pause = PAUSES.after(self.pause);

@@ -1,5 +1,7 @@
-//! Notices a disk that does not answer. A thread that waits for a disk cannot be interrupted, so one more thread watches all of
-//! them, for as long as any waits.
+//! Detects a *silent* disk: one that does not respond.
+//!
+//! A thread that is blocked on a disk cannot be interrupted. So each operation holds a [`Watch`], and one
+//! watchdog thread checks all of them for as long as any exist.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,26 +12,27 @@ use std::{
 
 use crate::{faults::Reporter, files::durable::dir_of, limits, mutex::Mutex, on_thread};
 
-/// `None`: no thread watches.
+/// The watched operations, or `None` if the watchdog thread is not running.
 static CALLS: Mutex<Option<Vec<Call>>> = Mutex::new(None);
 
 /// A call to a disk that has not returned yet.
 struct Call {
     path: Arc<PathBuf>,
-    /// It is counted in looks, so a time for which the process was stopped is no part of it.
+    /// How long the call has taken. It is counted in watchdog ticks, so time in which the process was stopped
+    /// is excluded.
     lasted: Duration,
     on_silent: Box<dyn Fn(String) + Send>,
 }
 
-/// A call is watched until this is dropped.
+/// A guard that watches one disk operation until it is dropped.
 pub struct Watch {
     path: Arc<PathBuf>,
-    /// Has the fault that ends with the call.
+    /// The reporter of the fault that is ended on drop.
     faults: Option<Reporter>,
 }
 
 impl Watch {
-    /// Silence is a standing fault of the path.
+    /// Creates a watch that reports a silent disk as a fault of `path`.
     pub fn new(path: &Path, faults: Reporter) -> Self {
         let reporter = faults.clone();
         let subject = path.to_owned();
@@ -38,13 +41,14 @@ impl Watch {
         watch
     }
 
-    /// Silence is printed, for a process that has no log yet.
+    /// Creates a watch that prints a message once, for a process that has no log yet.
     pub fn printing(path: &Path, print: fn(&str)) -> Self {
         let once = Once::new();
         Self::calling(path, Box::new(move |why| once.call_once(|| print(&why))))
     }
 
-    /// `on_silent` gets a sentence at each look that finds the disk silent, and never after the drop.
+    /// Creates a watch that calls `on_silent` with a message at each tick that finds the disk silent, and
+    /// never after the drop.
     pub(super) fn calling(path: &Path, on_silent: Box<dyn Fn(String) + Send>) -> Self {
         let path = Arc::new(path.to_owned());
         let mut calls = CALLS.lock();

@@ -1,14 +1,14 @@
-//! Tells UTF-16 from UTF-8, and converts it. Pure.
+//! Detects UTF-16, which Windows tools often write, and converts it to UTF-8.
 
 use std::mem;
 
 /// The byte-order mark in UTF-8.
 pub(super) const MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Reads a unit of UTF-16 in one of the two byte orders.
+/// A byte order, as the function that reads one UTF-16 code unit.
 pub(super) type Order = fn([u8; 2]) -> u16;
 
-/// A whole text as UTF-8, without its byte-order mark. Bytes that are no text remain none.
+/// Converts a whole text to UTF-8, and strips its byte-order mark. Invalid input stays invalid in the result.
 pub fn to_utf8(bytes: &[u8]) -> Vec<u8> {
     let mut text = Vec::new();
     match order(bytes, true) {
@@ -21,7 +21,7 @@ pub fn to_utf8(bytes: &[u8]) -> Vec<u8> {
     text
 }
 
-/// The bytes that add lines to a file, in its own encoding.
+/// Returns the bytes to append to `file` in order to add `lines`, in the file's own encoding.
 pub fn continuation(file: &[u8], lines: &str) -> Vec<u8> {
     let is_open = to_utf8(file).last().is_some_and(|last| *last != b'\n');
     let text = [if is_open { "\n" } else { "" }, lines].concat();
@@ -31,8 +31,9 @@ pub fn continuation(file: &[u8], lines: &str) -> Vec<u8> {
     }
 }
 
-/// The byte order of a text that begins so, if it is UTF-16. `may_guess`: it needs no mark, if it has digits, blanks or Latin
-/// letters, each with a zero byte, and no line end of UTF-8.
+/// Returns the byte order if `start` is the beginning of a UTF-16 text. If `may_guess`, a text without a
+/// byte-order mark also counts if it has enough ASCII characters, each with a zero byte, and no UTF-8 line
+/// end.
 pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
     let orders: [Order; 2] = [u16::from_le_bytes, u16::from_be_bytes];
     let units = start.as_chunks().0;
@@ -70,8 +71,9 @@ fn is_appended(before: char, last: char) -> bool {
     matches!((before, last), ([b' '..=b'~', b' '..=b'~', 0, 0], [b'\r' | b' '..=b'~', b'\n', 0, 0]))
 }
 
-/// Adds UTF-16 to a text in UTF-8, and returns how many bytes it took: a character that is cut waits for its rest, unless the
-/// input has ended. For what is no character it adds a byte that is no UTF-8.
+/// Converts UTF-16, appends it to `text` as UTF-8, and returns the number of bytes consumed. An incomplete
+/// final character is left for the next call, unless `is_last`. Invalid input becomes the byte 0xff, which is
+/// invalid UTF-8.
 pub(super) fn convert(bytes: &[u8], order: Order, is_last: bool, text: &mut Vec<u8>) -> usize {
     let mut units = bytes.as_chunks().0;
     if let [whole @ .., last] = units

@@ -1,4 +1,5 @@
-//! Splits a stream into lines, in bounded memory and without an allocation for each.
+//! Splits a stream such as standard input into lines, in bounded memory and without an allocation for each
+//! line.
 
 use std::{
     io::{self, BufRead},
@@ -10,48 +11,52 @@ use std::{
 use super::encoding::{self, MARK, Order};
 use crate::limits;
 
-/// Takes the bytes of a stream as they come, and gives its lines in UTF-8 if they are text.
+/// Reads a stream incrementally and yields its lines. UTF-16 is converted to UTF-8.
 ///
 /// A lone CR ends lines only in a stream that has no LF up to its end, or up to the limit of a line. In any other stream it is a
 /// part of its line, as in the output of a progress bar.
 #[derive(Default)]
 pub struct Splitter {
-    /// Bytes of the longest line.
+    /// Maximum length of a line in bytes.
     most: usize,
-    /// The lines are for programs: nothing is guessed from zero bytes or a lone CR.
+    /// Whether the lines are data for programs. If so, nothing is guessed from zero bytes or a lone CR.
     pub is_data: bool,
-    /// A line with a backslash may be four times as long, as `\x00` is.
+    /// Whether a line with a backslash may be four times as long, to allow for escapes such as `\x00`.
     pub is_escaped: bool,
-    /// `None` until enough has come to tell; then the byte order if it is UTF-16.
+    /// `None` until the encoding is detected. The inner value is the byte order of UTF-16, or `None` for
+    /// UTF-8.
     encoding: Option<Option<Order>>,
-    /// Bytes that wait for that, or for the rest of their character.
+    /// Input that waits for the detection of the encoding, or for the rest of its character.
     held: Vec<u8>,
+    /// The converted input.
     buffer: Vec<u8>,
     /// The length of the lines at the start of `buffer` that were returned already.
     taken: usize,
     /// The length of the part of `buffer` that was searched for the end of a line.
     searched: usize,
-    /// Bytes that were dropped of a line that is too long, while its end has not come.
+    /// Number of bytes discarded so far of an overlong line whose end has not arrived.
     skipped: usize,
     /// Whether a lone CR ends a line; `None` until the first line has ended.
     ends_with_cr: Option<bool>,
     has_ended: bool,
 }
 
-/// A line has more bytes than it may. This is said as soon as it is known, and the rest of the line is dropped.
+/// The error for an overlong line. It is returned as early as possible, and the rest of the line is
+/// discarded.
 #[derive(Debug, PartialEq)]
 pub struct TooLong;
 
 impl Splitter {
-    /// For lines of at most `most` bytes.
+    /// Creates a splitter for lines of at most `most` bytes.
     pub fn new(most: usize) -> Self {
         Splitter { most, ..Splitter::default() }
     }
 
-    /// Reads once, at most `most` bytes, when [`next`](Self::next) has no line. Returns how many came, and whether all were blank.
+    /// Reads once, at most `most` bytes. Call this when [`next`](Self::next) has no line. Returns the number
+    /// of bytes, and whether all of them were white space.
     ///
     /// # Errors
-    /// Those of the read; or a line has no end within [`limits::LINE_SKIP_BYTES`].
+    /// The read failed, or a line has no end within 2 GiB.
     pub fn read(&mut self, input: BorrowedFd<'_>, most: usize) -> io::Result<(usize, bool)> {
         if self.skipped > limits::LINE_SKIP_BYTES {
             let why = format!("a line has no end after {} bytes", limits::LINE_SKIP_BYTES);
@@ -65,7 +70,8 @@ impl Splitter {
         }
     }
 
-    /// Takes the next bytes, or none at the end. Lines that were returned before are gone.
+    /// Adds the next bytes. An empty slice means the end of the stream. Invalidates the ranges of earlier
+    /// lines.
     pub(super) fn feed(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.has_ended = bytes.is_empty();
         self.buffer.drain(..self.taken);
@@ -82,7 +88,7 @@ impl Splitter {
         if self.encoding.is_none() && (bytes.len() >= 4 || is_line || self.has_ended) {
             self.encoding = Some(encoding::order(bytes, !self.is_data));
         }
-        // To double the space would take 32 MB for a line of 16.
+        // Reserve exactly: doubling the capacity would take 32 MB for a line of 16 MB.
         self.buffer.try_reserve_exact(bytes.len() * 3 / 2).map_err(|_| io::ErrorKind::OutOfMemory)?;
         let used = match self.encoding {
             None => 0,
@@ -97,15 +103,15 @@ impl Splitter {
         Ok(())
     }
 
-    /// The place of the next line without its end, for [`line`](Self::line). `None`: more has to be read, unless the stream has
-    /// ended.
+    /// Returns the range of the next line without its line end, for [`line`](Self::line). `None` means that
+    /// more input is needed, or that the stream has ended.
     pub fn next(&mut self) -> Option<Result<Range<usize>, TooLong>> {
         loop {
-            // That is `memchr`, and cannot fail.
+            // This is a `memchr`, and cannot fail.
             self.searched += (&self.buffer[self.searched..]).skip_until(b'\n').unwrap_or_default();
             let whole = &self.buffer[self.taken..self.searched];
             let is_complete = whole.ends_with(b"\n");
-            // Files that were joined have a mark each.
+            // Concatenated files have a byte-order mark each.
             let rest = whole.strip_prefix(MARK).unwrap_or(whole);
             let line = &rest[..rest.len() - usize::from(is_complete)];
             let length = line.len() - usize::from(line.ends_with(b"\r"));
@@ -138,12 +144,12 @@ impl Splitter {
         self.buffer[self.searched..].contains(&b'\n')
     }
 
-    /// The bytes of a line, until the next read.
+    /// Returns the bytes of a line. The range is valid until the next read.
     pub fn line(&self, place: Range<usize>) -> &[u8] {
         &self.buffer[place]
     }
 
-    /// Whether the stream has ended. Its last lines may not be taken yet.
+    /// Whether the stream has ended. Its last lines may not have been returned yet.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -153,6 +159,7 @@ impl Splitter {
         self.skipped > 0
     }
 
+    /// Replaces each CR from the offset `from` on with LF, if lines in this stream end with a lone CR.
     fn mend_ends(&mut self, from: usize) {
         if self.ends_with_cr == Some(true) {
             self.buffer[from..].iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
