@@ -12,7 +12,7 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
     let digits = if text.len().is_multiple_of(4) { text.trim_end_matches('=') } else { text };
     // At most two of four digits are padding.
     let is_padded = text.len() - digits.len() <= 2;
-    is_padded.then(|| decode_url(&digits.replace('+', "-").replace('/', "_")))?
+    if is_padded { decode_url(&digits.replace('+', "-").replace('/', "_")) } else { None }
 }
 
 /// Encodes as base64url without padding (section 5).

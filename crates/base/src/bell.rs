@@ -80,6 +80,12 @@ impl Bell {
     }
 }
 
+impl Default for Bell {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Wake for Event {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();

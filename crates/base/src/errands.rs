@@ -67,7 +67,7 @@ impl Errands {
             return true;
         }
         queue.waiting.push_back(errand);
-        queue.unfinished = queue.unfinished + 1;
+        queue.unfinished += 1;
         queue.has_thread = true;
         let is_behind = queue.is_behind;
         drop(queue);
@@ -117,7 +117,9 @@ impl Errands {
             errand();
             let mut queue = self.queue.lock();
             queue.unfinished -= 1;
-            queue.is_behind &= queue.unfinished > 0;
+            if queue.unfinished == 0 {
+                queue.is_behind = false;
+            }
             drop(queue);
             self.changed.notify_all();
         }

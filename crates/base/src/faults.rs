@@ -171,11 +171,11 @@ impl FaultList {
         for StandingFault { kind, subject, message, .. } in other.standing(Instant::now()) {
             let other = other.clone();
             let name = subject.clone();
-            let stands = move || {
+            let is_active = move || {
                 other.probe(Instant::now());
                 other.entries.lock().iter().any(|entry| entry.kind == kind && entry.subject == name)
             };
-            faults!(self, kind).shown(true).begin_while(&subject, message, stands);
+            faults!(self, kind).shown(true).begin_while(&subject, message, is_active);
         }
     }
 
@@ -184,11 +184,13 @@ impl FaultList {
         self.end(&|entry| matches!(entry.probe, Some(Probe::Until(end)) if end <= now));
         let probes: Vec<Probe> = self.entries.lock().iter().filter_map(|entry| entry.probe.clone()).collect();
         for probe in probes {
-            if let (Probe::While(stands), false) = (probe, self.errands.is_behind()) {
+            if let Probe::While(is_active) = probe
+                && !self.errands.is_behind()
+            {
                 let list = self.clone();
                 self.errands.run(Box::new(move || {
-                    if !stands() {
-                        list.end(&|entry| matches!(&entry.probe, Some(Probe::While(own)) if Arc::ptr_eq(own, &stands)));
+                    if !is_active() {
+                        list.end(&|entry| matches!(&entry.probe, Some(Probe::While(own)) if Arc::ptr_eq(own, &is_active)));
                     }
                 }));
             }
@@ -243,14 +245,14 @@ impl Reporter {
         self.insert(subject, &message, None);
     }
 
-    /// Begins a fault that is active for as long as `stands` returns `true`.
+    /// Begins a fault that is active for as long as `is_active` returns `true`.
     pub fn begin_while(
         &self,
         subject: &dyn Display,
         message: String,
-        stands: impl Fn() -> bool + Send + Sync + 'static,
+        is_active: impl Fn() -> bool + Send + Sync + 'static,
     ) {
-        self.insert(subject, &message, Some(Probe::While(Arc::new(stands))));
+        self.insert(subject, &message, Some(Probe::While(Arc::new(is_active))));
     }
 
     /// Reports an intermittent fault. It is active until it has not occurred for [`limits::FAULT_LAPSE`].
@@ -275,9 +277,11 @@ impl Reporter {
 
     /// Replaces all faults of this kind with the given pairs of subject and message.
     pub fn set_all(&self, all: Vec<(String, String)>) {
-        let stands = |entry: &Entry| all.iter().any(|(subject, _)| *subject == entry.subject);
-        self.list.end(&|entry| entry.kind == self.kind && !stands(entry));
-        all.into_iter().for_each(|(subject, message)| self.begin(&subject, message));
+        let is_active = |entry: &Entry| all.iter().any(|(subject, _)| *subject == entry.subject);
+        self.list.end(&|entry| entry.kind == self.kind && !is_active(entry));
+        for (subject, message) in all {
+            self.begin(&subject, message);
+        }
     }
 
     fn insert(&self, subject: &dyn Display, message: &str, probe: Option<Probe>) {

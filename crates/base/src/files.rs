@@ -30,10 +30,7 @@ use crate::{limits, spelling::is_quote};
 /// Those of the file system; [`io::ErrorKind::InvalidInput`] if it is not a regular file.
 pub fn open(path: &Path) -> io::Result<fs::File> {
     let file = open_any(path)?;
-    match file.metadata()?.is_file() {
-        true => Ok(file),
-        false => Err(irregular()),
-    }
+    if file.metadata()?.is_file() { Ok(file) } else { Err(irregular()) }
 }
 
 /// Reads a file, or a pipe or device such as `/dev/stdin` or a shell's `<(...)`. Stops soon after `most`

@@ -63,7 +63,10 @@ pub fn begin(keep_bytes: usize, now: Instant) {
 /// Returns the memory usage, or `None` if the process has no budget. A new measurement is taken if one is
 /// due. There is no timer, so an idle node is never woken to measure.
 pub fn usage(now: Instant) -> Option<Usage> {
-    let mut meter = IS_BUILT.then(|| METER.lock())?;
+    if !IS_BUILT {
+        return None;
+    }
+    let mut meter = METER.lock();
     let Meter { socket_bytes, latest, waker } = &mut *meter;
     let Measurement { usage, due, sockets_due } = latest.as_mut()?;
     if now >= *due {
@@ -76,23 +79,31 @@ pub fn usage(now: Instant) -> Option<Usage> {
         usage.serial = usage.serial.wrapping_add(1);
         *due = now + usage.interval();
         WINDOW.store(usage.window(), Ordering::Relaxed);
-        if let Some(waker) = waker.take_if(|_| usage.pressure() == Pressure::Full) {
+        if usage.pressure() == Pressure::Full
+            && let Some(waker) = waker.take()
+        {
             waker.wake();
         }
     }
     Some(*usage)
 }
 
-/// Like [`usage`], but always measures the process anew.
+/// Like [`usage()`], but always measures the process anew.
 pub fn measure() -> Option<Usage> {
-    let now = IS_BUILT.then(Instant::now)?;
+    if !IS_BUILT {
+        return None;
+    }
+    let now = Instant::now();
     METER.lock().latest.as_mut()?.due = now;
     usage(now)
 }
 
 /// Returns the budget in bytes, or `usize::MAX` if there is none.
 pub fn budget() -> usize {
-    IS_BUILT.then(|| Some(METER.lock().latest.as_ref()?.usage.budget)).flatten().unwrap_or(usize::MAX)
+    if !IS_BUILT {
+        return usize::MAX;
+    }
+    METER.lock().latest.as_ref().map_or(usize::MAX, |latest| latest.usage.budget)
 }
 
 /// Returns [`Usage::window`] of the latest measurement, or `usize::MAX` if there is no budget.

@@ -91,10 +91,7 @@ impl FromStr for Prefix {
             return Err(PrefixError::Length { text: text.into(), most });
         }
         let network = Self::of(ip, len);
-        match network.ip == ip {
-            true => Ok(network),
-            false => Err(PrefixError::HostBits { text: text.into(), network }),
-        }
+        if network.ip == ip { Ok(network) } else { Err(PrefixError::HostBits { text: text.into(), network }) }
     }
 }
 

@@ -118,5 +118,7 @@ pub fn varints<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
 }
 
 pub fn write_varints(into: &mut Vec<u8>, numbers: &[u64]) {
-    numbers.iter().for_each(|number| write_varint(into, *number));
+    for number in numbers {
+        write_varint(into, *number);
+    }
 }

@@ -124,7 +124,7 @@ impl<T: Copy + Ord> Tally<T> {
 
     /// Returns when a warning that is being held back is due.
     pub fn due(&self) -> Option<T> {
-        self.quiet_until.filter(|_| self.count > 0)
+        if self.count > 0 { self.quiet_until } else { None }
     }
 }
 

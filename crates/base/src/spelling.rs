@@ -17,8 +17,7 @@ pub fn is_quote(c: char) -> bool {
 /// Removes invisible characters from a value, and strips the white space, quotes, brackets, Markdown and
 /// final punctuation around it.
 pub fn bare(text: &str) -> String {
-    let mut visible = String::new();
-    text.chars().filter(|c| c.is_control() || !is_invisible(*c)).for_each(|c| visible.push(c));
+    let visible: String = text.chars().filter(|c| c.is_control() || !is_invisible(*c)).collect();
     let mut text = visible.as_str();
     let is_edge = |c: char| c.is_whitespace() || is_quote(c);
     loop {
@@ -44,7 +43,10 @@ pub fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
     let text = match text.split_once("://") {
         Some((scheme, rest)) => {
             let is_known = ["http", "ws", "tcp", "udp", "quic", "mqtt", "stun"].contains(&&*keyword(scheme));
-            rest.split(['/', '#']).next().filter(|_| is_known)?
+            if !is_known {
+                return None;
+            }
+            rest.split(['/', '#']).next()?
         }
         None => text.trim_end_matches('/'),
     };
@@ -96,22 +98,25 @@ pub fn multiaddr(text: &str) -> Result<Multiaddr, String> {
         return Ok(addr);
     }
     let (host, peer) = text.split_at(text.to_ascii_lowercase().find("/p2p/").unwrap_or(text.len()));
-    if let Some(host) = spelled_out(host)? {
+    if let Some(host) = expand_host_and_port(host)? {
         text = host + peer;
     }
     let mut addr = String::new();
-    let mut has_case = false;
+    let mut is_case_sensitive = false;
     for part in text.split('/').map(str::trim).filter(|part| !part.is_empty()) {
-        let part = if has_case { part.into() } else { part.to_ascii_lowercase() };
-        has_case = ["p2p", "ipfs", "certhash", "ip6zone"].contains(&part.as_str());
+        let part = if is_case_sensitive { part.into() } else { part.to_ascii_lowercase() };
+        is_case_sensitive = ["p2p", "ipfs", "certhash", "ip6zone"].contains(&part.as_str());
         addr = addr + "/" + &part;
     }
     if addr.is_empty() { "/" } else { &addr }.parse().map_err(|e| format!("{e}"))
 }
 
 /// Converts a host and a port to the text of a multiaddr. Returns `None` if the text has another form.
-fn spelled_out(text: &str) -> Result<Option<String>, &'static str> {
-    let Some((host, port)) = host_and_port(text).filter(|_| !text.is_empty()) else { return Ok(None) };
+fn expand_host_and_port(text: &str) -> Result<Option<String>, &'static str> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let Some((host, port)) = host_and_port(text) else { return Ok(None) };
     let is_number = |word: &str| word.parse::<u16>().is_ok();
     let (host, port) = match (port, host.rsplit_once(':')) {
         (Some(port), _) => (host.as_str(), port),

@@ -93,9 +93,9 @@ pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub fn between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
     // A lock that outlasts this wait has another purpose, such as the lock on a key or a cursor file.
     try_lock(file, FlockOperation::NonBlockingLockShared, limits::APPEND_PATIENCE);
-    let about = file.metadata();
+    let metadata = file.metadata();
     wait_for_lock(file, FlockOperation::Unlock);
-    about
+    metadata
 }
 
 /// Locks or unlocks an open file, blocking until that succeeds.
@@ -155,8 +155,8 @@ pub fn report_damage(reporter: &Reporter, path: &Path, message: String) {
     let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
     let file = path.to_owned();
     let damaged = stamp(path);
-    let stands = move || damaged.is_some() && stamp(&file) == damaged || damaged_copy(&file).is_some();
-    reporter.begin_while(&path.display(), message, stands);
+    let is_active = move || damaged.is_some() && stamp(&file) == damaged || damaged_copy(&file).is_some();
+    reporter.begin_while(&path.display(), message, is_active);
 }
 
 /// Reports a damaged copy that an earlier start has left, as a fault that is active until the user removes

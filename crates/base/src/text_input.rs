@@ -48,7 +48,9 @@ pub fn read_lines(bytes: &[u8], header: &str, read: &mut dyn FnMut(&str) -> Opti
     let text = decode(bytes);
     let mut is_whole = text.starts_with(header);
     for line in text.lines().filter(|line| *line != header && !line.is_empty()) {
-        is_whole &= read(line).is_some();
+        if read(line).is_none() {
+            is_whole = false;
+        }
     }
     is_whole
 }

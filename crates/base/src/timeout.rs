@@ -35,17 +35,17 @@ pub fn timeout_or<T>(
     future: impl Future<Output = T>,
     late: impl Fn() -> T,
 ) -> impl Future<Output = T> {
-    let mut patience = Patience { time, delay: None };
-    future::or(future, future::poll_fn(move |cx| patience.poll(cx).map(|()| late())))
+    let mut timer = LazyTimer { time, delay: None };
+    future::or(future, future::poll_fn(move |cx| timer.poll(cx).map(|()| late())))
 }
 
 /// A timer that starts when it is first polled, so that a future which is ready at once needs no timer.
-struct Patience {
+struct LazyTimer {
     time: Duration,
     delay: Option<Delay>,
 }
 
-impl Patience {
+impl LazyTimer {
     #[inline(never)]
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.delay.get_or_insert_with(|| Delay::new(self.time)).poll_unpin(cx)

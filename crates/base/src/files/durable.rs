@@ -57,7 +57,9 @@ pub(super) fn make_dirs(dir: &Path) -> io::Result<()> {
     let missing = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).count();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // Start with the outermost directory, since each inherits the owner of its parent.
-    (0..missing).rev().filter_map(|up| dir.ancestors().nth(up)).for_each(super::owner::inherit);
+    for made in (0..missing).rev().filter_map(|up| dir.ancestors().nth(up)) {
+        super::owner::inherit(made);
+    }
     dir.ancestors().take(missing).try_for_each(|made| settle(&File::open(made)?, made))
 }
 

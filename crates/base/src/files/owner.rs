@@ -35,15 +35,15 @@ pub fn succeed(path: &Path, former: Option<Metadata>) {
 }
 
 fn hand_over(folder: &File, name: &[u8], former: Option<Metadata>) -> io::Result<()> {
-    let around = folder.metadata()?;
-    let owner = former.as_ref().unwrap_or(&around);
+    let parent = folder.metadata()?;
+    let owner = former.as_ref().unwrap_or(&parent);
     // In a directory such as /tmp, any user could have made the former file.
-    if !geteuid().is_root() || owner.uid() == 0 || around.mode() & 0o002 != 0 {
+    if !geteuid().is_root() || owner.uid() == 0 || parent.mode() & 0o002 != 0 {
         return Ok(());
     }
     let file = open_in(folder, name, OFlags::RDONLY)?;
-    let about = file.metadata()?;
+    let metadata = file.metadata()?;
     // The directory's owner may have replaced the new file with a hard link to another file.
-    let is_new = about.is_dir() || about.len() == 0 && about.nlink() == 1;
+    let is_new = metadata.is_dir() || metadata.len() == 0 && metadata.nlink() == 1;
     if is_new { fchown(file, Some(owner.uid()), Some(owner.gid())) } else { Ok(()) }
 }

@@ -97,14 +97,16 @@ impl Share {
     /// Returns how many bytes the store may hold, or `None` if this measurement was already applied. `held`
     /// returns the store's current size.
     pub fn follow(&mut self, usage: &Usage, terms: Terms, held: &dyn Fn() -> usize) -> Option<usize> {
-        (std::mem::replace(&mut self.serial, usage.serial) != usage.serial).then(|| {
-            let held = held();
-            let excess = usage.used().saturating_sub(usage.mark(terms.shrinks));
-            let kept = held - excess.min(held / limits::SHRINK_PART);
-            let floor = usage.floor(terms);
-            let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
-            kept.saturating_add(usage.left(terms.stops)).max(floor)
-        })
+        if self.serial == usage.serial {
+            return None;
+        }
+        self.serial = usage.serial;
+        let held = held();
+        let excess = usage.used().saturating_sub(usage.mark(terms.shrinks));
+        let kept = held - excess.min(held / limits::SHRINK_PART);
+        let floor = usage.floor(terms);
+        let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
+        Some(kept.saturating_add(usage.left(terms.stops)).max(floor))
     }
 }
 

@@ -34,7 +34,7 @@ impl Disk {
 /// Returns the mount point of a directory's file system, or `None` if the directory is missing. Unlike the
 /// device number, it stays the same when a USB stick is plugged in again.
 pub(super) fn mount_point(dir: &Path) -> Option<PathBuf> {
-    let device = |path: &Path| path.metadata().ok().map(|about| about.dev());
+    let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
     let own = device(dir);
     let dir = dir.canonicalize().ok()?;
     dir.ancestors().take_while(|above| device(above) == own).last().map(Path::to_owned)

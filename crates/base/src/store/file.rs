@@ -57,7 +57,7 @@ struct Writer {
     follows_mounts: bool,
     faults: FaultList,
     /// The kind of fault that a failed write causes.
-    unwritten: Kind,
+    failure_kind: Kind,
     queue: Mutex<Queue>,
     /// Ends the thread's pause after a failure.
     wake: Condvar,
@@ -72,7 +72,7 @@ struct Queue {
     /// Callbacks that wait for all queued writes.
     waiters: Vec<Waiter>,
     /// Callbacks that wait only for the write in progress.
-    served: Vec<Waiter>,
+    current_waiters: Vec<Waiter>,
     /// Why the latest write failed.
     failure: Option<String>,
     /// Whether the next write first renames the current file as damaged.
@@ -103,9 +103,9 @@ impl StateFile {
         Self::open_as(Kind::NotCached, path, most, faults)
     }
 
-    /// Opens a file whose failed writes cause a fault of the kind `unwritten`.
+    /// Opens a file whose failed writes cause a fault of the kind `failure_kind`.
     fn open_as(
-        unwritten: Kind,
+        failure_kind: Kind,
         path: Option<&Path>,
         most: u64,
         faults: &FaultList,
@@ -119,12 +119,18 @@ impl StateFile {
             mount: mount_point(dir_of(path)),
             follows_mounts: false,
             faults,
-            unwritten,
+            failure_kind,
             queue: Mutex::default(),
             wake: Condvar::new(),
         };
         let file = StateFile { writer: Some(Arc::new(writer)), blockage: Arc::default() };
-        let bytes = read(path, most).map_err(|why| file.block(why, most)).unwrap_or_default();
+        let bytes = match read(path, most) {
+            Ok(bytes) => bytes,
+            Err(why) => {
+                file.block(why, most);
+                None
+            }
+        };
         if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
             file.set_damaged();
         }
@@ -146,8 +152,8 @@ impl StateFile {
         self.blockage.lock().obstacle = Some(why.clone());
         let path = writer.path.clone();
         let blockage = self.blockage.clone();
-        let is_cache = writer.unwritten == Kind::NotCached;
-        let stands = move || {
+        let is_cache = writer.failure_kind == Kind::NotCached;
+        let is_active = move || {
             let Ok(bytes) = read(&path, most) else { return true };
             let mut blockage = blockage.lock();
             blockage.returned = Some(bytes);
@@ -157,7 +163,7 @@ impl StateFile {
             }
             false
         };
-        faults!(writer.faults, Kind::Unreadable).begin_while(&writer.path.display(), why, stands);
+        faults!(writer.faults, Kind::Unreadable).begin_while(&writer.path.display(), why, is_active);
     }
 
     /// If the file has become readable since it was opened, returns the bytes that [`Self::open`] would have,
@@ -258,11 +264,17 @@ impl StateFile {
 
     /// Queues a write, a waiter or both, and starts the thread if needed. The `bool` is `true` for an append.
     fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {
-        let (Some(writer), true) = (&self.writer, self.is_on_disk()) else { return };
+        let Some(writer) = &self.writer else { return };
+        if !self.is_on_disk() {
+            return;
+        }
         let mut queue = writer.queue.lock();
         match (write, &mut queue.bytes) {
             (Some((more, true)), Some(bytes)) => bytes.extend_from_slice(&more),
-            (Some((bytes, is_appended)), _) => (queue.bytes, queue.is_appended) = (Some(bytes), is_appended),
+            (Some((bytes, is_appended)), _) => {
+                queue.bytes = Some(bytes);
+                queue.is_appended = is_appended;
+            }
             (None, _) => {}
         }
         if let Some(waiter) = waiter {
@@ -314,31 +326,33 @@ impl Writer {
         let mut queue = self.queue.lock();
         let mut retry = None;
         while queue.bytes.is_some() || !queue.waiters.is_empty() {
-            queue.served = std::mem::take(&mut queue.waiters);
-            let mut is_repeated = false;
+            queue.current_waiters = std::mem::take(&mut queue.waiters);
+            let mut will_retry = false;
             if let Some(bytes) = queue.bytes.take() {
                 let is_appended = queue.is_appended;
                 let is_damaged = queue.is_damaged;
                 // After a failure, appended bytes could land behind a torn record.
-                let earlier = queue.failure.clone().filter(|_| is_appended);
+                let earlier = if is_appended { queue.failure.clone() } else { None };
                 drop(queue);
                 let failure = earlier.or_else(|| self.write(&bytes, is_appended, is_damaged));
                 if failure.is_some() || !self.queue.lock().has_backlog() {
-                    faults!(self.faults, self.unwritten).set(&self.path.display(), failure.clone());
+                    faults!(self.faults, self.failure_kind).set(&self.path.display(), failure.clone());
                 }
                 queue = self.queue.lock();
-                queue.is_damaged &= failure.is_some();
-                is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();
-                if is_repeated {
+                if failure.is_none() {
+                    queue.is_damaged = false;
+                }
+                will_retry = failure.is_some() && !is_appended && queue.bytes.is_none();
+                if will_retry {
                     queue.bytes = Some(bytes);
                     queue.is_appended = false;
                 }
                 queue.failure = failure;
             }
-            for waiter in std::mem::take(&mut queue.served) {
+            for waiter in std::mem::take(&mut queue.current_waiters) {
                 waiter(queue.failure.as_deref());
             }
-            if is_repeated && queue.waiters.is_empty() {
+            if will_retry && queue.waiters.is_empty() {
                 if may_pause && !queue.is_closed {
                     let next = Retry::after(retry.take(), Instant::now());
                     queue = self.pause(queue, retry.insert(next));
@@ -379,10 +393,12 @@ impl Writer {
     fn watch(self: &Arc<Self>) -> Watch {
         let writer = self.clone();
         let on_silent = move |why: String| {
-            faults!(writer.faults, writer.unwritten).begin(&writer.path.display(), why.clone());
-            let Queue { served, waiters, failure, .. } = &mut *writer.queue.lock();
+            faults!(writer.faults, writer.failure_kind).begin(&writer.path.display(), why.clone());
+            let Queue { current_waiters, waiters, failure, .. } = &mut *writer.queue.lock();
             *failure = Some(why.clone());
-            served.drain(..).chain(waiters.drain(..)).for_each(|waiter| waiter(Some(&why)));
+            for waiter in current_waiters.drain(..).chain(waiters.drain(..)) {
+                waiter(Some(&why));
+            }
         };
         Watch::calling(&self.path, Box::new(on_silent))
     }
@@ -397,12 +413,14 @@ impl Writer {
     /// Performs one write. Returns the error message if it fails.
     fn write(self: &Arc<Self>, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
         let _watch = self.watch();
-        let result = match is_appended {
-            _ if !self.is_in_place() => Err(io::Error::other(
+        let result = if !self.is_in_place() {
+            Err(io::Error::other(
                 "its directory is gone or on another disk now; bring that back, since a restart loses what waits",
-            )),
-            true => super::append(&self.path, bytes),
-            false => files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside)),
+            ))
+        } else if is_appended {
+            super::append(&self.path, bytes)
+        } else {
+            files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside))
         };
         result.err().map(|e| format!("'{}' cannot be written: {e}", self.path.display()))
     }

@@ -65,7 +65,10 @@ impl MountNote {
     /// Reads the file unless that was already done. Fails while it is unreadable, since a missing disk cannot
     /// be told from a new directory then.
     fn check_readable(&mut self) -> io::Result<()> {
-        let (Some(path), false) = (&self.path, self.is_read) else { return Ok(()) };
+        if self.is_read {
+            return Ok(());
+        }
+        let Some(path) = &self.path else { return Ok(()) };
         let name = path.display();
         let bytes = match super::read(path, limits::MOUNT_NOTE_BYTES) {
             Err(e) if is_missing(path, &e) => FIRST_LINE.into(),

@@ -69,7 +69,9 @@ impl Drop for Watch {
         if let Some(calls) = &mut *CALLS.lock() {
             calls.retain(|call| !Arc::ptr_eq(&call.path, &self.path));
         }
-        self.faults.iter().for_each(|faults| faults.end(&self.path.display()));
+        if let Some(faults) = &self.faults {
+            faults.end(&self.path.display());
+        }
     }
 }
 
@@ -79,7 +81,9 @@ fn keep_watching() {
         let mut calls = CALLS.lock();
         calls.take_if(|calls| calls.is_empty());
         let Some(calls) = &mut *calls else { return };
-        calls.iter_mut().for_each(|call| call.lasted += limits::DISK_LOOK);
+        for call in calls.iter_mut() {
+            call.lasted += limits::DISK_LOOK;
+        }
         for call in &*calls {
             // The files of a directory fail together, so a node that stops waits for their disk only once.
             let is_silent = |other: &Call| {

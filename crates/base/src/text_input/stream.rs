@@ -99,12 +99,13 @@ impl Splitter {
             }
         };
         self.held = bytes[used..].to_vec();
-        self.mend_ends(length);
+        self.normalize_line_ends(length);
         Ok(())
     }
 
     /// Returns the range of the next line without its line end, for [`line`](Self::line). `None` means that
     /// more input is needed, or that the stream has ended.
+    #[allow(clippy::should_implement_trait, reason = "more lines can follow `None`, after another read")]
     pub fn next(&mut self) -> Option<Result<Range<usize>, TooLong>> {
         loop {
             // This is a `memchr`, and cannot fail.
@@ -128,7 +129,7 @@ impl Splitter {
                 let ends_with_cr = !self.is_data && (is_long || !is_complete) && first.contains(&b'\r');
                 self.ends_with_cr = Some(ends_with_cr);
                 self.searched = 0;
-                self.mend_ends(0);
+                self.normalize_line_ends(0);
                 continue;
             }
             self.skipped = if is_complete { 0 } else { self.skipped + whole.len() };
@@ -160,9 +161,13 @@ impl Splitter {
     }
 
     /// Replaces each CR from the offset `from` on with LF, if lines in this stream end with a lone CR.
-    fn mend_ends(&mut self, from: usize) {
+    fn normalize_line_ends(&mut self, from: usize) {
         if self.ends_with_cr == Some(true) {
-            self.buffer[from..].iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+            for byte in &mut self.buffer[from..] {
+                if *byte == b'\r' {
+                    *byte = b'\n';
+                }
+            }
         }
     }
 }
