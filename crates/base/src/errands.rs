@@ -12,7 +12,13 @@ use std::{
 
 use futures::channel::oneshot;
 
-use crate::{limits, mutex::Mutex, on_thread};
+use crate::{mutex::Mutex, on_thread};
+
+/// Maximum number of unfinished errands, which pile up if one hangs. As log lines, they take some 50 kB.
+const ERRANDS: usize = 256;
+
+/// How long the idle thread waits before it exits, so that a burst of log lines starts only one thread.
+const ERRAND_LINGER: Duration = Duration::from_millis(20);
 
 type Errand = Box<dyn FnOnce() + Send>;
 
@@ -56,7 +62,7 @@ impl Errands {
     /// dropped because the queue is full.
     pub fn run(self: &Arc<Self>, errand: Errand) -> bool {
         let mut queue = self.queue.lock();
-        if queue.unfinished >= limits::ERRANDS && self.patience.is_some() {
+        if queue.unfinished >= ERRANDS && self.patience.is_some() {
             return false;
         }
         let shared = self.clone();
@@ -107,7 +113,7 @@ impl Errands {
     fn work(&self) {
         loop {
             let is_idle = |queue: &mut Queue| queue.waiting.is_empty();
-            let waited = self.changed.wait_timeout_while(self.queue.lock(), limits::ERRAND_LINGER, is_idle);
+            let waited = self.changed.wait_timeout_while(self.queue.lock(), ERRAND_LINGER, is_idle);
             let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
             let Some(errand) = queue.waiting.pop_front() else {
                 queue.has_thread = false;
@@ -140,12 +146,12 @@ mod tests {
         let errands = Errands::new(Duration::from_millis(1));
         let ((release, hang), (done, order)) = (async_channel::bounded::<()>(1), std::sync::mpsc::channel());
         assert!(errands.fetch(move || hang.recv_blocking()).try_recv() == Ok(None) && errands.is_behind());
-        for number in 1..2 * limits::ERRANDS {
+        for number in 1..2 * ERRANDS {
             let done = done.clone();
             let is_taken = errands.run(Box::new(move || done.send(number).expect("a receiver")));
-            assert_eq!(is_taken, number < limits::ERRANDS);
+            assert_eq!(is_taken, number < ERRANDS);
         }
         drop((release, done));
-        assert!(order.iter().eq(1..limits::ERRANDS));
+        assert!(order.iter().eq(1..ERRANDS));
     }
 }

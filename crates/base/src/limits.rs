@@ -2,14 +2,6 @@
 
 use std::time::Duration;
 
-/// How long a table of rate limits keeps a key whose bucket is full. No bucket takes more than hours to
-/// refill.
-pub(crate) const BUCKET_AGE: Duration = HISTORY_AGE;
-
-/// Maximum number of bytes of an overlong line that are discarded in search of its end. Reading then fails,
-/// since an input such as `/dev/zero` has no line end.
-pub(crate) const LINE_SKIP_BYTES: usize = 1 << 31;
-
 /// Maximum size of one read from a stream of lines: the capacity of a pipe.
 pub const LINES_READ_BYTES: usize = 64 * 1024;
 
@@ -19,12 +11,6 @@ pub const CONTROL_LOCK: Duration = Duration::from_millis(50);
 /// How long to wait for more data from a configuration file that is a pipe. Its writer may be fetching a
 /// secret.
 pub const PIPE_WAIT: Duration = Duration::from_secs(10);
-
-/// Maximum number of unfinished errands, which pile up if one hangs. As log lines, they take some 50 kB.
-pub(crate) const ERRANDS: usize = 256;
-
-/// How long the idle thread waits before it exits, so that a burst of log lines starts only one thread.
-pub(crate) const ERRAND_LINGER: Duration = Duration::from_millis(20);
 
 /// How long the node waits for a background job that syncs nothing: enough for a thread to be scheduled on a
 /// busy machine.
@@ -54,9 +40,6 @@ pub const STORE_RETRY_MOST: Duration = Duration::from_secs(PRIVATE_SAVE_RETRY.as
 /// a few seconds, and a stopping node needs some of its 10 s for other disks and for its goodbye messages.
 pub const DISK_SILENCE: Duration = Duration::from_secs(6);
 
-/// Maximum number of bytes that are read from the file: enough for hundreds of typical paths.
-pub(crate) const MOUNT_NOTE_BYTES: u64 = 64 * 1024;
-
 /// Interval between checks of the operations that wait for a disk. On an unresponsive disk, each further
 /// write fails after this time.
 pub const DISK_LOOK: Duration = Duration::from_millis(100);
@@ -68,19 +51,6 @@ pub const DISK_PATIENCE: Duration = Duration::from_secs(1);
 /// Interval between write attempts while the disk reports too little space, since each attempt wears flash. A
 /// compressing file system may accept the data anyway.
 pub const STORE_RETRY_FULL: Duration = Duration::from_secs(10 * 60);
-
-/// Maximum number of damaged copies that are kept beside a file. After that, a damaged file stays in place.
-pub(crate) const DAMAGED_COPIES: u32 = 32;
-
-/// Stack size of a thread for blocking work. A stack counts in full against the data limit, which is 24 MiB
-/// for OpenWrt's service: eight transfers with the usual 2 MiB would take two thirds of that.
-pub(crate) const THREAD_STACK_BYTES: usize = 256 * 1024;
-
-/// Stack size of the threads of async-io and futures-timer: the default of std.
-pub(crate) const REACTOR_STACK_BYTES: usize = 2 * 1024 * 1024;
-
-/// How long a backup waits for an append to finish. The append's sync is not included.
-pub(crate) const APPEND_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Maximum length in bytes of a room, nickname, peer ID or address in a JSON command. A relayed address has
 /// about 300.

@@ -25,6 +25,10 @@ use crate::mutex::Mutex;
 /// Whether this build has subsystems whose limits add up to more than the minimum budget.
 pub const IS_BUILT: bool = cfg!(feature = "memory-budget");
 
+/// The pause between two measurements of the sockets, as a multiple of the time that the last one took.
+/// Sockets are measured one by one.
+const SOCKETS_PAUSE: u32 = 200;
+
 static METER: Mutex<Meter> = Mutex::new(Meter { socket_bytes: || 0, latest: None, waker: None });
 
 /// [`Usage::window`] of the latest measurement, for code that runs for each packet.
@@ -73,7 +77,7 @@ pub fn usage(now: Instant) -> Option<Usage> {
         if now >= *sockets_due {
             let began = Instant::now();
             usage.sockets = socket_bytes();
-            *sockets_due = now + (began.elapsed() * limits::SOCKETS_PAUSE).min(limits::INTERVAL[1]);
+            *sockets_due = now + (began.elapsed() * SOCKETS_PAUSE).min(limits::INTERVAL[1]);
         }
         usage.process = machine::process_bytes();
         usage.serial = usage.serial.wrapping_add(1);

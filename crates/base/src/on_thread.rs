@@ -9,7 +9,12 @@ use async_channel::{Receiver, bounded};
 use async_io::Async;
 use futures::channel::oneshot;
 
-use crate::limits;
+/// Stack size of a thread for blocking work. A stack counts in full against the data limit, which is 24 MiB
+/// for OpenWrt's service: eight transfers with the usual 2 MiB would take two thirds of that.
+const THREAD_STACK_BYTES: usize = 256 * 1024;
+
+/// Stack size of the threads of async-io and futures-timer: the default of std.
+const REACTOR_STACK_BYTES: usize = 2 * 1024 * 1024;
 
 /// Runs `work` on a new thread. The receiver gets the result once. Fails if the system refuses another thread.
 pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<Receiver<T>> {
@@ -38,7 +43,7 @@ pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
 
 /// Runs `work` on a new thread, without waiting for it.
 pub fn detach(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    start(Box::new(work), limits::THREAD_STACK_BYTES).map(drop)
+    start(Box::new(work), THREAD_STACK_BYTES).map(drop)
 }
 
 /// Runs `work` on a new thread with the given stack size, and returns the handle to join it.
@@ -62,11 +67,8 @@ pub fn start_reactor() -> io::Result<()> {
         // It returns when the channel is closed.
         start(Box::new(move || _ = ended.recv_blocking()), stack_bytes)
     };
-    let attempts = [
-        attempt(limits::REACTOR_STACK_BYTES)?,
-        attempt(limits::REACTOR_STACK_BYTES)?,
-        attempt(limits::THREAD_STACK_BYTES)?,
-    ];
+    let attempts =
+        [attempt(REACTOR_STACK_BYTES)?, attempt(REACTOR_STACK_BYTES)?, attempt(THREAD_STACK_BYTES)?];
     drop(end);
     for thread in attempts {
         // It cannot panic.

@@ -70,13 +70,16 @@ pub fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket>), now
     own.0.used(own.1, now) < all.0.burst.saturating_sub(all.0.used(all.1, now))
 }
 
+/// How long a table of rate limits keeps a key whose bucket is full. No bucket takes more than hours to
+/// refill.
+const BUCKET_AGE: Duration = limits::HISTORY_AGE;
+
 /// Stores the bucket of a key. For a new key, a table that has `most` keys evicts the bucket that refills
 /// first, which loses the least. A smaller table evicts the buckets that have been full for a long time.
 pub fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, most: usize, key: K, bucket: Bucket) {
     if !table.contains_key(&key) {
         let is_full = table.len() >= most;
-        let first =
-            if is_full { table.values().min().copied() } else { bucket.checked_sub(limits::BUCKET_AGE) };
+        let first = if is_full { table.values().min().copied() } else { bucket.checked_sub(BUCKET_AGE) };
         table.retain(|_, full| Some(*full) > first);
     }
     table.insert(key, bucket);
@@ -168,7 +171,7 @@ mod tests {
     #[test]
     fn a_table_forgets_the_buckets_that_have_long_been_full() {
         let (now, mut table) = (Instant::now(), FlatMap::default());
-        (0..10).for_each(|key| store(&mut table, 100, key, now + limits::BUCKET_AGE * key / 3));
+        (0..10).for_each(|key| store(&mut table, 100, key, now + BUCKET_AGE * key / 3));
         assert!(table.keys().eq(&[7, 8, 9]));
     }
 

@@ -46,6 +46,12 @@ use crate::{
 /// Maximum length in bytes of a first line that names a version, even in UTF-16.
 const VERSION_LINE_BYTES: usize = 256;
 
+/// Maximum number of damaged copies that are kept beside a file. After that, a damaged file stays in place.
+const DAMAGED_COPIES: u32 = 32;
+
+/// How long a backup waits for an append to finish. The append's sync is not included.
+const APPEND_PATIENCE: Duration = Duration::from_secs(2);
+
 /// The error for a lock that another process holds.
 pub struct InUse;
 
@@ -92,7 +98,7 @@ pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// record.
 pub fn between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
     // A lock that outlasts this wait has another purpose, such as the lock on a key or a cursor file.
-    try_lock(file, FlockOperation::NonBlockingLockShared, limits::APPEND_PATIENCE);
+    try_lock(file, FlockOperation::NonBlockingLockShared, APPEND_PATIENCE);
     let metadata = file.metadata();
     wait_for_lock(file, FlockOperation::Unlock);
     metadata
@@ -177,7 +183,7 @@ fn find_aside(path: &Path, is_taken: bool) -> Option<PathBuf> {
         1 => with_suffix(path, ".damaged"),
         _ => with_suffix(path, &format!(".damaged-{number}")),
     };
-    (1..limits::DAMAGED_COPIES + 1).map(aside).find(|aside| exists(aside) == is_taken)
+    (1..DAMAGED_COPIES + 1).map(aside).find(|aside| exists(aside) == is_taken)
 }
 
 #[cfg(test)]

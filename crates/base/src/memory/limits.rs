@@ -8,13 +8,6 @@ use std::time::Duration;
 /// Minimum budget. A router with 64 MB has some 27 MB for all its programs and their code.
 pub const LEAST_BYTES: usize = 12 * 1024 * 1024;
 
-/// Divisor of the machine's memory that caps the budget, since the machine has other programs to run.
-pub(super) const MACHINE_PART: u64 = 6;
-
-/// Divisor of the service's memory limit that caps the budget, since that limit also counts stacks or cached
-/// files.
-pub(super) const LIMIT_PART: u64 = 2;
-
 /// The budget is at least this multiple of `--keep-bytes`: messages, retained messages and large payloads may
 /// each take that much.
 pub const KEEP_TIMES: usize = 3;
@@ -40,12 +33,6 @@ pub const RETRY: Duration = Duration::from_millis(250);
 /// traffic leave no space for more.
 pub(super) const LAST_MARK: usize = 15;
 
-/// Divisor of the space below [`FULL_MARK`] that one window or cache may take, since several grow at once.
-pub(super) const WINDOW_PART: usize = 6;
-
-/// Minimum size of a window or cache: 20 Mbit/s at 50 ms.
-pub(super) const WINDOW_LEAST_BYTES: usize = 128 * 1024;
-
 /// The marks at which a store stops growing and starts shrinking.
 #[derive(Clone, Copy)]
 pub struct Terms {
@@ -68,33 +55,12 @@ pub const LARGE_VALUES: Terms = Terms { stops: 12, shrinks: 13, floor_part: 12 }
 #[allow(dead_code, reason = "only the MQTT server uses it")]
 pub const SESSIONS: Terms = Terms { stops: 13, shrinks: EXHAUSTED_MARK, floor_part: 24 };
 
-/// Divisor of its size that a store loses at most in one measurement, since other stores may free enough.
-pub(super) const SHRINK_PART: usize = 8;
-
 /// Minimum and maximum time between two measurements. Each costs a router half a millisecond.
 pub(super) const INTERVAL: [Duration; 2] = [Duration::from_millis(40), Duration::from_secs(10)];
-
-/// Assumed growth of the usage, in bytes per millisecond. Within [`limits::INTERVAL`], the next measurement
-/// comes before this rate can fill the budget.
-pub(super) const GROWTH_RATE: usize = 100_000;
-
-/// The pause between two measurements of the sockets, as a multiple of the time that the last one took.
-/// Sockets are measured one by one.
-pub(super) const SOCKETS_PAUSE: u32 = 200;
 
 /// The budget from which socket buffers and cached files are left to the kernel, which gives a socket a 128th
 /// of the machine's memory.
 pub const AMPLE_BYTES: usize = 48 * 1024 * 1024;
-
-/// Receive buffer of a local client's socket on a small machine: 250 Mbit/s at 1 ms.
-pub(super) const SOCKET_BYTES: usize = 32 * 1024;
-
-/// Receive buffer of such a socket under memory pressure, and its limit of unsent data.
-pub(super) const SOCKET_LEAST_BYTES: usize = 8 * 1024;
-
-/// Segment size of such a socket, as on Ethernet. With the 64 KiB of the loopback interface, not one segment
-/// would fit into its buffer, and the kernel would give the other end a buffer for twenty.
-pub(super) const SEGMENT_BYTES: u32 = 1460;
 
 /// Divisor of the budget for the data of all peers that the node has not read yet.
 pub const UNREAD_PART: usize = 4;

@@ -4,6 +4,13 @@
 use super::limits;
 use crate::files;
 
+/// Divisor of the machine's memory that caps the budget, since the machine has other programs to run.
+const MACHINE_PART: u64 = 6;
+
+/// Divisor of the service's memory limit that caps the budget, since that limit also counts stacks or cached
+/// files.
+const LIMIT_PART: u64 = 2;
+
 /// The memory that a process can have, in bytes.
 pub struct Machine {
     /// The memory of the whole machine, or 0 if unknown.
@@ -42,7 +49,7 @@ impl Machine {
 
     /// Returns the memory budget in bytes for this machine and the value of `--keep-bytes`.
     pub fn budget(&self, keep_bytes: usize) -> usize {
-        let share = (self.total / limits::MACHINE_PART).min(self.limit / limits::LIMIT_PART);
+        let share = (self.total / MACHINE_PART).min(self.limit / LIMIT_PART);
         let least = keep_bytes.saturating_mul(limits::KEEP_TIMES).max(limits::LEAST_BYTES);
         usize::try_from(share).unwrap_or(usize::MAX).max(least)
     }

@@ -7,16 +7,25 @@ use socket2::Socket;
 
 use super::{Pressure, limits};
 
+/// Receive buffer of a local client's socket on a small machine: 250 Mbit/s at 1 ms.
+const SOCKET_BYTES: usize = 32 * 1024;
+
+/// Receive buffer of such a socket under memory pressure, and its limit of unsent data.
+const SOCKET_LEAST_BYTES: usize = 8 * 1024;
+
+/// Segment size of such a socket, as on Ethernet. With the 64 KiB of the loopback interface, not one segment
+/// would fit into its buffer, and the kernel would give the other end a buffer for twenty.
+const SEGMENT_BYTES: u32 = 1460;
+
 /// Limits the buffers of a TCP socket if the memory budget is small. Call this before the socket connects or
 /// listens. Accepted sockets inherit the sizes.
 pub fn bound(socket: &Socket) {
     let Some(usage) = super::usage(Instant::now()).filter(|usage| usage.budget < limits::AMPLE_BYTES) else {
         return;
     };
-    let bytes =
-        if usage.pressure() == Pressure::None { limits::SOCKET_BYTES } else { limits::SOCKET_LEAST_BYTES };
+    let bytes = if usage.pressure() == Pressure::None { SOCKET_BYTES } else { SOCKET_LEAST_BYTES };
     // A kernel that refuses these only buffers more, and the measurement shows that.
-    let _ = socket.set_tcp_mss(limits::SEGMENT_BYTES);
+    let _ = socket.set_tcp_mss(SEGMENT_BYTES);
     let _ = socket.set_recv_buffer_size(bytes);
-    let _ = socket.set_tcp_notsent_lowat(limits::SOCKET_LEAST_BYTES as u32);
+    let _ = socket.set_tcp_notsent_lowat(SOCKET_LEAST_BYTES as u32);
 }

@@ -7,6 +7,19 @@ use std::time::Duration;
 
 use super::limits::{self, Terms};
 
+/// Divisor of the space below [`limits::FULL_MARK`] that one window or cache may take, since several grow at once.
+const WINDOW_PART: usize = 6;
+
+/// Minimum size of a window or cache: 20 Mbit/s at 50 ms.
+const WINDOW_LEAST_BYTES: usize = 128 * 1024;
+
+/// Divisor of its size that a store loses at most in one measurement, since other stores may free enough.
+const SHRINK_PART: usize = 8;
+
+/// Assumed growth of the usage, in bytes per millisecond. Within [`limits::INTERVAL`], the next measurement
+/// comes before this rate can fill the budget.
+const GROWTH_RATE: usize = 100_000;
+
 /// One measurement. All sizes are bytes.
 #[derive(Clone, Copy, Default)]
 pub struct Usage {
@@ -62,13 +75,13 @@ impl Usage {
     /// Returns the maximum size of one cache, or of one window of data in flight. A smaller window makes its
     /// sender wait.
     pub fn window(&self) -> usize {
-        (self.left(limits::FULL_MARK) / limits::WINDOW_PART).max(limits::WINDOW_LEAST_BYTES)
+        (self.left(limits::FULL_MARK) / WINDOW_PART).max(WINDOW_LEAST_BYTES)
     }
 
     /// Returns how long this measurement stays valid.
     pub(super) fn interval(&self) -> Duration {
         let [least, most] = limits::INTERVAL;
-        Duration::from_millis((self.left(limits::FULL_MARK) / limits::GROWTH_RATE) as u64).clamp(least, most)
+        Duration::from_millis((self.left(limits::FULL_MARK) / GROWTH_RATE) as u64).clamp(least, most)
     }
 
     /// Converts a mark to bytes.
@@ -103,7 +116,7 @@ impl Share {
         self.serial = usage.serial;
         let held = held();
         let excess = usage.used().saturating_sub(usage.mark(terms.shrinks));
-        let kept = held - excess.min(held / limits::SHRINK_PART);
+        let kept = held - excess.min(held / SHRINK_PART);
         let floor = usage.floor(terms);
         let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
         Some(kept.saturating_add(usage.left(terms.stops)).max(floor))

@@ -26,13 +26,16 @@ use crate::{
         mounts::{Mount, MountTable, nearest_existing},
     },
     flat::FlatMap,
-    limits, logs,
+    logs,
 };
 
 const FIRST_LINE: &str = "warren disks 1\n";
 
 /// The prefix of a pair that confirms an entry. No absolute path begins like this.
 const CONFIRMATION: &str = "disk:";
+
+/// Maximum number of bytes that are read from the file: enough for hundreds of typical paths.
+const MOUNT_NOTE_BYTES: u64 = 64 * 1024;
 
 /// The recorded mount points, by directory. All methods block.
 #[derive(Clone)]
@@ -70,7 +73,7 @@ impl MountNote {
         }
         let Some(path) = &self.path else { return Ok(()) };
         let name = path.display();
-        let bytes = match super::read(path, limits::MOUNT_NOTE_BYTES) {
+        let bytes = match super::read(path, MOUNT_NOTE_BYTES) {
             Err(e) if is_missing(path, &e) => FIRST_LINE.into(),
             Err(e) => {
                 let why = format!(
@@ -148,7 +151,7 @@ impl MountNote {
         }
 
         // Scripts may use a new directory each time.
-        if encode(&self.entries).len() as u64 > limits::MOUNT_NOTE_BYTES / 2 {
+        if encode(&self.entries).len() as u64 > MOUNT_NOTE_BYTES / 2 {
             self.entries.retain(|dir, _| Path::new(dir).exists());
         }
         let entry = point.map(|point| Entry { is_confirmed: !point.as_os_str().is_empty(), point });

@@ -62,7 +62,7 @@ fn each_damaged_file_is_kept_under_a_name_of_its_own() {
 fn a_damaged_file_stays_if_no_name_is_left_for_it() {
     let dir = TestDir::new();
     let path = dir.0.join("state");
-    for _ in 0..limits::DAMAGED_COPIES {
+    for _ in 0..DAMAGED_COPIES {
         fs::write(&path, "old").expect("written");
         set_aside(&path).expect("a name");
     }

@@ -11,6 +11,10 @@ use std::{
 use super::encoding::{self, MARK, Order};
 use crate::limits;
 
+/// Maximum number of bytes of an overlong line that are discarded in search of its end. Reading then fails,
+/// since an input such as `/dev/zero` has no line end.
+const LINE_SKIP_BYTES: usize = 1 << 31;
+
 /// Reads a stream incrementally and yields its lines. UTF-16 is converted to UTF-8.
 ///
 /// A lone CR ends lines only in a stream that has no LF up to its end, or up to the limit of a line. In any other stream it is a
@@ -58,8 +62,8 @@ impl Splitter {
     /// # Errors
     /// The read failed, or a line has no end within 2 GiB.
     pub fn read(&mut self, input: BorrowedFd<'_>, most: usize) -> io::Result<(usize, bool)> {
-        if self.skipped > limits::LINE_SKIP_BYTES {
-            let why = format!("a line has no end after {} bytes", limits::LINE_SKIP_BYTES);
+        if self.skipped > LINE_SKIP_BYTES {
+            let why = format!("a line has no end after {} bytes", LINE_SKIP_BYTES);
             return Err(io::Error::other(why));
         }
         let mut space = [MaybeUninit::uninit(); limits::LINES_READ_BYTES];
