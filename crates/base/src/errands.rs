@@ -1,7 +1,8 @@
-//! Work that is quick as a rule, and hangs when a disk or the reader of the log does.
+//! Runs *errands*: short blocking jobs that can hang if a disk or the reader of the log does.
 //!
-//! One thread does the errands in their order. The caller waits for each, so on a sound machine an errand is like a call. Once an
-//! errand has outlasted the patience, no caller waits until the thread has caught up.
+//! One background thread runs the errands in order. The caller waits for each, so on a healthy machine an
+//! errand behaves like a function call. Once an errand exceeds a timeout, the *patience*, callers stop
+//! waiting until the thread has caught up.
 
 use std::{
     collections::VecDeque,
@@ -11,28 +12,37 @@ use std::{
 
 use futures::channel::oneshot;
 
-use crate::{limits, mutex::Mutex, on_thread};
+use crate::{mutex::Mutex, on_thread};
+
+/// Maximum number of unfinished errands, which pile up if one hangs. As log lines, they take some 50 kB.
+const ERRANDS: usize = 256;
+
+/// How long the idle thread waits before it exits, so that a burst of log lines starts only one thread.
+const ERRAND_LINGER: Duration = Duration::from_millis(20);
 
 type Errand = Box<dyn FnOnce() + Send>;
 
+/// A queue of errands. Its thread starts on demand, and exits when it is idle.
 pub struct Errands {
-    /// `None`: callers never block.
+    /// How long a caller waits for its errand. With `None`, callers never block.
     patience: Option<Duration>,
     queue: Mutex<Queue>,
-    /// Wakes the thread for an errand, and the callers when none is left.
+    /// Notified when an errand is queued or finished.
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Errand>,
-    /// The waiting errands, and the one that is under way.
+    /// Number of errands that are queued or running.
     unfinished: usize,
+    /// Whether a caller's wait has timed out, and the queue has not been empty since.
     is_behind: bool,
     has_thread: bool,
 }
 
-/// Runs work that may hang with a disk. Returns `None` if it has outlasted the patience; it then ends on its own thread.
+/// Runs `work` on a thread, and waits for its result. Returns `None` after `patience`, while the work
+/// continues in the background.
 pub fn within<T: Send + 'static>(patience: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     Errands::new(patience).fetch(work).try_recv().ok().flatten()
 }
@@ -42,26 +52,28 @@ impl Errands {
         Arc::new(Errands { patience: Some(patience), queue: Mutex::default(), changed: Condvar::new() })
     }
 
-    /// For tasks that await their results. Their number bounds the queue, so no errand is dropped.
+    /// Creates a queue for async tasks, which await their results. The number of tasks bounds the queue, so
+    /// no errand is dropped.
     pub(crate) fn for_tasks() -> Arc<Self> {
         Arc::new(Errands { patience: None, queue: Mutex::default(), changed: Condvar::new() })
     }
 
-    /// Returns `false` if the errand is dropped, because [`limits::ERRANDS`] are unfinished.
+    /// Queues an errand, and waits for it unless the thread is behind. Returns `false` if the errand is
+    /// dropped because the queue is full.
     pub fn run(self: &Arc<Self>, errand: Errand) -> bool {
         let mut queue = self.queue.lock();
-        if queue.unfinished >= limits::ERRANDS && self.patience.is_some() {
+        if queue.unfinished >= ERRANDS && self.patience.is_some() {
             return false;
         }
         let shared = self.clone();
         if !queue.has_thread && on_thread::detach(move || shared.work()).is_err() {
             drop(queue);
-            // If the system refuses a thread, a node that may stand still is better than one that forgets.
+            // Without a thread, run the errand here: blocking the node is better than losing the work.
             errand();
             return true;
         }
         queue.waiting.push_back(errand);
-        queue.unfinished = queue.unfinished + 1;
+        queue.unfinished += 1;
         queue.has_thread = true;
         let is_behind = queue.is_behind;
         drop(queue);
@@ -72,7 +84,8 @@ impl Errands {
         true
     }
 
-    /// The same with a result, which is there at once unless the thread is behind.
+    /// Like [`Self::run`], but returns a receiver for the result. The result is ready on return unless the
+    /// thread is behind, or this queue is for async tasks.
     pub fn fetch<T: Send + 'static>(
         self: &Arc<Self>,
         errand: impl FnOnce() -> T + Send + 'static,
@@ -83,7 +96,7 @@ impl Errands {
         receiver
     }
 
-    /// Waits until all errands are done, or for the time of the patience.
+    /// Waits until all errands are done, but no longer than the patience.
     pub fn wait(&self) {
         let Some(patience) = self.patience else { return };
         let waited =
@@ -92,6 +105,7 @@ impl Errands {
         queue.is_behind = queue.unfinished > 0;
     }
 
+    /// Whether a wait has timed out, and the thread has not caught up since.
     pub fn is_behind(&self) -> bool {
         self.queue.lock().is_behind
     }
@@ -99,7 +113,7 @@ impl Errands {
     fn work(&self) {
         loop {
             let is_idle = |queue: &mut Queue| queue.waiting.is_empty();
-            let waited = self.changed.wait_timeout_while(self.queue.lock(), limits::ERRAND_LINGER, is_idle);
+            let waited = self.changed.wait_timeout_while(self.queue.lock(), ERRAND_LINGER, is_idle);
             let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
             let Some(errand) = queue.waiting.pop_front() else {
                 queue.has_thread = false;
@@ -109,7 +123,9 @@ impl Errands {
             errand();
             let mut queue = self.queue.lock();
             queue.unfinished -= 1;
-            queue.is_behind &= queue.unfinished > 0;
+            if queue.unfinished == 0 {
+                queue.is_behind = false;
+            }
             drop(queue);
             self.changed.notify_all();
         }
@@ -130,12 +146,12 @@ mod tests {
         let errands = Errands::new(Duration::from_millis(1));
         let ((release, hang), (done, order)) = (async_channel::bounded::<()>(1), std::sync::mpsc::channel());
         assert!(errands.fetch(move || hang.recv_blocking()).try_recv() == Ok(None) && errands.is_behind());
-        for number in 1..2 * limits::ERRANDS {
+        for number in 1..2 * ERRANDS {
             let done = done.clone();
             let is_taken = errands.run(Box::new(move || done.send(number).expect("a receiver")));
-            assert_eq!(is_taken, number < limits::ERRANDS);
+            assert_eq!(is_taken, number < ERRANDS);
         }
         drop((release, done));
-        assert!(order.iter().eq(1..limits::ERRANDS));
+        assert!(order.iter().eq(1..ERRANDS));
     }
 }
