@@ -346,7 +346,7 @@ fn run_node(
     let ending = handle.clone();
     // A calm terminal hides addresses and connections. That does not suit a relay, whose operator wants its
     // addresses, or plain rooms, whose members have no names.
-    let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
+    let is_quiet = config.log.verbosity == 0 && !config.is_relay && !config.plain;
     let frontend = async {
         if features::PAIRING.is_built
             && let Some(prelude) = prelude
@@ -357,7 +357,7 @@ fn run_node(
         if config.json {
             json_lines::run(&handle, events, input, output, Carrier::Stdio).await
         } else {
-            terminal::serve(handle, events, input, output, history, is_calm).await
+            terminal::serve(handle, events, input, output, history, is_quiet).await
         }
     };
     let mut result = Ok(false);

@@ -40,7 +40,7 @@ pub use self::{
 };
 pub(crate) use self::{
     invitation::{Collector, is_filler, is_fragment},
-    keep::{DiskKeep, Reach},
+    keep::{DiskKeep, HistoryExtent},
     message::{Message, links},
 };
 

@@ -64,13 +64,13 @@ pub use self::{
 };
 pub(crate) use self::{
     body::{Body, BodyCommand, Pieces},
-    command::Chore,
+    command::ClientTask,
     contacts::{ContactCommand, Holder},
     event::WholeEnvelope,
     mainline::MainlineStatus,
     outbox::{LineState, OutboxLine},
     paging::Paging,
-    pairing::{PairOutcome, PairWish},
+    pairing::{PairOutcome, PairRequest},
     part::{Part, Upload},
     queue::Item,
     requests::{Line, Queued, Request},
@@ -313,7 +313,7 @@ impl Handle {
                     "operators cannot turn the mainline DHT on or off; do that on the node's machine",
                 ))
             }
-            Command::Revise(wish) if matches!(wish.deed, revising::Deed::Reply(_)) => None,
+            Command::Revise(wish) if matches!(wish.deed, revising::ReviseAction::Reply(_)) => None,
             Command::Revise(_) | Command::Unsend { .. } if features::HAS_EDITING && !self.may_edit => {
                 let why = if self.is_operator {
                     "operators cannot edit or delete messages; do that on the node's machine"

@@ -32,8 +32,8 @@ use self::{
 };
 pub(crate) use self::{
     obstacle::Trouble,
-    peer_record::{Place, open_secret},
-    schedule::{Reach, Want, Wish},
+    peer_record::{AddressInfo, open_secret},
+    schedule::{MeetingTarget, PunchRequest, Want},
 };
 pub(crate) use crate::net::discovery::mainline::Event;
 use crate::{
@@ -81,7 +81,7 @@ pub(crate) struct Meeting {
 #[derive(Default)]
 pub(crate) struct Requests {
     /// Peers to dial, or to punch a hole towards.
-    pub(crate) reach: Vec<Reach>,
+    pub(crate) reach: Vec<PunchRequest>,
     /// Peers whose connections may be dead.
     pub(crate) check: Vec<PeerId>,
 }
@@ -224,8 +224,8 @@ impl Meeting {
     /// `place` is `None` until the DHT has reported this node's external address.
     pub(crate) fn poll(
         &mut self,
-        wishes: &[Wish],
-        place: Option<Place>,
+        wishes: &[MeetingTarget],
+        place: Option<AddressInfo>,
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Requests {
@@ -253,7 +253,7 @@ impl Meeting {
                 Action::Get(key, urgency) => mainline.get(&Slot { key, salt: Vec::new() }, urgency, now),
                 Action::GetFromOne(key) => mainline.glance(&Slot { key, salt: Vec::new() }, now),
                 Action::Put(signer, value, urgency) => mainline.put(&signer, &[], value, urgency, now),
-                Action::Reach(reach) => requests.reach.push(reach),
+                Action::PunchRequest(reach) => requests.reach.push(reach),
                 Action::Check(peer) => requests.check.push(peer),
             }
         }

@@ -69,7 +69,7 @@ use self::{
 use crate::{
     base::{
         accounts::Account,
-        faults::{FaultList, Kind, StandingFault, faults},
+        faults::{ActiveFault, FaultList, Kind, faults},
         features::{self, Optional},
         logs,
         metrics::Metrics,
@@ -638,7 +638,7 @@ impl Node {
     }
 
     /// Works out the advice of `warren status`.
-    fn diagnosis(&mut self, gravest_fault: Option<&StandingFault>, leaf_alerts: &LeafAlerts) -> Diagnosis {
+    fn diagnosis(&mut self, gravest_fault: Option<&ActiveFault>, leaf_alerts: &LeafAlerts) -> Diagnosis {
         let mut diagnosis = diagnosis::diagnose(diagnosis::Sources {
             connectivity: self.connectivity(),
             rooms: &self.rooms,

@@ -37,7 +37,7 @@ use crate::{
         timeout::io_timeout,
     },
     engine::{
-        api::{PairOutcome, PairWish, Refusal},
+        api::{PairOutcome, PairRequest, Refusal},
         peering::limits::CANDIDATES,
     },
     net::{
@@ -84,7 +84,7 @@ pub(crate) struct Open {
     /// The client that has opened the pairing. The pairing is closed when this client disconnects.
     pub(crate) client: u32,
     /// The user's request, with the code, the name and the permissions.
-    pub(crate) wish: PairWish,
+    pub(crate) wish: PairRequest,
     /// The invitation to the room of `wish`, until the other end has received it and is going to use it.
     pub(crate) unused: Option<InvitationId>,
     /// The name under which the ends find each other in Kademlia, as the members of a room do.
@@ -119,7 +119,7 @@ pub(crate) struct Partner {
 pub(crate) enum Event {
     /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. This can happen
     /// again if the guest repeats the exchange.
-    Met(u32, Box<PairWish>, Box<Partner>),
+    Met(u32, Box<PairRequest>, Box<Partner>),
     /// Close the pairing, and notify the frontends.
     Ended(PairOutcome),
     /// A relay or bootstrap peer lists these peers under the meeting point of a pairing.
@@ -175,7 +175,13 @@ impl Pairing {
 
     /// Opens a pairing. `greeting` has the three lines that the other end receives once it has proved the
     /// code.
-    pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &mut Open {
+    pub(crate) fn open(
+        &mut self,
+        code: &Code,
+        wish: PairRequest,
+        greeting: String,
+        client: u32,
+    ) -> &mut Open {
         let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if wish.code.is_some() { With::Host } else { With::Guests };
         self.count = self.count.wrapping_add(1);

@@ -53,7 +53,7 @@ use crate::{
         server_name::ServerName,
         transport::{
             Outbound, Side, TransportSet,
-            gauge::{Strain, Strains},
+            gauge::{PathReport, PathReports},
             handshakes::Handshakes,
             tcp,
         },
@@ -82,7 +82,7 @@ pub(crate) struct Paths {
     /// Whether TCP is enabled. Without it there are no knocks, and nothing to compare QUIC with.
     has_tcp: bool,
     /// The QUIC transport's reports of connections that carry too little.
-    strains: Strains,
+    strains: PathReports,
     resolved: ResolvedNames,
     streams: Streams,
     /// The running tasks: one trial, a knock for each lost host, and [nudges](Self::nudge) while there is
@@ -93,7 +93,7 @@ pub(crate) struct Paths {
 
 pub(crate) enum Event {
     /// A QUIC connection carries too little.
-    Strain(Strain),
+    PathReport(PathReport),
     /// A trial has finished.
     Verdict(Verdict),
     /// A lost host has answered a knock.
@@ -134,7 +134,7 @@ impl Paths {
                 }
             }
         };
-        future::or(future::poll_fn(|cx| self.strains.poll(cx).map(Event::Strain)), done).await
+        future::or(future::poll_fn(|cx| self.strains.poll(cx).map(Event::PathReport)), done).await
     }
 
     pub(crate) fn on_event(
@@ -145,7 +145,7 @@ impl Paths {
         now: Instant,
     ) {
         match event {
-            Event::Strain(strain) => self.on_strain(strain, connections, network, now),
+            Event::PathReport(strain) => self.on_strain(strain, connections, network, now),
             Event::Verdict(verdict) => {
                 if let Some(tcp) = self.replacing.on_verdict(verdict, &connections.table, network, now) {
                     self.dial(vec![tcp], None, network);

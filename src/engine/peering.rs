@@ -144,7 +144,7 @@ pub struct Connections {
     /// When to dial a leased peer.
     lease_due: Option<Instant>,
     /// Dead connections, which the transport resets when they are closed.
-    given_up: tcp::GivenUp,
+    given_up: tcp::DeadConnections,
 }
 
 /// Whether the build has [`comebacks`]. The smallest builds omit them to save space.
@@ -258,7 +258,7 @@ impl Connections {
         bootstrap: impl Iterator<Item = Multiaddr>,
         streams: &Streams,
         now: Instant,
-        given_up: tcp::GivenUp,
+        given_up: tcp::DeadConnections,
     ) -> Self {
         let mut book = Book::new(local);
         book.set_access(settings.access);
@@ -312,8 +312,8 @@ impl Connections {
     }
 
     /// Loads the address book if it has become readable since the start, and schedules dials of its peers.
-    pub(crate) fn take_returned(&mut self, now: Instant) {
-        if let Some(peers) = self.store.take_returned(&mut self.book, now) {
+    pub(crate) fn take_recovered(&mut self, now: Instant) {
+        if let Some(peers) = self.store.take_recovered(&mut self.book, now) {
             self.candidates.saved = peers;
             self.schedule_dials(now);
         }
@@ -567,7 +567,7 @@ impl Connections {
     }
 
     fn find_same_key(&mut self, peer: PeerId) {
-        if let Some(ends) = self.table.peers.get(&peer).and_then(ConnectedPeer::two_programs) {
+        if let Some(ends) = self.table.peers.get(&peer).and_then(ConnectedPeer::duplicate_key_connections) {
             self.same_key.on_found(peer, ends);
         }
     }

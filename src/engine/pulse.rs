@@ -128,7 +128,7 @@ impl Pulse {
     /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in doubt.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
-        for _ in 0..rooms.membership_mut().take_needless_doubts() {
+        for _ in 0..rooms.membership_mut().take_false_suspicions() {
             patience.on_needless_doubt(now);
         }
         if now > self.due + patience.tolerance() {

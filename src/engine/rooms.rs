@@ -33,7 +33,7 @@ mod weak_key;
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{
-    history::ledger::crossings::Crossing,
+    history::ledger::crossings::LinkProgress,
     service::{
         Arrival, Outcome, Progress, Stored,
         bridge::{Bridge, BridgedLine, FarEnd, Read},

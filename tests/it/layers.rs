@@ -115,7 +115,11 @@ fn networking_knows_no_rooms() {
 fn a_circle_is_named_with_its_imports() {
     for (file, line, import) in [
         ("crates/base/src/delay.rs", "use super::timeout;", "warren_base::timeout"),
-        ("crates/net/src/nat/stun/rate.rs", "use crate::nat::hole_punch::udp;", "warren_net::nat::hole_punch::udp"),
+        (
+            "crates/net/src/nat/stun/rate.rs",
+            "use crate::nat::hole_punch::udp;",
+            "warren_net::nat::hole_punch::udp",
+        ),
         // By way of the folder that has both.
         (
             "src/engine/rooms/history/log.rs",
@@ -214,7 +218,10 @@ impl<'a> Library<'a> {
     }
 
     fn faults(&self) -> Vec<String> {
-        let unplaced = self.modules.iter().filter(|module| module.len() == 1 && layer(module).is_none() && !is_in_crates(module));
+        let unplaced = self
+            .modules
+            .iter()
+            .filter(|module| module.len() == 1 && layer(module).is_none() && !is_in_crates(module));
         let mut faults: Vec<String> =
             unplaced.map(|module| format!("move the module {} into one of {LAYERS:?}", module[0])).collect();
         // Between two modules of one folder, with the first import that makes each.

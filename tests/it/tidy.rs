@@ -209,7 +209,9 @@ fn every_feature_is_documented() {
         let manifest = read(&format!("crates/{name}/Cargo.toml"));
         let lines = manifest.lines().skip_while(|line| *line != "[features]");
         let lines: Vec<&str> = lines.take_while(|line| !line.is_empty()).collect();
-        for pair in lines.windows(2).filter(|pair| !pair[1].starts_with('#') && !pair[1].starts_with("default")) {
+        for pair in
+            lines.windows(2).filter(|pair| !pair[1].starts_with('#') && !pair[1].starts_with("default"))
+        {
             assert!(pair[0].starts_with("# "), "warren-{name} says nothing of the feature {}", pair[1]);
         }
     }
@@ -244,12 +246,17 @@ fn features_are_gated_at_the_edges_of_modules() {
             let names = gated_by(line);
             count += usize::from(!names.is_empty());
             is_exempt |= path.contains("/tests/") || *line == "mod tests {";
-            if is_exempt || names.is_empty() || names.iter().any(|name| ["fuzzing", "testing"].contains(name)) || !line.starts_with("#[") {
+            if is_exempt
+                || names.is_empty()
+                || names.iter().any(|name| ["fuzzing", "testing"].contains(name))
+                || !line.starts_with("#[")
+            {
                 continue;
             }
             let item = lines[at..].iter().find(|line| !line.starts_with("#[")).expect("an item");
             let is_edge = words(item).any(|word| word == "mod" || word == "use");
-            let is_needed = item.starts_with("mod tests") || names.iter().all(|name| brings_crate(&manifest_of(&path), name));
+            let is_needed = item.starts_with("mod tests")
+                || names.iter().all(|name| brings_crate(&manifest_of(&path), name));
             assert!(is_edge && is_needed, "{path}:{}: use an `if` on a constant of `features`", at + 1);
         }
     }

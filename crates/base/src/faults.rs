@@ -50,7 +50,7 @@ pub enum Kind {
 
 /// A snapshot of an active fault, for the frontends.
 #[derive(Clone, Debug)]
-pub struct StandingFault {
+pub struct ActiveFault {
     pub kind: Kind,
     /// The path, room, address or option that the fault concerns.
     pub subject: String,
@@ -168,7 +168,7 @@ impl FaultList {
     /// Mirrors the current faults of another list, for as long as they are active there. The other list has
     /// already logged them.
     pub fn include(&self, other: &FaultList) {
-        for StandingFault { kind, subject, message, .. } in other.standing(Instant::now()) {
+        for ActiveFault { kind, subject, message, .. } in other.standing(Instant::now()) {
             let other = other.clone();
             let name = subject.clone();
             let is_active = move || {
@@ -198,8 +198,8 @@ impl FaultList {
     }
 
     /// Returns the active faults, the most severe kind first, and the oldest first within a kind.
-    pub fn standing(&self, now: Instant) -> Vec<StandingFault> {
-        let fault = |entry: &Entry| StandingFault {
+    pub fn standing(&self, now: Instant) -> Vec<ActiveFault> {
+        let fault = |entry: &Entry| ActiveFault {
             kind: entry.kind,
             subject: entry.subject.clone(),
             message: entry.message.clone(),

@@ -16,7 +16,7 @@ const MAX_AWAITED_SPANS: usize = 2500 + limits::SPANS;
 
 /// The position of a message among its author's messages in one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct SequenceNumber {
     /// The timestamp at which the author began to count, which it does anew when it joins and at its first
     /// message. 0 means that the author does not number its messages.
     pub run: u64,
@@ -28,7 +28,7 @@ pub struct Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The position of the first message.
-    pub first: Place,
+    pub first: SequenceNumber,
     /// The number of messages.
     pub lines: u32,
 }
@@ -43,19 +43,19 @@ pub struct Spans {
     exact_from: u32,
 }
 
-impl Place {
+impl SequenceNumber {
     /// Returns the position that is `lines` messages later.
-    pub fn after(self, lines: u32) -> Place {
-        Place { number: self.number.saturating_add(lines), ..self }
+    pub fn after(self, lines: u32) -> SequenceNumber {
+        SequenceNumber { number: self.number.saturating_add(lines), ..self }
     }
 
     /// Returns the position that is `lines` messages earlier.
-    pub fn before(self, lines: u32) -> Place {
-        Place { number: self.number.saturating_sub(lines), ..self }
+    pub fn before(self, lines: u32) -> SequenceNumber {
+        SequenceNumber { number: self.number.saturating_sub(lines), ..self }
     }
 
     /// Whether both positions belong to the same run, other than 0.
-    pub fn shares_run(self, other: Place) -> bool {
+    pub fn shares_run(self, other: SequenceNumber) -> bool {
         self.run != 0 && self.run == other.run
     }
 
@@ -65,12 +65,12 @@ impl Place {
     }
 
     /// Decodes a position. Returns the default, with run 0, if the length is not 12 bytes or the run is 0.
-    pub fn decode(bytes: &[u8]) -> Place {
+    pub fn decode(bytes: &[u8]) -> SequenceNumber {
         match bytes.split_first_chunk() {
             Some((run, &[a, b, c, d])) if *run != [0; 8] => {
-                Place { run: u64::from_be_bytes(*run), number: u32::from_be_bytes([a, b, c, d]) }
+                SequenceNumber { run: u64::from_be_bytes(*run), number: u32::from_be_bytes([a, b, c, d]) }
             }
-            _ => Place::default(),
+            _ => SequenceNumber::default(),
         }
     }
 }
@@ -83,7 +83,7 @@ impl Span {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Span> {
         let (place, lines) = bytes.split_last_chunk()?;
-        let first = Place::decode(place);
+        let first = SequenceNumber::decode(place);
         if first.run == 0 {
             return None;
         }
@@ -137,7 +137,7 @@ impl Spans {
         let surplus = self.ranges.len().saturating_sub(MAX_AWAITED_SPANS);
         let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
         if closed > 0 {
-            self.doubt_below(self.ranges[closed].start);
+            self.mark_inexact_below(self.ranges[closed].start);
             self.ranges[0].end = self.ranges[closed].end;
             self.ranges.drain(1..=closed);
         }
@@ -152,21 +152,21 @@ impl Spans {
     }
 
     /// Records that holes may have been closed below `number`.
-    pub fn doubt_below(&mut self, number: u32) {
+    pub fn mark_inexact_below(&mut self, number: u32) {
         self.exact_from = self.exact_from.max(number);
     }
 
     /// Estimates [`Self::exact_from`] for ranges that came without it: if the set is full, its first range
     /// may include closed holes.
-    pub fn doubt_if_full(&mut self) {
+    pub fn mark_inexact_if_full(&mut self) {
         if self.ranges.len() >= limits::SPANS {
-            self.doubt_below(self.ranges[0].end);
+            self.mark_inexact_below(self.ranges[0].end);
         }
     }
 
     /// Removes the numbers below [`Self::exact_from`], which leaves only messages that have certainly
     /// arrived.
-    pub fn remove_doubtful(&mut self) {
+    pub fn remove_inexact(&mut self) {
         self.ranges.retain_mut(|range| {
             range.start = range.start.max(self.exact_from);
             range.start < range.end
@@ -203,7 +203,7 @@ impl Spans {
     /// Returns the ranges of the set in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Span> {
         self.ranges.iter().map(|range| Span {
-            first: Place { run: self.run, number: range.start },
+            first: SequenceNumber { run: self.run, number: range.start },
             lines: range.end - range.start,
         })
     }
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     fn span(run: u64, number: u32, lines: u32) -> Span {
-        Span { first: Place { run, number }, lines }
+        Span { first: SequenceNumber { run, number }, lines }
     }
 
     #[test]

@@ -145,7 +145,7 @@ impl<T: Send + 'static> Protocol<T> {
 
     /// Notifies a connected peer at once that the offered protocols have changed, instead of at the next use
     /// of its connection.
-    pub fn tell_offer(&self, peer: PeerId) {
+    pub fn notify_offer(&self, peer: PeerId) {
         // A request that nobody waits for only wakes the connection, which then notices the change.
         self.open(peer).now_or_never();
     }

@@ -80,7 +80,7 @@ pub(crate) use self::with_quic::refused_peer;
 pub use self::with_quic::{Carrier, Carriers, Chain, Route, ServerConfig};
 use self::{
     handshakes::Handshakes,
-    stack::{Making, Stack},
+    stack::{PendingConnection, Stack},
 };
 use crate::{
     features,
@@ -139,12 +139,16 @@ impl From<libp2p::noise::Error> for BuildError {
 pub struct Outbound {
     pub uplinks: egress::UplinkTable,
     pub proxy: proxy::Proxy,
-    pub given_up: tcp::GivenUp,
+    pub given_up: tcp::DeadConnections,
 }
 
 impl Outbound {
     pub fn of_node(proxy: proxy::Proxy) -> Self {
-        Outbound { uplinks: egress::UplinkTable::separate(), proxy, given_up: tcp::GivenUp::default() }
+        Outbound {
+            uplinks: egress::UplinkTable::separate(),
+            proxy,
+            given_up: tcp::DeadConnections::default(),
+        }
     }
 }
 
@@ -185,7 +189,7 @@ impl Side {
     }
 
     /// The connections that carry little of much.
-    pub fn strains(&self) -> gauge::Strains {
+    pub fn strains(&self) -> gauge::PathReports {
         self.stun.strains()
     }
 
@@ -252,7 +256,7 @@ fn stack(
     stack.handshakes.set_metered(is_metered);
     let (driver, side) = with_quic::add(&mut stack, key, transports)?;
     if let Some(relayed) = relayed {
-        stack.add(relayed, Making::stream);
+        stack.add(relayed, PendingConnection::stream);
     }
     if transports.has_tcp() {
         let tcp = tcp::Transport::of_node(

@@ -174,12 +174,14 @@ fn each_help_fits_a_terminal_and_has_all_options() {
 }
 
 #[test]
-fn each_short_help_fits_a_screen_and_names_all_commands() {
+fn each_short_help_fits_a_screen_and_the_help_names_all_commands() {
     for (path, grammar) in all("", WARREN) {
         let (short, whole) = (help(&format!("{path} --help")), help(&format!("{path} --help-all")));
         assert!(short.lines().count() < 24 && short.lines().all(|line| line.len() <= 80), "{short}");
         assert_eq!(short.contains("--help-all"), short != whole, "{short}");
-        let groups = short.split("\n\n").find(|part| part.starts_with("Commands:")).unwrap_or_default();
+        let listed = short.split("\n\n").find(|part| part.starts_with("Commands:")).unwrap_or_default();
+        // The program's own short help has only the everyday commands.
+        let groups = if path.is_empty() { whole.as_str() } else { listed };
         for command in (grammar.commands)().iter().filter(|command| command.missing.is_none()) {
             let is_named = groups.split([' ', ',', '\n']).any(|word| word == command.name);
             assert!(is_named, "'{}' in {short}", command.name);

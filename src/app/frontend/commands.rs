@@ -46,19 +46,19 @@ pub(crate) struct Parsed {
     /// The command's `id`, as JSON.
     pub(crate) id: Option<String>,
     /// Set if the line wraps a slash command that a person typed. The answer is then also formatted as text.
-    pub(super) typed: Option<Asked>,
+    pub(super) typed: Option<AnswerContext>,
     /// A warning for the answer: the command is accepted, but may not do what the program meant.
     pub(super) warning: Option<String>,
 }
 
 /// A command that a person gave, with the context for formatting its answer.
-pub(super) struct Order {
+pub(super) struct UserCommand {
     pub(super) command: Command,
-    pub(super) asked: Asked,
+    pub(super) asked: AnswerContext,
 }
 
 /// The context for formatting an answer as text: the command's row, and the fields that were given.
-pub(super) struct Asked {
+pub(super) struct AnswerContext {
     pub(super) row: &'static Row,
     fields: Fields,
 }
@@ -77,7 +77,7 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
         let typed =
             |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
         return match fields.text("slash").and_then(typed) {
-            Ok(Order { command, asked }) => {
+            Ok(UserCommand { command, asked }) => {
                 let command =
                     if features::OUTBOX.is_built && fields.mode().is_kept { command.kept() } else { command };
                 Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked), warning: None })
@@ -195,22 +195,25 @@ fn add(call: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
     Ok(call.number(argument.key, number))
 }
 
-impl Order {
+impl UserCommand {
     /// Wraps a command that needed no slash command: a typed text, or a pasted invitation.
     pub(super) fn of(command: Command) -> Self {
         let row = if matches!(command, Command::Send { .. }) { &table::SEND } else { &table::JOIN };
-        Order { command, asked: Asked::bare(row) }
+        UserCommand { command, asked: AnswerContext::bare(row) }
     }
 }
 
-impl Asked {
+impl AnswerContext {
     pub(super) fn new(row: &'static Row, call: &Object) -> Self {
-        Asked { row, fields: Fields::typed(json::read(&call.clone().line()).unwrap_or(JsonValue::Null)) }
+        AnswerContext {
+            row,
+            fields: Fields::typed(json::read(&call.clone().line()).unwrap_or(JsonValue::Null)),
+        }
     }
 
     /// Creates the context for a command whose template uses only fields of the answer.
     pub(super) fn bare(row: &'static Row) -> Self {
-        Asked { row, fields: Fields::typed(JsonValue::Null) }
+        AnswerContext { row, fields: Fields::typed(JsonValue::Null) }
     }
 
     /// Creates the context for showing the history of a room.
@@ -220,12 +223,12 @@ impl Asked {
 
     /// Copies the context, for a typed command that is sent again.
     pub(super) fn again(&self) -> Self {
-        Asked { row: self.row, fields: Fields::typed(self.fields.value.clone()) }
+        AnswerContext { row: self.row, fields: Fields::typed(self.fields.value.clone()) }
     }
 
     /// Validates the fields, and builds the command.
-    pub(super) fn order(self) -> Result<Order, BadLine> {
-        Ok(Order { command: self.row.command(&self.fields)?, asked: self })
+    pub(super) fn order(self) -> Result<UserCommand, BadLine> {
+        Ok(UserCommand { command: self.row.command(&self.fields)?, asked: self })
     }
 
     /// Formats the answer for a shell, without a final newline. If `is_terminal`, no script reads the text, so

@@ -385,7 +385,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        app::frontend::commands::{self, Asked},
+        app::frontend::commands::{self, AnswerContext},
         base::metrics::DialOutcome,
         engine::{
             api::{Answer, Diagnosis, MainlineStatus, Stats, WhoAmI},
@@ -400,7 +400,7 @@ mod tests {
     /// Formats an answer by way of the JSON that the node writes.
     fn formatted(name: &str, sent: Answer) -> String {
         let line = json::answer_line("cmd", Some("1"), &Ok(sent));
-        Asked::bare(commands::named(name).expect(name))
+        AnswerContext::bare(commands::named(name).expect(name))
             .in_shell(&json::read(&line).expect("an object"), false)
     }
 

@@ -25,7 +25,7 @@ pub(crate) fn chat(input: &[u8]) -> bool {
         for line in String::from_utf8_lossy(input).split('\r') {
             let invitation = parse::invitation(line, Some(&room), is_typed, &mut collector);
             match invitation.unwrap_or_else(|| parse::parse(line, Some(&room), is_typed)) {
-                ParsedLine::Order(_) => is_taken = true,
+                ParsedLine::UserCommand(_) => is_taken = true,
                 ParsedLine::Bad(why) => assert!(!why.is_empty()),
                 ParsedLine::Nothing => {}
             }

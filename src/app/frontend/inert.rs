@@ -80,7 +80,7 @@ impl SessionFile {
         true
     }
 
-    pub(crate) fn is_journal_whole(_: &Keypair, _: &[u8]) -> bool {
+    pub(crate) fn is_journal_intact(_: &Keypair, _: &[u8]) -> bool {
         true
     }
 

@@ -16,7 +16,7 @@ use smol::future;
 
 use self::parts::Parts;
 use super::{
-    commands::{self, Asked, Parsed},
+    commands::{self, AnswerContext, Parsed},
     json::{self, BadLine},
     limits, privacy,
     stdio::{Line, Lines, Output},
@@ -36,7 +36,7 @@ enum QueuedAnswer {
         name: &'static str,
         id: Option<String>,
         /// The command, if it was given as a typed line. The answer then gets its text for people, too.
-        typed: Option<Box<Asked>>,
+        typed: Option<Box<AnswerContext>>,
         warning: Option<String>,
         answer: Receiver<Result<Answer, Refusal>>,
     },

@@ -7,14 +7,15 @@ use super::text;
 use crate::{
     base::model::{Nick, Role, invitation::terms::InvitationId},
     engine::api::roster::{
-        Device, DroppedCommands, Issue, LeafAccess, OpenInvitation, OtherRoom, RemovalEffects, Roster,
+        Device, DroppedCommands, IssuedInvitation, LeafAccess, OpenInvitation, OtherRoom, RemovalEffects,
+        Roster,
     },
 };
 
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
 
 /// Returns the notes for a new invitation, mainly on older versions that cannot honour its terms.
-pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<String> {
+pub(super) fn of_issue(IssuedInvitation { role, terms, older_owners, .. }: &IssuedInvitation) -> Vec<String> {
     let mut notes = Vec::new();
     for (applies, effect) in [
         (terms.is_once, "may admit more than one device by this invitation"),

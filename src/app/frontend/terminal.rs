@@ -30,7 +30,7 @@ use self::{
     render::render,
 };
 use super::{
-    commands::{Asked, Order, chat},
+    commands::{AnswerContext, UserCommand, chat},
     limits,
     stdio::{Lines, Output},
     text,
@@ -43,7 +43,8 @@ use crate::{
         model::{Invitation, Room, limits::TEXT_BYTES},
     },
     engine::api::{
-        Answer, Chore, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal, limits::SENDS,
+        Answer, ClientTask, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal,
+        limits::SENDS,
     },
 };
 
@@ -71,7 +72,7 @@ struct AttachedTerminal {
 impl AttachedTerminal {
     /// Resolves a relative path in a command against the terminal's working directory.
     fn resolve_path(&self, command: &mut Command) {
-        if let Command::Chore(Chore::Attach { path, .. } | Chore::Save { dir: path, .. })
+        if let Command::ClientTask(ClientTask::Attach { path, .. } | ClientTask::Save { dir: path, .. })
         | Command::File(FileCommand::Send { path, .. }, _) = command
             && !path.starts_with('/')
         {
@@ -106,7 +107,7 @@ impl Style<'_> {
     }
 
     /// Formats the answer to a command. The result is empty if there is nothing to show.
-    fn answer(self, asked: &Asked, answer: Answer) -> String {
+    fn answer(self, asked: &AnswerContext, answer: Answer) -> String {
         let text = asked.in_chat(answer, self.node, self.terminal);
         if text.is_empty() { text } else { format!("* {text}") }
     }
@@ -206,7 +207,7 @@ async fn read(
         }
         let repeated = if Question::IS_BUILT { question.repeated.take() } else { None };
         let parsed = match repeated {
-            Some(order) => ParsedLine::Order(order),
+            Some(order) => ParsedLine::UserCommand(order),
             None => {
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
                 let parsed =
@@ -218,7 +219,7 @@ async fn read(
                 parsed
             }
         };
-        if let ParsedLine::Order(Order { command: command @ Command::Send { .. }, .. }) = parsed {
+        if let ParsedLine::UserCommand(UserCommand { command: command @ Command::Send { .. }, .. }) = parsed {
             sent.extend(handle.enqueue(input.with_send_mode(command)).await);
             continue;
         }
@@ -227,8 +228,8 @@ async fn read(
         shown.push(ScreenUpdate::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::Order(Order { command: Command::Quit, .. }) if guest().is_some() => break,
-            ParsedLine::Order(mut order) => {
+            ParsedLine::UserCommand(UserCommand { command: Command::Quit, .. }) if guest().is_some() => break,
+            ParsedLine::UserCommand(mut order) => {
                 if let Some(guest) = guest() {
                     guest.resolve_path(&mut order.command);
                 }
@@ -247,7 +248,7 @@ async fn read(
 /// Updates `current`, the room that typed lines go to. On success, sets `occasion` to the reason, if any, for
 /// asking the user about the DHT.
 async fn execute(
-    Order { command, asked }: Order,
+    UserCommand { command, asked }: UserCommand,
     style: Style<'_>,
     input: &mut Input,
     current: &mut Option<Room>,
@@ -319,7 +320,7 @@ async fn first_recovery_code(step: &RoomChange, answer: &Answer, style: Style<'_
         }
         _ => return None,
     };
-    let Order { command, asked } = chat::parse("recovery-code", Some(room.as_str())).ok()?;
+    let UserCommand { command, asked } = chat::parse("recovery-code", Some(room.as_str())).ok()?;
     Some(format!("\n{}", style.answer(&asked, style.node.request(command).await.ok()?)))
 }
 
@@ -331,9 +332,9 @@ fn refuse_if_misdirected(
     current: Option<&Room>,
 ) -> ParsedLine {
     match parsed {
-        ParsedLine::Order(Order { command: Command::Send { .. } | Command::Revise(_), .. })
-            if input.is_join_pending && matches!(handle.room(current), Some((_, false))) =>
-        {
+        ParsedLine::UserCommand(UserCommand {
+            command: Command::Send { .. } | Command::Revise(_), ..
+        }) if input.is_join_pending && matches!(handle.room(current), Some((_, false))) => {
             ParsedLine::Bad("not sent: the room for this line was not joined; /join ROOM chooses one".into())
         }
         parsed => parsed,
@@ -358,14 +359,14 @@ async fn await_sent(
 /// that is typed in a private room. It also excludes invalid lines, which may be mistyped direct messages.
 /// `room` is the current room and whether it is private.
 fn may_save_line(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
-    if let ParsedLine::Order(Order { command: Command::Pair(_), .. }) = parsed {
+    if let ParsedLine::UserCommand(UserCommand { command: Command::Pair(_), .. }) = parsed {
         return false;
     }
     !matches!(room, Some((_, true)))
         && !matches!(
             parsed,
             ParsedLine::Bad(_)
-                | ParsedLine::Order(Order { command: Command::Mail(MailCommand::Send(..)), .. })
+                | ParsedLine::UserCommand(UserCommand { command: Command::Mail(MailCommand::Send(..)), .. })
         )
 }
 
@@ -398,7 +399,7 @@ async fn advice(handle: &Handle) -> Option<String> {
 /// Formats an answer, and updates `current` if the command has entered or left a room.
 fn answered(
     step: &RoomChange,
-    asked: &Asked,
+    asked: &AnswerContext,
     answer: Answer,
     style: Style<'_>,
     current: &mut Option<Room>,

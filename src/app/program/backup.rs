@@ -66,7 +66,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
             ("remembered", |_, bytes| Remembered::parse(Some(bytes)).1),
             ("paired-rooms", |_, bytes| paired_rooms::parse(bytes, &mut Vec::new())),
             ("mqtt-sessions", SessionFile::is_whole),
-            ("mqtt-journal", SessionFile::is_journal_whole),
+            ("mqtt-journal", SessionFile::is_journal_intact),
         ],
     };
     let file = file_argument(args.file.filter(|file| file != "/dev/stdout"));

@@ -5,7 +5,7 @@
 //! kind (1)  modified (8)  size (8)  length of the path (2)  path  contents (size)
 //! ```
 //!
-//! The first two fields are the [`Traits`]. A path consists of the raw bytes of its components, joined by
+//! The first two fields are the [`FileMetadata`]. A path consists of the raw bytes of its components, joined by
 //! `/`. A folder has two entries without contents: one without a time before its children, and one with its
 //! time after them. There are no links and no special files. In a bundle, each path is a unique number, a
 //! space and a name.
@@ -22,7 +22,7 @@ use std::{
 };
 
 pub(crate) use super::open_in;
-use super::{exceptions::Reason, os_text, traits::Traits};
+use super::{exceptions::Reason, os_text, traits::FileMetadata};
 
 /// Size of an entry's fields before the path.
 pub(crate) const FIXED_BYTES: usize = 19;
@@ -43,7 +43,7 @@ pub(crate) struct Head {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Entry {
     /// A file or a folder.
-    Present(Traits),
+    Present(FileMetadata),
     /// A file or folder that the sender omits.
     LeftOut(Reason),
     /// Retracts the preceding file, which the receiver must discard.
@@ -75,7 +75,7 @@ impl Head {
         let entry = match start[0] {
             kind @ TAKEN_BACK.. => Reason::decode(kind - TAKEN_BACK).map(Entry::TakenBack),
             kind @ LEFT_OUT.. => Reason::decode(kind - LEFT_OUT).map(Entry::LeftOut),
-            _ => Traits::decode(start).map(Entry::Present),
+            _ => FileMetadata::decode(start).map(Entry::Present),
         };
         let mut path = vec![0; u16::from_be_bytes(length).into()];
         input.read_exact(&mut path)?;

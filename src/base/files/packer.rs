@@ -18,7 +18,7 @@ use super::{
     archive::{Entry, Head, changed, name_of, open_in},
     exceptions::{Exceptions, Reason},
     locked, os_text,
-    traits::{Kind, Traits},
+    traits::{FileMetadata, Kind},
     walk::{Walk, reason_of},
 };
 
@@ -123,7 +123,7 @@ impl Packer {
                 let Some(path) = paths.pop() else { return Ok(None) };
                 let metadata = file.insert(super::open(&os_text::decode(&path))?).metadata()?;
                 let path = format!("{} {}", paths.len(), name_of(&path)).into();
-                Some(Head { entry: Entry::Present(Traits::of(&metadata)), size: metadata.len(), path })
+                Some(Head { entry: Entry::Present(FileMetadata::of(&metadata)), size: metadata.len(), path })
             }
         };
         if let Some(Head { entry: Entry::LeftOut(reason), path, .. }) = &head {
@@ -169,7 +169,8 @@ impl Packer {
         };
         let read = file.read_exact_at(buffer, head.size - *left);
         let metadata = file.metadata()?;
-        let is_same = metadata.len() == head.size && Entry::Present(Traits::of(&metadata)) == head.entry;
+        let is_same =
+            metadata.len() == head.size && Entry::Present(FileMetadata::of(&metadata)) == head.entry;
         if is_same { read } else { Err(changed()) }
     }
 }

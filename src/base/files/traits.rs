@@ -16,7 +16,7 @@ pub(crate) enum Kind {
 
 /// The metadata of a transferred file or folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Traits {
+pub(crate) struct FileMetadata {
     pub(crate) kind: Kind,
     /// Modification time, in nanoseconds since 1970.
     pub(crate) modified: Option<i64>,
@@ -36,7 +36,7 @@ impl Kind {
     }
 }
 
-impl Traits {
+impl FileMetadata {
     pub(crate) fn of(metadata: &Metadata) -> Self {
         let kind = match (metadata.is_dir(), metadata.mode() & 0o100) {
             (true, _) => Kind::Folder,
@@ -44,7 +44,7 @@ impl Traits {
             (false, _) => Kind::Executable,
         };
         let modified = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
-        Traits { kind, modified: Some(modified) }
+        FileMetadata { kind, modified: Some(modified) }
     }
 
     /// Encodes the kind, followed by the big-endian time. `i64::MIN` means that there is no time.
@@ -56,6 +56,6 @@ impl Traits {
 
     pub(crate) fn decode([kind, time @ ..]: [u8; 9]) -> Option<Self> {
         let modified = Some(i64::from_be_bytes(time)).filter(|time| *time != i64::MIN);
-        Some(Traits { kind: *Kind::ALL.get(usize::from(kind))?, modified })
+        Some(FileMetadata { kind: *Kind::ALL.get(usize::from(kind))?, modified })
     }
 }

@@ -14,7 +14,7 @@ use super::{
     archive::{Entry, Head},
     exceptions::{Reason, printable},
     locked, os_text,
-    traits::Traits,
+    traits::FileMetadata,
 };
 use crate::base::limits;
 
@@ -25,7 +25,7 @@ const CLOCK_MARK: &[u8] = b"# warren clock ";
 /// A depth-first traversal of a folder.
 pub(crate) struct Walk {
     /// The folders that are being read, the innermost last, with their paths in the archive.
-    folders: Vec<(ReadDir, PathBuf, Traits)>,
+    folders: Vec<(ReadDir, PathBuf, FileMetadata)>,
     /// Number of links, special files and working files that were skipped so far.
     skipped: u64,
     first_skipped: String,
@@ -35,7 +35,7 @@ pub(crate) struct Walk {
 
 impl Walk {
     pub(crate) fn new(root: &Path) -> io::Result<Self> {
-        let folders = vec![(fs::read_dir(root)?, PathBuf::new(), Traits::default())];
+        let folders = vec![(fs::read_dir(root)?, PathBuf::new(), FileMetadata::default())];
         Ok(Walk { folders, skipped: 0, first_skipped: String::new(), has_skipped_own: false })
     }
 
@@ -90,7 +90,7 @@ impl Walk {
         let is_own = is_working_file(&entry.path());
         if kind.is_file() && !is_own {
             let metadata = super::open(&entry.path())?.metadata()?;
-            return Ok(Some((Entry::Present(Traits::of(&metadata)), metadata.len())));
+            return Ok(Some((Entry::Present(FileMetadata::of(&metadata)), metadata.len())));
         }
         if !kind.is_dir() || is_own {
             if self.skipped == 0 {
@@ -103,9 +103,9 @@ impl Walk {
         if self.folders.len() >= limits::FOLDER_DEPTH {
             return Ok(Some((Entry::LeftOut(Reason::TooDeep), 0)));
         }
-        let traits = Traits::of(&fs::metadata(entry.path())?);
+        let traits = FileMetadata::of(&fs::metadata(entry.path())?);
         self.folders.push((fs::read_dir(entry.path())?, path.into(), traits));
-        Ok(Some((Entry::Present(Traits { modified: None, ..traits }), 0)))
+        Ok(Some((Entry::Present(FileMetadata { modified: None, ..traits }), 0)))
     }
 }
 

@@ -20,7 +20,7 @@ mod skipped;
 use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
-pub(crate) use warren_gossip::internal::spans::Place;
+pub(crate) use warren_gossip::internal::spans::SequenceNumber;
 
 use self::floors::Floors;
 pub(crate) use self::skipped::{Skipped, SkippedRange};
@@ -41,7 +41,7 @@ pub(crate) struct Position {
     /// The timestamp of the message's envelope.
     pub(crate) time: Timestamp,
     /// The sequence number of the author's next message.
-    pub(crate) next: Place,
+    pub(crate) next: SequenceNumber,
     pub(crate) mark: Mark,
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn author_of(peer: &PeerId) -> Author {
 }
 
 impl Position {
-    pub(crate) fn new(author: Author, time: Timestamp, next: Place) -> Self {
+    pub(crate) fn new(author: Author, time: Timestamp, next: SequenceNumber) -> Self {
         Position { author, time, next, ..Position::default() }
     }
 
@@ -303,7 +303,7 @@ impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.start.bits())?;
         if let Some(Beginning { log, start, steady }) = self.beginning {
-            let next = Place { run: steady.cast_unsigned(), number: self.is_partial.into() };
+            let next = SequenceNumber { run: steady.cast_unsigned(), number: self.is_partial.into() };
             write!(f, " {}", Position::new(log | 2, start, next))?;
         }
         self.marks.iter().rev().try_for_each(|mark| mark.fmt(f))?;
@@ -324,7 +324,7 @@ impl FromStr for Position {
         let mut next = || hexadecimal(parts.next().unwrap_or_default());
         match (next(), next(), next(), next().and_then(|number| u32::try_from(number).ok()), parts.next()) {
             (Some(author), Some(time), Some(run), Some(number), None) => {
-                Ok(Position::new(author, Timestamp::from_bits(time), Place { run, number }))
+                Ok(Position::new(author, Timestamp::from_bits(time), SequenceNumber { run, number }))
             }
             _ => Err(CursorError::new(word)),
         }
@@ -358,7 +358,7 @@ mod tests {
 
     /// Behind the line with a number, in a run that began at `run_ms`.
     fn behind(author: Author, time_ms: u64, run_ms: u64, number: u32) -> Position {
-        let next = Place { run: run_ms << 16, number: number + 1 };
+        let next = SequenceNumber { run: run_ms << 16, number: number + 1 };
         Position::new(author, Timestamp::from_ms(time_ms), next)
     }
 

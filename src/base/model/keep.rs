@@ -37,7 +37,7 @@ pub(crate) struct DiskKeep {
 
 /// How far back the history of a room reaches.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Reach {
+pub(crate) struct HistoryExtent {
     /// The time of the oldest message, in milliseconds since 1970.
     pub(crate) oldest_ms: Option<u64>,
     /// Messages up to this time were dropped for lack of space before they expired.

@@ -8,7 +8,7 @@ use libp2p::PeerId;
 
 use super::{
     Message, Nick, Timestamp,
-    cursor::Place,
+    cursor::SequenceNumber,
     dating::{Dating, Steady},
 };
 
@@ -19,7 +19,7 @@ pub(crate) struct Post {
     pub(crate) nick: Option<Nick>,
     pub(crate) time: Timestamp,
     /// Run and number of the post's first line, or of the author's next line if the post has none.
-    pub(crate) place: Place,
+    pub(crate) place: SequenceNumber,
     /// Number of lines in the post.
     pub(crate) lines: u32,
     /// `None`: the post has no lines, or its lines are not shown.
@@ -95,7 +95,7 @@ pub(crate) struct Appended {
 
 impl Post {
     /// Creates a **head**: a post without lines, which announces that the author has counted up to `place`.
-    pub(crate) fn head(author: PeerId, nick: Option<Nick>, time: Timestamp, place: Place) -> Self {
+    pub(crate) fn head(author: PeerId, nick: Option<Nick>, time: Timestamp, place: SequenceNumber) -> Self {
         Post {
             author,
             nick,

@@ -108,7 +108,7 @@ impl PrivateRooms {
 
     /// Creates a private room that this node owns.
     pub fn found(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
-        convert(self.found_room(name, time))
+        convert(self.create_room(name, time))
     }
 
     /// Returns the secret of a new invitation.

@@ -1,4 +1,4 @@
-//! Runs the commands that the client's own task handles instead of the node ([`Chore`]): attaching, saving and
+//! Runs the commands that the client's own task handles instead of the node ([`ClientTask`]): attaching, saving and
 //! downloading files, and searching.
 //!
 //! File I/O runs on a separate thread for which only that task waits, so it blocks neither the node nor other
@@ -14,7 +14,7 @@ use std::{
 use futures::future::BoxFuture;
 
 use super::{
-    Answer, Body, Command, Earlier, Handle, Paging, Refusal, Transfer, TransferState, command::Chore,
+    Answer, Body, Command, Earlier, Handle, Paging, Refusal, Transfer, TransferState, command::ClientTask,
     large::Prepared, limits,
 };
 use crate::{
@@ -35,13 +35,19 @@ impl Message {
 }
 
 impl Handle {
-    /// Runs a chore, and returns what remains for the node to do. If `is_remote`, the client may not name
+    /// Runs a [`ClientTask`], and returns what remains for the node to do. If `is_remote`, the client may not name
     /// paths of this machine.
-    pub(super) fn do_chore(&self, chore: Chore, is_remote: bool) -> BoxFuture<'_, Result<Prepared, Refusal>> {
+    pub(super) fn run_client_task(
+        &self,
+        task: ClientTask,
+        is_remote: bool,
+    ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
-            let answer = match chore {
-                Chore::Download { .. } if !features::TRANSFERS.is_built => return Err(Refusal::LocalOnly),
-                Chore::Download { .. } if self.is_limited => {
+            let answer = match task {
+                ClientTask::Download { .. } if !features::TRANSFERS.is_built => {
+                    return Err(Refusal::LocalOnly);
+                }
+                ClientTask::Download { .. } if self.is_limited => {
                     let remedy = if self.is_operator {
                         "run 'warren allow PEER operator'"
                     } else {
@@ -51,21 +57,21 @@ impl Handle {
                         "no right to download files; on the node's machine, {remedy}"
                     )));
                 }
-                Chore::Download { transfer, offset } => {
+                ClientTask::Download { transfer, offset } => {
                     let all = self.transfers().await?;
                     on_thread::run(move || read_received_part(&all, transfer, offset))
                         .await
                         .map_err(no_thread)??
                 }
-                Chore::Search(search) => self.search(search).await?,
+                ClientTask::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
-                Chore::Attach { room, path } => {
+                ClientTask::Attach { room, path } => {
                     let most = self.largest_body;
                     let command =
                         on_thread::run(move || attach(room, &path, most)).await.map_err(no_thread)??;
                     return self.hold(command).await;
                 }
-                Chore::Save { room, name, dir } => {
+                ClientTask::Save { room, name, dir } => {
                     let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);
                     let page = Paging { has_attachments: true, is_exact: true };
                     let (room, all) = self.history(room, usize::MAX, wanted, page).await?;

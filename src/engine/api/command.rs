@@ -19,21 +19,21 @@ use super::{
     mail::{Direct, MailCommand},
     mainline::MainlineStatus,
     paging::Paging,
-    pairing::PairWish,
+    pairing::PairRequest,
     part::Part,
-    revising::{FoundLine, LineWish},
-    roster::{IfPrivate, Issue, RosterAnswer, RosterCommand},
+    revising::{FoundLine, ReviseRequest},
+    roster::{IfPrivate, IssuedInvitation, RosterAnswer, RosterCommand},
     search::Search,
     transfers::{FileCommand, Transfer, UploadDetails},
     tunnels::TunnelCommand,
 };
 use crate::{
     base::{
-        faults::StandingFault,
+        faults::ActiveFault,
         features,
         model::{
-            Content, Data, Invitation, Message, MessageId, Nick, Pattern, PeerName, Reach, Role, Room,
-            Subject, cursor::Cursor, invitation::terms::Terms, roster_name::RosterName,
+            Content, Data, HistoryExtent, Invitation, Message, MessageId, Nick, Pattern, PeerName, Role,
+            Room, Subject, cursor::Cursor, invitation::terms::Terms, roster_name::RosterName,
         },
     },
     engine::settings::OptionChanges,
@@ -80,11 +80,11 @@ pub(crate) enum Command {
     /// A sending command with a mode other than the default. The `Handle` unwraps it before queueing it.
     InMode(SendMode, Box<Command>),
     /// Reply to, edit or delete a chat message.
-    Revise(Box<LineWish>),
+    Revise(Box<ReviseRequest>),
     /// Upload or read a part of a large payload over JSON lines.
     Part(Part),
     /// A file operation or a search, which the `Handle` runs itself. It never reaches the node.
-    Chore(Chore),
+    ClientTask(ClientTask),
     /// Echo the rows of a QR code that the frontend has computed, so that they stay in order with other answers.
     Qr(Vec<String>),
     /// List the messages that wait in the outbox.
@@ -151,7 +151,7 @@ pub(crate) enum Command {
     /// Resolve a name to a peer, in the same way as for a direct message.
     WhoIs(PeerName),
     /// Start a pairing, whose outcome follows as `Event::Pairing`. `None` only cancels this client's pairing.
-    Pair(Option<Box<PairWish>>),
+    Pair(Option<Box<PairRequest>>),
     /// Change the nickname.
     Nick(Nick),
     /// List the connected peers.
@@ -302,9 +302,9 @@ pub(crate) enum Answer {
     Outbox(Vec<OutboxLine>),
     /// To `InternalRequest::Body`.
     Body(Body),
-    /// To `Chore::Save`: the path.
+    /// To `ClientTask::Save`: the path.
     Saved(String),
-    /// To `Chore::Download`.
+    /// To `ClientTask::Download`.
     Bytes(Vec<u8>),
     /// To `Command::Qr`: the rows, with `1` for a dark module.
     Qr(Vec<String>),
@@ -316,7 +316,7 @@ pub(crate) enum Answer {
     Devices(Vec<DeviceStatus>),
     /// To `Command::History`, the oldest first.
     History(Room, Vec<Message>),
-    /// To `Chore::Search` and `InternalRequest::Scan`.
+    /// To `ClientTask::Search` and `InternalRequest::Scan`.
     Search(Box<Search>),
     /// To `Command::Follow`: the cursor from which the events continue.
     Following(Room, Cursor),
@@ -330,7 +330,7 @@ pub(crate) enum Answer {
         traffic: Bytes,
         /// The number of messages that were reported as lost in each room.
         lost: Vec<(Room, u64)>,
-        reaches: Vec<(Room, Reach)>,
+        reaches: Vec<(Room, HistoryExtent)>,
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
     },
@@ -345,10 +345,10 @@ pub(crate) enum Answer {
         /// Maximum size of the history of all rooms, in bytes.
         keep_bytes: Option<usize>,
         /// How far back the history of each room reaches.
-        reaches: Box<[(Room, Reach)]>,
+        reaches: Box<[(Room, HistoryExtent)]>,
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
-        faults: Box<[StandingFault]>,
+        faults: Box<[ActiveFault]>,
         neglected: Box<Neglected>,
     },
     /// To `Command::Nat`.
@@ -361,7 +361,7 @@ pub(crate) enum Answer {
         /// Whether the room that the command would have created existed already.
         is_old: bool,
         /// `None`: the room is public.
-        issue: Option<IfPrivate<Issue>>,
+        issue: Option<IfPrivate<IssuedInvitation>>,
     },
     /// To `Command::Mainline` and `Command::MainlineChoice`.
     ///
@@ -431,7 +431,7 @@ impl Start {
 
 /// A command that the client's own task runs, because it needs file I/O or many steps. See `attachments.rs`.
 #[derive(Clone, Debug)]
-pub(crate) enum Chore {
+pub(crate) enum ClientTask {
     /// Send a file as an attachment.
     Attach { room: Option<Room>, path: String },
     /// Save the latest attachment with this name or `Message::handle` in a directory. An empty name matches any.

@@ -155,7 +155,7 @@ impl EventBus {
     }
 
     /// Waits until [`Self::catch_up`] or [`Self::take_log_request`] has something to do.
-    pub(crate) fn hungry(&self) -> impl Future<Output = ()> {
+    pub(crate) fn wait_for_demand(&self) -> impl Future<Output = ()> {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
             self.each(&mut |reader| {

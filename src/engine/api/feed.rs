@@ -20,7 +20,7 @@ use super::{
 };
 use crate::base::model::{
     Room, Timestamp,
-    cursor::{Author, Cursor, Mark, Place, Position, SkippedRange, Step, author_of},
+    cursor::{Author, Cursor, Mark, Position, SequenceNumber, SkippedRange, Step, author_of},
     dating::Steady,
     limits::SET_BACK,
     post::{Appended, Origin, Post},
@@ -302,7 +302,7 @@ impl Feed {
         if !self.has_begun(first.end)
             && !self.start_point().is_some_and(|start_point| start_point.wants(&first))
         {
-            let start = Position { next: Place { number, ..head.place }, ..first.end };
+            let start = Position { next: SequenceNumber { number, ..head.place }, ..first.end };
             self.enter_run(start);
             self.leave_out(start, now);
         }
@@ -401,7 +401,7 @@ impl Feed {
             let first = Position::new(
                 line.end.author,
                 Timestamp::before_run(post.place.run),
-                Place { number: number.unwrap_or(post.place.number), ..post.place },
+                SequenceNumber { number: number.unwrap_or(post.place.number), ..post.place },
             );
             self.enter_run(first);
             self.cursor.advance(first, delivery.now);
@@ -488,7 +488,7 @@ impl Feed {
         position.next.number = position.next.number.max(post.place.number);
         // A position just after the run records that the crash was reported to the reader. If the cursor comes
         // from another node and may have lost that position, a position in a later run counts, too.
-        let behind = Place { run: post.place.run.wrapping_add(1), number: 0 };
+        let behind = SequenceNumber { run: post.place.run.wrapping_add(1), number: 0 };
         let was_told = self.cursor.of_author(author).any(|read| read.next == behind)
             || !start_point.is_native
                 && (start_point.cursor.is_partial

@@ -13,7 +13,7 @@ use super::{
     Answer, Command, Handle, Refusal, SendMode,
     body::{Body, BodyCommand, Pieces, cipher},
     limits,
-    revising::{LineName, LineWish},
+    revising::{MessageSelector, ReviseRequest},
 };
 use crate::{
     base::{
@@ -83,7 +83,7 @@ impl Handle {
         is_remote: bool,
     ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         match command {
-            Command::Chore(chore) => self.do_chore(chore, is_remote),
+            Command::ClientTask(task) => self.run_client_task(task, is_remote),
             Command::Revise(wish) => self.revise(wish, mode),
             command => self.hold(command),
         }
@@ -91,13 +91,17 @@ impl Handle {
 
     /// Replies to, edits or deletes a message in two requests: the node first finds the message, and then sends
     /// the change.
-    fn revise(&self, mut wish: Box<LineWish>, mode: SendMode) -> BoxFuture<'_, Result<Prepared, Refusal>> {
+    fn revise(
+        &self,
+        mut wish: Box<ReviseRequest>,
+        mode: SendMode,
+    ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let found = loop {
                 match (self.ask_node(Command::Revise(wish.clone())).await, &wish.name) {
                     (Ok(Answer::Found(found)), _) => break found,
-                    (Err(Refusal::NoSuchMessage(..)), LineName::Word(word, phrase)) => {
-                        wish.name = LineName::Part(word.clone(), phrase.clone());
+                    (Err(Refusal::NoSuchMessage(..)), MessageSelector::Word(word, phrase)) => {
+                        wish.name = MessageSelector::Part(word.clone(), phrase.clone());
                     }
                     // An error, or the message was still in the outbox and has been changed there.
                     (answer, _) => return Ok(Prepared::Answered(answer?.into())),
@@ -203,14 +207,14 @@ async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
 }
 
 impl Command {
-    /// Whether the client's task must prepare the command: it has a payload that needs a body, is a chore, or
+    /// Whether the client's task must prepare the command: it has a payload that needs a body, is a `ClientTask`, or
     /// names a message that must be looked up.
     pub(super) fn is_large(&self) -> bool {
         match self {
             Command::Send { content: content @ Content::Data(data), .. } => {
                 content.size() > TEXT_BYTES && !data.is_batch()
             }
-            Command::Chore(_) | Command::Revise(_) => true,
+            Command::ClientTask(_) | Command::Revise(_) => true,
             command => matches!(command, Command::SendLarge { .. }),
         }
     }

@@ -11,7 +11,7 @@ use crate::{
 
 /// The parameters of a pairing that a user requests.
 #[derive(Clone, Debug)]
-pub(crate) struct PairWish {
+pub(crate) struct PairRequest {
     /// The code that the other machine has generated. With `None`, this node generates one.
     pub(crate) code: Option<Code>,
     /// The contact name for the other machine. With `None`, the name that it gives itself is used.

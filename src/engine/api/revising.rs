@@ -9,17 +9,17 @@ use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::Li
 /// A request to reply to, edit or delete a message. The node receives it twice: first to find the message, and
 /// then to send the change.
 #[derive(Clone, Debug)]
-pub(crate) struct LineWish {
+pub(crate) struct ReviseRequest {
     pub(crate) room: Option<Room>,
-    pub(crate) name: LineName,
-    pub(crate) deed: Deed,
+    pub(crate) name: MessageSelector,
+    pub(crate) deed: ReviseAction,
     /// The node's answer to the first step, which the `Handle` fills in.
     pub(crate) found: Option<Box<FoundLine>>,
 }
 
 /// The action on a message, with the new text.
 #[derive(Clone, Debug)]
-pub(crate) enum Deed {
+pub(crate) enum ReviseAction {
     Reply(String),
     Edit(String),
     Delete,
@@ -27,7 +27,7 @@ pub(crate) enum Deed {
 
 /// How a user selects a message. If several match, the latest one is selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LineName {
+pub(crate) enum MessageSelector {
     /// For a reply, the latest message of another member. Otherwise, this node's latest message.
     Latest,
     Id(MessageId),
@@ -48,47 +48,48 @@ pub(crate) struct FoundLine {
     pub(crate) corrections: u32,
 }
 
-impl LineWish {
+impl ReviseRequest {
     /// Describes the wanted message, for the text after "no message" in an error.
     pub(crate) fn describe(&self) -> String {
         match (&self.name, &self.deed) {
-            (LineName::Latest, Deed::Reply(_)) => "of another member".into(),
-            (LineName::Latest, _) => "of yours".into(),
+            (MessageSelector::Latest, ReviseAction::Reply(_)) => "of another member".into(),
+            (MessageSelector::Latest, _) => "of yours".into(),
             (name, _) => format!("'{name}'"),
         }
     }
 }
 
-impl LineName {
+impl MessageSelector {
     /// Parses a whole message ID, and treats anything else as a word.
     pub(crate) fn of(word: &str) -> Self {
-        parse_id(word).map_or_else(|| LineName::Word(word.into(), Words::phrase(word)), LineName::Id)
+        parse_id(word)
+            .map_or_else(|| MessageSelector::Word(word.into(), Words::phrase(word)), MessageSelector::Id)
     }
 
     pub(crate) fn fits(&self, line: &Message) -> bool {
         match self {
-            LineName::Id(id) => line.id == *id,
-            LineName::Word(word, _) if line.handle().eq_ignore_ascii_case(word) => true,
+            MessageSelector::Id(id) => line.id == *id,
+            MessageSelector::Word(word, _) if line.handle().eq_ignore_ascii_case(word) => true,
             _ => !line.is_deleted() && self.fits_text(&line.words()),
         }
     }
 
     pub(crate) fn fits_text(&self, text: &str) -> bool {
         match self {
-            LineName::Latest => true,
-            LineName::Id(_) => false,
-            LineName::Word(_, phrase) => phrase.are_whole_in(text.as_bytes()),
-            LineName::Part(_, phrase) => phrase.are_in(text.as_bytes()),
+            MessageSelector::Latest => true,
+            MessageSelector::Id(_) => false,
+            MessageSelector::Word(_, phrase) => phrase.are_whole_in(text.as_bytes()),
+            MessageSelector::Part(_, phrase) => phrase.are_in(text.as_bytes()),
         }
     }
 }
 
-impl fmt::Display for LineName {
+impl fmt::Display for MessageSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            LineName::Latest => Ok(()),
-            LineName::Id(id) => f.write_str(&HEXLOWER_PERMISSIVE.encode(id)),
-            LineName::Word(word, _) | LineName::Part(word, _) => {
+            MessageSelector::Latest => Ok(()),
+            MessageSelector::Id(id) => f.write_str(&HEXLOWER_PERMISSIVE.encode(id)),
+            MessageSelector::Word(word, _) | MessageSelector::Part(word, _) => {
                 write!(f, "{:.NICK_BYTES$}", word.replace(char::is_control, " "))
             }
         }

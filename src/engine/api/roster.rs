@@ -167,7 +167,7 @@ impl Device {
 
 /// The details of a newly issued invitation, for the owner that created it.
 #[derive(Clone, Debug)]
-pub(crate) struct Issue {
+pub(crate) struct IssuedInvitation {
     pub(crate) id: InvitationId,
     pub(crate) role: Role,
     pub(crate) terms: Terms,

@@ -8,7 +8,7 @@
 use super::Start;
 use crate::base::model::{
     Timestamp,
-    cursor::{Author, Beginning, Cursor, Mark, Place, Position, Skipped, author_of},
+    cursor::{Author, Beginning, Cursor, Mark, Position, SequenceNumber, Skipped, author_of},
     dating::{Dating, Steady},
     limits::{CLOCKS_AGREE, SET_BACK},
     post::{Origin, Post},
@@ -236,7 +236,7 @@ impl LineInfo {
     pub(crate) fn first(author: Author, run: u64, said: Dating) -> Self {
         let time = Timestamp::from_bits(run);
         LineInfo {
-            end: Position::new(author, time, Place { run, number: 1 }),
+            end: Position::new(author, time, SequenceNumber { run, number: 1 }),
             shown_ms: time.ms(),
             said,
             offset: None,

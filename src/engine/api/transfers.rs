@@ -3,7 +3,7 @@
 use libp2p::PeerId;
 
 use crate::base::{
-    files::traits::Traits,
+    files::traits::FileMetadata,
     model::{Nick, PeerName},
 };
 
@@ -28,7 +28,7 @@ pub enum FileCommand {
 /// Additional parameters of [`FileCommand::SendCopy`] and [`FileCommand::Upload`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UploadDetails {
-    pub(crate) traits: Traits,
+    pub(crate) traits: FileMetadata,
     /// Whether more bytes follow in an upload of unknown size. The first command without this flag is the last.
     pub(crate) has_more: bool,
 }

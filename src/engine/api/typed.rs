@@ -15,7 +15,7 @@ use super::{
     search::Search,
 };
 use crate::base::model::{
-    Content, Invitation, Message, Nick, PeerName, Reach, Role, Room, cursor::Cursor,
+    Content, HistoryExtent, Invitation, Message, Nick, PeerName, Role, Room, cursor::Cursor,
     invitation::terms::Terms, roster_name::RosterName,
 };
 
@@ -36,7 +36,7 @@ pub(crate) struct SentLines {
 /// The counters that a snapshot lacks. See [`Answer::Stats`].
 pub(crate) struct Counters {
     pub(crate) lost: Vec<(Room, u64)>,
-    pub(crate) reaches: Vec<(Room, Reach)>,
+    pub(crate) reaches: Vec<(Room, HistoryExtent)>,
     pub(crate) mainline: Option<Box<MainlineStatus>>,
 }
 

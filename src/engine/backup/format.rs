@@ -21,7 +21,7 @@ use crate::base::{
     files::{
         archive::{Entry, Head},
         exceptions::printable,
-        traits::{Kind, Traits},
+        traits::{FileMetadata, Kind},
     },
     limits::{FILE_PATH_BYTES, FOLDER_DEPTH},
 };
@@ -57,7 +57,7 @@ pub(super) struct Reader<'a> {
 
 /// The header of an entry whose path has been validated.
 pub(super) struct Item {
-    pub(super) traits: Traits,
+    pub(super) traits: FileMetadata,
     head: Head,
 }
 
@@ -81,7 +81,7 @@ impl<'a> Writer<'a> {
     pub(super) fn add(
         &mut self,
         path: &[u8],
-        traits: Traits,
+        traits: FileMetadata,
         size: u64,
         source: &mut dyn Read,
     ) -> Result<()> {
@@ -112,7 +112,9 @@ impl<'a> Writer<'a> {
 
     /// Writes the end marker and the hash, and returns the summary.
     pub(super) fn finish(mut self) -> Result<Contents> {
-        self.write(&Head { entry: Entry::Present(Traits::default()), size: 0, path: Vec::new() }.encode())?;
+        self.write(
+            &Head { entry: Entry::Present(FileMetadata::default()), size: 0, path: Vec::new() }.encode(),
+        )?;
         self.write(&self.summary.hash.clone().finalize())?;
         Ok(self.summary.contents)
     }

@@ -11,7 +11,7 @@ use super::{
     places::ExternalPaths,
 };
 use crate::{
-    base::{files::traits::Traits, hash::sha256, identity},
+    base::{files::traits::FileMetadata, hash::sha256, identity},
     engine::settings::Kept,
     net::fuzzing::{key, round_trip, with_file},
 };
@@ -63,7 +63,7 @@ pub(super) fn backup() -> Vec<u8> {
     ];
     let written = Writer::new(&mut bytes, 1_800_000_000_000).and_then(|mut writer| {
         for (path, mut file) in files {
-            writer.add(path.as_bytes(), Traits::default(), file.len() as u64, &mut file)?;
+            writer.add(path.as_bytes(), FileMetadata::default(), file.len() as u64, &mut file)?;
         }
         writer.finish()
     });

@@ -29,7 +29,7 @@ use super::{
 use crate::{
     base::{
         features,
-        files::{self, exceptions::printable, traits::Traits},
+        files::{self, exceptions::printable, traits::FileMetadata},
         identity, logs,
         model::Timestamp,
         store,
@@ -110,7 +110,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
     }
     job.add_state()?;
     let path = join(names::STATE.as_bytes(), names::KEY.as_bytes());
-    job.writer.add(&path, Traits::default(), encoded.len() as u64, &mut &encoded[..])?;
+    job.writer.add(&path, FileMetadata::default(), encoded.len() as u64, &mut &encoded[..])?;
     job.writer.finish()
 }
 
@@ -218,14 +218,14 @@ impl BackupJob<'_> {
             {
                 self.writer.contents().on_damage(name);
             }
-            return self.writer.add(to, Traits::of(metadata), metadata.len(), &mut file);
+            return self.writer.add(to, FileMetadata::of(metadata), metadata.len(), &mut file);
         }
         let is_received = to.split(|byte| *byte == b'/').nth(1) == Some(names::RECEIVED.as_bytes());
         let is_history = !is_received && store::exists(&path.join(names::DATABASE));
         if is_history && !self.source.with_history {
             return Ok(());
         }
-        self.writer.add(to, Traits::of(metadata), 0, &mut io::empty())?;
+        self.writer.add(to, FileMetadata::of(metadata), 0, &mut io::empty())?;
         if is_history {
             self.add_history(path, to)?;
         }
@@ -306,7 +306,7 @@ impl BackupJob<'_> {
         if main.metadata.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);
         }
-        let stamp = |metadata: &Metadata| (metadata.ino(), metadata.len(), Traits::of(metadata));
+        let stamp = |metadata: &Metadata| (metadata.ino(), metadata.len(), FileMetadata::of(metadata));
         let is_unchanged = has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.metadata));
         if is_unchanged { Ok(()) } else { Err(too_busy(path)) }
     }
@@ -320,7 +320,7 @@ impl BackupJob<'_> {
         let before = header(wal)?;
         let metadata = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
         // The node may truncate the log's unused end, so the copy is padded with zeros.
-        self.writer.add(to, Traits::of(&metadata), metadata.len(), &mut wal.chain(io::repeat(0)))?;
+        self.writer.add(to, FileMetadata::of(&metadata), metadata.len(), &mut wal.chain(io::repeat(0)))?;
         Ok(header(wal)? == before)
     }
 }

@@ -66,8 +66,8 @@ impl Journal {
 
     /// Loads the file if it was unreadable at the start and has just become readable, and returns whether it
     /// has. The changes since the start are kept, and the next write includes all letters.
-    pub(super) fn take_returned(&self, store: &mut Store, seen: &mut Seen) -> bool {
-        let Some(bytes) = self.file.take_returned() else { return false };
+    pub(super) fn take_recovered(&self, store: &mut Store, seen: &mut Seen) -> bool {
+        let Some(bytes) = self.file.take_recovered() else { return false };
         let recent = encode(store, seen, true);
         store.letters.clear();
         if bytes.is_some_and(|bytes| !load(&bytes, store, seen)) {

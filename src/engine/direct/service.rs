@@ -184,8 +184,8 @@ impl Mail {
     }
 
     /// Loads the journal if it could not be read at the start, and has become readable.
-    pub(crate) fn take_returned(&mut self, seen: &mut Seen, now: Instant) {
-        if self.journal.take_returned(&mut self.store, seen) {
+    pub(crate) fn take_recovered(&mut self, seen: &mut Seen, now: Instant) {
+        if self.journal.take_recovered(&mut self.store, seen) {
             self.is_unsaved = true;
             self.due = Some(now);
         }
@@ -235,7 +235,7 @@ impl Mail {
     }
 
     /// Handles a member's announcement, which has the [`Card`] of its mailbox.
-    pub(crate) fn on_card(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
+    pub(crate) fn on_address_record(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
         const WRITES: Rate = Rate { burst: MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
         if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
             known.card = card.to_vec();

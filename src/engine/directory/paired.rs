@@ -88,8 +88,8 @@ impl Paired {
 
     /// Loads the file if it has become readable since it was opened, and reapplies the changes made since the
     /// start. Returns whether it has loaded the file.
-    pub(crate) fn take_returned(&mut self) -> bool {
-        let Some(bytes) = self.file.take_returned() else { return false };
+    pub(crate) fn take_recovered(&mut self) -> bool {
+        let Some(bytes) = self.file.take_recovered() else { return false };
         let recent = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
         for (grantee, rights) in std::mem::take(&mut self.withdrawn) {
             self.withdraw(&grantee, &rights);

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::{
-        faults::{FaultList, Kind, StandingFault, faults},
+        faults::{ActiveFault, FaultList, Kind, faults},
         logs,
         model::{
             Nick, PeerName, Role, Room, Secret, Subject,
@@ -92,8 +92,8 @@ impl Hub {
     }
 
     /// Loads the file of leaves if it has become readable since it was opened.
-    pub(crate) fn take_returned(&mut self) {
-        if let Some(bytes) = self.registry.file.take_returned() {
+    pub(crate) fn take_recovered(&mut self) {
+        if let Some(bytes) = self.registry.file.take_recovered() {
             self.registry.load(bytes);
             self.prepared.clear();
         }
@@ -505,7 +505,7 @@ impl Hub {
 }
 
 /// Returns the faults that the hub has found with a leaf, and those that the leaf has reported.
-fn faults_of(peer: &PeerId, name: &Nick, own: &[StandingFault], links: &Links) -> Vec<DeviceFault> {
+fn faults_of(peer: &PeerId, name: &Nick, own: &[ActiveFault], links: &Links) -> Vec<DeviceFault> {
     let subject = fault_subject(name.as_str());
     let found = own.iter().filter(|fault| fault.subject == subject);
     let reported =

@@ -157,8 +157,8 @@ impl Leaf {
     }
 
     /// Loads the file `hub` if it has become readable since it was opened.
-    pub(crate) fn take_returned(&mut self, links: &mut Links) {
-        if let Some(bytes) = self.uplink.file.take_returned() {
+    pub(crate) fn take_recovered(&mut self, links: &mut Links) {
+        if let Some(bytes) = self.uplink.file.take_recovered() {
             self.close_link(links);
             self.uplink.load(bytes);
             self.uplink.save();

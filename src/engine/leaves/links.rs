@@ -32,7 +32,7 @@ use crate::{
     },
     engine::{
         api::{Answer, Body, Refusal},
-        rooms::{Arrival, Bridge, Crossing, FarEnd, Outcome, Read},
+        rooms::{Arrival, Bridge, FarEnd, LinkProgress, Outcome, Read},
     },
 };
 
@@ -201,7 +201,7 @@ impl Links {
             crossing.set_hub(author_of(&peer));
         }
         crossing.on_linked(greeting.stored(), greeting.stored_gaps, log);
-        let Crossing { is_renamed, stored_gaps, .. } = *crossing;
+        let LinkProgress { is_renamed, stored_gaps, .. } = *crossing;
         if crossing.received().log == 0 {
             crossing.set_received(Mark { log: greeting.log, offset: 0 });
         }

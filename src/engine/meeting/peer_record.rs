@@ -40,7 +40,7 @@ pub(super) type SignalSeed = [u8; 16];
 
 /// How a node can be reached: its addresses and its NAT.
 #[derive(Clone, Default, PartialEq)]
-pub(crate) struct Place {
+pub(crate) struct AddressInfo {
     /// The kind and the external address of the node's IPv4 NAT.
     pub(crate) nat: Option<Nat>,
     /// The node's QUIC address in IPv6, which may be behind a firewall.
@@ -70,7 +70,7 @@ pub(super) struct PeerRecord {
     pub(super) peer: PeerId,
     /// The time of expiry by the writer's clock, in seconds since 1970.
     pub(super) expires: u32,
-    pub(super) place: Place,
+    pub(super) place: AddressInfo,
     /// A random number that changes with the writer's external addresses. It is never 0.
     pub(super) number: u32,
     /// The `number` of the reader's record towards whose address the writer has opened its NAT, or 0.
@@ -162,7 +162,7 @@ impl PeerRecord {
             return None;
         }
         let addrs = wire.addrs.into_iter().take(PRESENCE_ADDRESSES);
-        let place = Place {
+        let place = AddressInfo {
             nat: wire.nat.try_into().ok().and_then(Nat::from_bytes),
             ipv6: Multiaddr::try_from(wire.ipv6).ok().filter(|addr| Endpoint::from_quic(addr).is_some()),
             addrs: addrs.filter_map(|addr| addr.try_into().ok()).collect(),
@@ -243,7 +243,7 @@ mod tests {
 
     fn card(key: &Keypair, addrs: usize) -> PeerRecord {
         let relay = format!("/ip6/2001:db8::1/udp/4001/quic-v1/p2p/{}/p2p-circuit", PeerId::random());
-        let place = Place {
+        let place = AddressInfo {
             nat: Some(Nat::Random { ip: [203, 0, 113, 7].into() }),
             ipv6: Some("/ip6/2001:db8::7/udp/4001/quic-v1".parse().expect("valid")),
             addrs: vec![relay.parse().expect("valid"); addrs],

@@ -18,7 +18,7 @@ use libp2p::{PeerId, identity::Keypair};
 use self::call::{Remote, Step};
 use super::{
     Obstacle, Trouble, limits,
-    peer_record::{self, PeerRecord, Place, Purpose, SignalSeed, SlotKey},
+    peer_record::{self, AddressInfo, PeerRecord, Purpose, SignalSeed, SlotKey},
 };
 use crate::{
     base::{
@@ -111,13 +111,13 @@ const CHANGES: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE };
 
 /// A relation, and whether this node looks for its other end.
 #[derive(Clone, Copy)]
-pub(crate) struct Wish {
+pub(crate) struct MeetingTarget {
     pub(crate) relation: Relation,
     /// Whether the secret is derived from a peer ID, so that anybody can know it. Only that peer publishes a
     /// record.
     pub(crate) is_open: bool,
     /// Whether the other end is a member of a room that has a shared slot.
-    pub(crate) has_board: bool,
+    pub(crate) has_shared_slot: bool,
     pub(crate) is_contact: bool,
     pub(crate) want: Want,
 }
@@ -148,15 +148,15 @@ pub(super) enum Action {
     GetFromOne([u8; 32]),
     /// Write a value to the slot of a key pair.
     Put(Keypair, Vec<u8>, Urgency),
-    Reach(Reach),
+    PunchRequest(PunchRequest),
     /// Check the connections to a peer. It seems to be connected, but has called, so it may have restarted.
     Check(PeerId),
 }
 
 /// A request to send packets towards a peer, either to open this node's NAT or to dial.
-pub(crate) struct Reach {
+pub(crate) struct PunchRequest {
     pub(crate) peer: PeerId,
-    pub(crate) place: Place,
+    pub(crate) place: AddressInfo,
     pub(crate) stage: Stage,
     /// Identifies the hole punch at both ends.
     pub(crate) token: [u8; 16],
@@ -192,7 +192,7 @@ pub(super) struct Schedule {
 struct Own {
     key: Keypair,
     peer: PeerId,
-    place: Option<Place>,
+    place: Option<AddressInfo>,
     /// See [`PeerRecord::number`].
     number: u32,
     /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so
@@ -220,7 +220,7 @@ struct TrackedSlot {
 
 /// The state of one relation.
 struct Entry {
-    wish: Wish,
+    wish: MeetingTarget,
     /// Since when this node has been looking for the other end.
     since: Instant,
     /// Whether the relation is an invitation or a pairing code that was created a moment ago.
@@ -271,7 +271,12 @@ impl Schedule {
 
     /// Replaces the set of relations, keeping the state of known ones, and notes which other ends are
     /// connected.
-    pub(super) fn review(&mut self, wishes: &[Wish], is_connected: &dyn Fn(&PeerId) -> bool, now: Instant) {
+    pub(super) fn review(
+        &mut self,
+        wishes: &[MeetingTarget],
+        is_connected: &dyn Fn(&PeerId) -> bool,
+        now: Instant,
+    ) {
         let mut former = std::mem::take(&mut self.entries);
         let is_running = !former.is_empty();
         for wish in wishes {
@@ -285,8 +290,8 @@ impl Schedule {
             entry.is_connected =
                 entry.remote.as_ref().is_some_and(|remote| is_connected(&remote.record.peer));
             let want = if entry.is_connected { Want::No } else { wish.want };
-            entry.wish.has_board = wish.has_board;
-            if wish.has_board && entry.wish.want == Want::No && want == Want::Missing {
+            entry.wish.has_shared_slot = wish.has_shared_slot;
+            if wish.has_shared_slot && entry.wish.want == Want::No && want == Want::Missing {
                 self.has_departure = true;
             }
             let former_want = std::mem::replace(&mut entry.wish.want, want);
@@ -300,12 +305,12 @@ impl Schedule {
     }
 
     /// Returns the addresses that this node publishes.
-    pub(super) fn place(&self) -> Option<&Place> {
+    pub(super) fn place(&self) -> Option<&AddressInfo> {
         self.own.place.as_ref()
     }
 
     /// Sets the addresses that this node publishes. A new external address restarts all searches.
-    pub(super) fn set_place(&mut self, place: Place, now: Instant) {
+    pub(super) fn set_place(&mut self, place: AddressInfo, now: Instant) {
         let former = self.own.place.as_ref();
         self.is_outdated |= former != Some(&place);
         if former.is_none_or(|former| former.nat != place.nat || former.ipv6 != place.ipv6) {
@@ -354,7 +359,7 @@ impl Schedule {
         // would look for anyway.
         if let Some(record) = shared_record {
             for entry in &mut self.entries {
-                if entry.wish.has_board && entry.wish.relation.with == With::Peer(record.peer) {
+                if entry.wish.has_shared_slot && entry.wish.relation.with == With::Peer(record.peer) {
                     entry.on_record(record.clone(), true, now);
                 }
             }
@@ -492,7 +497,7 @@ impl Schedule {
     /// is just offline, or that this node does not look for.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
         let obstacle_of = |entry: &Entry| {
-            let Wish { relation, is_open, want, .. } = entry.wish;
+            let MeetingTarget { relation, is_open, want, .. } = entry.wish;
             let is_awaited = is_alone && want == Want::Awaited;
             let (obstacle, peer) = match &entry.remote {
                 _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
@@ -534,7 +539,7 @@ impl Own {
     /// `opened`.
     fn put(
         &self,
-        wish: &Wish,
+        wish: &MeetingTarget,
         (purpose, opened): (Purpose, u32),
         slot: SlotKey,
         urgency: Urgency,
@@ -560,7 +565,7 @@ impl TrackedSlot {
 }
 
 impl Entry {
-    fn new(wish: Wish, is_new: bool, now: Instant) -> Self {
+    fn new(wish: MeetingTarget, is_new: bool, now: Instant) -> Self {
         Entry {
             wish,
             since: now,
@@ -593,7 +598,7 @@ impl Entry {
         match (self.wish.want, self.wish.relation.with) {
             _ if is_pressing => Urgency::Now,
             (Want::Awaited, _) | (Want::Missing, With::Members) => Urgency::Now,
-            _ if self.wish.has_board => Urgency::Later,
+            _ if self.wish.has_shared_slot => Urgency::Later,
             _ => Urgency::Soon,
         }
     }
@@ -601,7 +606,9 @@ impl Entry {
     /// Handles a record of the other end. A member's records are in two slots, its own and the shared one,
     /// and one of them may date from before the member's restart.
     fn on_record(&mut self, record: PeerRecord, is_from_shared_slot: bool, now: Instant) {
-        if self.wish.has_board && self.remote.as_ref().is_some_and(|remote| remote.outdates(&record, now)) {
+        if self.wish.has_shared_slot
+            && self.remote.as_ref().is_some_and(|remote| remote.outdates(&record, now))
+        {
             return;
         }
         let mut remote = Remote::after(self.remote.take(), record, now);
@@ -688,7 +695,7 @@ impl Entry {
         let PeerRecord { peer, place, number, signal_seed, .. } = &remote.record;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
             let is_trusted = !wish.is_open;
-            actions.push(Action::Reach(Reach {
+            actions.push(Action::PunchRequest(PunchRequest {
                 peer: *peer,
                 place: place.clone(),
                 stage,

@@ -179,12 +179,12 @@ impl Choices {
 
     /// Reads the file `remembered` if it has just become readable, and returns whether it has.
     pub(super) fn take_returned_remembered(&mut self) -> bool {
-        features::HISTORY.is_built && self.remembered.take_returned()
+        features::HISTORY.is_built && self.remembered.take_recovered()
     }
 
     /// Reads the file `paired-rooms` if it has just become readable, and returns whether it has.
     pub(super) fn take_returned_paired_rooms(&mut self) -> bool {
-        self.paired_rooms.get_mut().is_some_and(PairedRooms::take_returned)
+        self.paired_rooms.get_mut().is_some_and(PairedRooms::take_recovered)
     }
 
     /// Returns a future for the result of the pending writes to the file `paired-rooms`.

@@ -73,7 +73,7 @@ impl Node {
             Command::Mainline(is_on) => return self.choose_mainline(is_on, request.answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Qr(rows) if features::QR.is_built => Ok(Answer::Qr(rows)),
-            Command::Part(_) | Command::InMode(..) | Command::Chore(_) | Command::Qr(_) => {
+            Command::Part(_) | Command::InMode(..) | Command::ClientTask(_) | Command::Qr(_) => {
                 Err(Refusal::LocalOnly)
             }
             Command::Listen { own, live, keep } => Ok(self.add_listener(request.client, own, live, keep)),

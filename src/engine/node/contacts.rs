@@ -90,8 +90,8 @@ impl Contacts {
     }
 
     /// Puts the file to use if it could not be read at the start, and has just become readable.
-    pub(super) fn take_returned(&mut self, cx: &mut Context<'_>) {
-        if features::PAIRING.is_built && self.paired.take_returned() {
+    pub(super) fn take_recovered(&mut self, cx: &mut Context<'_>) {
+        if features::PAIRING.is_built && self.paired.take_recovered() {
             self.begin(cx);
         }
     }

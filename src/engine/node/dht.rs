@@ -151,7 +151,7 @@ impl Dht {
             self.is_server = is_server;
             self.protocol.offer(is_server);
             for peer in swarm.connected_peers() {
-                self.protocol.tell_offer(*peer);
+                self.protocol.notify_offer(*peer);
             }
         }
     }
@@ -272,7 +272,7 @@ impl Dht {
         let peer = caller.peer;
         match answer {
             Ok(answer) => self.serve(caller, stream, answer),
-            Err(Refusal::Unfit) => {
+            Err(Refusal::Unsupported) => {
                 logs::debug!("{peer} asks the DHT for a value, or for a key that is too long")
             }
             Err(Refusal::TooFast) => {

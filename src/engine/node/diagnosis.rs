@@ -10,7 +10,7 @@ use libp2p::Multiaddr;
 use super::{connectivity::Connectivity, devices::advice_on_leaves, leaf_links::LeafLinks, meeting};
 use crate::{
     base::{
-        faults::{FaultList, Kind, StandingFault, faults},
+        faults::{ActiveFault, FaultList, Kind, faults},
         features,
     },
     engine::{
@@ -41,7 +41,7 @@ pub(super) struct Sources<'a> {
     /// Advice about the proxy, which matters only while a named host is down.
     pub(super) proxy_advice: Option<String>,
     /// The gravest of the active faults.
-    pub(super) gravest_fault: Option<&'a StandingFault>,
+    pub(super) gravest_fault: Option<&'a ActiveFault>,
 }
 
 /// Returns the state of the hosts that the operator named, and the advice. The caller adds the uplinks.
@@ -128,7 +128,7 @@ impl Findings {
     /// Picks the most important advice.
     ///
     /// Any "nothing to do" gives way to a fault and to the remaining task, whichever source it came from.
-    fn advice(self, gravest_fault: Option<&StandingFault>) -> String {
+    fn advice(self, gravest_fault: Option<&ActiveFault>) -> String {
         // A host that is down may be the reason why leaves are overdue.
         let leaf_alerts = if self.is_host_down { None } else { self.leaf_alerts };
         let advice = match self.proxy.or(leaf_alerts).or(self.leaf_links).or(self.meeting) {
@@ -195,8 +195,8 @@ mod tests {
         Findings { general: advice.into(), ..Findings::default() }
     }
 
-    fn fault(kind: Kind) -> StandingFault {
-        StandingFault { kind, subject: String::new(), message: "fault".into(), lasted: Duration::ZERO }
+    fn fault(kind: Kind) -> ActiveFault {
+        ActiveFault { kind, subject: String::new(), message: "fault".into(), lasted: Duration::ZERO }
     }
 
     #[test]

@@ -33,7 +33,7 @@ use crate::{
             address_book::Source,
             dial_error,
             table::AGENT,
-            upkeep::{self, News},
+            upkeep::{self, EventKind},
         },
         introduction::Introduction,
         nat::{self, Traversal, View},
@@ -131,14 +131,14 @@ impl Node {
                 self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
             }
             BehaviourEvent::Upkeep(upkeep::Event { peer, connection, news }) => match news {
-                News::Identified(info) => self.on_identified(peer, connection, &info, now),
-                News::Pinged(result) => {
+                EventKind::Identified(info) => self.on_identified(peer, connection, &info, now),
+                EventKind::Pinged(result) => {
                     let event = ping::Event { peer, connection, result };
                     if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm) {
                         self.api.metrics.pinged(rtt);
                     }
                 }
-                News::Observed(_) => {}
+                EventKind::Observed(_) => {}
             },
             // A relay is also a STUN server.
             BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
@@ -373,7 +373,7 @@ impl Node {
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
                     let mut directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                     let seen = directory.see(*peer);
-                    self.mail.with(|mail| mail.on_card(seen, card, now));
+                    self.mail.with(|mail| mail.on_address_record(seen, card, now));
                 }
                 _ => {}
             }

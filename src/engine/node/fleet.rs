@@ -23,7 +23,8 @@ use crate::{
         api::{
             Answer, Command, Refusal, Request, TunnelCommand, reply,
             roster::{
-                Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterChange, RosterCommand, if_private,
+                IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterChange, RosterCommand,
+                if_private,
             },
         },
         directory::{Directory, leaves::FoundLeaf},
@@ -101,8 +102,8 @@ impl Node {
     /// leaves.
     pub(super) fn review_leaves(&mut self) {
         let Some(leaves) = self.leaves.get_mut() else { return };
-        leaves.hub.take_returned();
-        leaves.leaf.take_returned(&mut leaves.links);
+        leaves.hub.take_recovered();
+        leaves.leaf.take_recovered(&mut leaves.links);
         faults!(self.api.faults, Kind::Damaged)
             .set(&"leaves", leaves.lost_file(&self.rooms).map(String::from));
         // A relay notifies only the leaves that it refuses, so the hub has to count its circuits itself.
@@ -425,9 +426,9 @@ impl Node {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let secret = leaves.hub.invite(&room, group, terms, rooms)?;
         rooms.bridge().ok_or(NOT_BUILT)?.track_prefixes(&room);
-        let issue = invitation_id(&secret)
-            .ok()
-            .map(|id| if_private(Issue { id, role: secret.role, terms, older_owners: Vec::new() }));
+        let issue = invitation_id(&secret).ok().map(|id| {
+            if_private(IssuedInvitation { id, role: secret.role, terms, older_owners: Vec::new() })
+        });
         Ok(Answer::Invitation {
             invitation: Invitation { room, addrs, secret: Some(secret) },
             is_local: self.connectivity().is_local_only(&self.meeting),

@@ -25,7 +25,7 @@ use crate::{
         api::MainlineStatus,
         directory::Paired,
         limits,
-        meeting::{Meeting, Place, Reach, Trouble, Want, Wish, open_secret},
+        meeting::{AddressInfo, Meeting, MeetingTarget, PunchRequest, Trouble, Want, open_secret},
         pairing::Pairing,
         peering::Connections,
         rooms::Rooms,
@@ -162,9 +162,9 @@ fn describe((obstacle, peer): Trouble, rooms: &Rooms) -> String {
     obstacle.advice(name.as_deref().unwrap_or("the other node"))
 }
 
-/// Collects one [`Wish`] for each relation, which says whether the node looks for the other end.
+/// Collects one [`MeetingTarget`] for each relation, which says whether the node looks for the other end.
 struct WishList<'a> {
-    wishes: Vec<Wish>,
+    wishes: Vec<MeetingTarget>,
     /// The relations of the joined private rooms.
     room_relations: &'a [(Room, Relation)],
     contacts: &'a Paired,
@@ -179,21 +179,24 @@ impl WishList<'_> {
         }
         let is_connected = matches!(relation.with, With::Peer(peer) if (self.is_connected)(&peer));
         let want = if is_connected || relation.with == With::Guests { Want::No } else { want };
-        let has_board = relation.with.peer().is_some()
-            && self.room_relations.iter().any(|(room, other)| *other == relation && self.has_board(room));
+        let has_shared_slot = relation.with.peer().is_some()
+            && self
+                .room_relations
+                .iter()
+                .any(|(room, other)| *other == relation && self.has_shared_slot(room));
         let is_contact = self.contacts.relations().any(|other| other == relation);
-        self.wishes.push(Wish { relation, is_open, has_board, is_contact, want });
+        self.wishes.push(MeetingTarget { relation, is_open, has_shared_slot, is_contact, want });
     }
 
     /// Whether a room has a board, the DHT slot that all its members write.
-    fn has_board(&self, room: &Room) -> bool {
+    fn has_shared_slot(&self, room: &Room) -> bool {
         self.room_relations.iter().any(|(other, relation)| other == room && relation.with == With::Members)
     }
 }
 
 /// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID
 /// alone.
-fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<Wish> {
+fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let connections = &*cx.connections;
     let membership = cx.rooms.membership();
     let room_relations = meeting.of_rooms();
@@ -247,7 +250,7 @@ fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<Wish> {
 }
 
 /// Returns where peers can reach this node, or `None` until the DHT has reported an external address.
-fn own_place(meeting: &Meeting, cx: &Context<'_>) -> Option<Place> {
+fn own_place(meeting: &Meeting, cx: &Context<'_>) -> Option<AddressInfo> {
     let (seen, ipv6) = meeting.seen();
     let ipv6 = ipv6.map(quic_multiaddr);
     // Only STUN can detect that seemingly random ports come from one block.
@@ -262,7 +265,7 @@ fn own_place(meeting: &Meeting, cx: &Context<'_>) -> Option<Place> {
     if let Some(nat) = nat {
         addrs = addresses_to_publish(addrs, nat.ip(), is_dialable);
     }
-    Some(Place { nat, ipv6, addrs, is_dialable })
+    Some(AddressInfo { nat, ipv6, addrs, is_dialable })
 }
 
 /// Adapts the announced addresses to `external`, the IP address that the DHT sees.
@@ -284,16 +287,16 @@ fn addresses_to_publish(mut addrs: Vec<Multiaddr>, external: Ipv4Addr, is_dialab
 }
 
 /// Dials a peer at the addresses that need no hole punch, and starts a punch. `own` is this node's NAT.
-fn reach(request: Reach, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
-    let Reach { peer, place, stage, token, is_trusted } = request;
-    let Place { nat: other, ipv6, addrs, .. } = place;
+fn reach(request: PunchRequest, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
+    let PunchRequest { peer, place, stage, token, is_trusted } = request;
+    let AddressInfo { nat: other, ipv6, addrs, .. } = place;
     let ipv4 = match other {
         Some(nat) if Nat::can_punch(own, other) == Some(true) => Some(quic_multiaddr((nat.ip(), 1).into())),
         _ => None,
     };
-    // `on_card` clears the targets to which this node must not send.
+    // `on_address_record` clears the targets to which this node must not send.
     let mut targets = vec![ipv4, ipv6];
-    cx.connections.on_card(peer, addrs, &mut targets, is_trusted, cx.swarm, now);
+    cx.connections.on_address_record(peer, addrs, &mut targets, is_trusted, cx.swarm, now);
     let ipv6 = targets[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
     let other = if targets[0].is_some() { other } else { None };
     logs::debug!("the mainline DHT has an address record of {peer}");
@@ -329,7 +332,7 @@ mod tests {
         list.add(relation(With::Peer(here)), false, Want::Awaited);
         list.add(relation(With::Peer(away)), false, Want::Awaited);
         list.add(relation(With::Peer(away)), false, Want::No);
-        let wishes = list.wishes.iter().map(|wish| (wish.want, wish.has_board));
+        let wishes = list.wishes.iter().map(|wish| (wish.want, wish.has_shared_slot));
         assert!(wishes.eq([(Want::No, false), (Want::Awaited, true)]));
     }
 

@@ -19,7 +19,7 @@ use crate::{
     engine::{
         api::{
             Answer, Command, Event, Refusal, reply, reply_when_stored,
-            roster::{Issue, if_private},
+            roster::{IssuedInvitation, if_private},
         },
         directory::Directory,
         rooms::{Rooms, Stored, private::invitation_id},
@@ -86,7 +86,7 @@ impl Node {
     /// Joins the rooms that were closed or unknown while a state file could not be read.
     pub(super) fn join_returned(&mut self) {
         let order = self.rooms.membership().order().to_vec();
-        let mut rooms = self.in_rooms(|rooms, cx| rooms.take_returned(cx));
+        let mut rooms = self.in_rooms(|rooms, cx| rooms.take_recovered(cx));
         let is_remembered = self.choices.take_returned_remembered();
         let is_paired = self.choices.take_returned_paired_rooms();
         if rooms.is_empty() && !is_remembered && !is_paired {
@@ -385,11 +385,11 @@ impl Node {
 }
 
 /// Describes a new invitation to a private room for the owner that has made it.
-pub(super) fn issue(rooms: &Rooms, invitation: &Invitation, terms: Terms) -> Option<Issue> {
+pub(super) fn issue(rooms: &Rooms, invitation: &Invitation, terms: Terms) -> Option<IssuedInvitation> {
     if !features::PRIVATE.is_built {
         return None;
     }
     let secret = invitation.secret.as_ref()?;
     let older_owners = rooms.membership().private().owners_without_terms(&invitation.room);
-    Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
+    Some(IssuedInvitation { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
 }

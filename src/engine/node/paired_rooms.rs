@@ -54,8 +54,8 @@ impl PairedRooms {
 
     /// Reads the file if it has just become readable, and returns whether it has. Changes since the start are
     /// kept.
-    pub(super) fn take_returned(&mut self) -> bool {
-        let Some(bytes) = self.file.take_returned() else { return false };
+    pub(super) fn take_recovered(&mut self) -> bool {
+        let Some(bytes) = self.file.take_recovered() else { return false };
         self.read(bytes);
         self.rooms.retain(|room| !self.left.contains(room));
         self.save();

@@ -19,7 +19,7 @@ use crate::{
         model::{Role, Room, invitation::terms::Terms},
     },
     engine::{
-        api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, directions::Directions, reply},
+        api::{Answer, Command, Event, PairOutcome, PairRequest, Refusal, directions::Directions, reply},
         meeting::Meeting,
         pairing::{self, Open, Partner},
         rooms::{Rooms, Stored},
@@ -33,7 +33,7 @@ impl Node {
     /// one.
     pub(super) fn pair(
         &mut self,
-        wish: Option<Box<PairWish>>,
+        wish: Option<Box<PairRequest>>,
         client: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
@@ -167,7 +167,7 @@ impl Node {
         self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
     }
 
-    fn open_pairing(&mut self, wish: PairWish, client: u32) -> Result<Answer, Refusal> {
+    fn open_pairing(&mut self, wish: PairRequest, client: u32) -> Result<Answer, Refusal> {
         let refusal = |why: &str| Refusal::Contact(why.into());
         let made = if wish.code.is_none() { pairing::new_code() } else { None };
         let code = wish.code.clone().or(made.clone()).ok_or(refusal("the system has no random numbers"))?;
@@ -225,7 +225,7 @@ impl Node {
     /// succeeded.
     fn add_partner(
         &mut self,
-        wish: &PairWish,
+        wish: &PairRequest,
         Partner { peer, secret, greeting, has_refused, .. }: &Partner,
         outcome: &mut PairOutcome,
     ) -> Result<(), Refusal> {

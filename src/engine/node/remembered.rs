@@ -83,8 +83,8 @@ impl Remembered {
 
     /// Reads the file if it has just become readable, and returns whether it has. Choices since the start win
     /// over those in the file.
-    pub(super) fn take_returned(&mut self) -> bool {
-        let Some(bytes) = self.file.take_returned() else { return false };
+    pub(super) fn take_recovered(&mut self) -> bool {
+        let Some(bytes) = self.file.take_recovered() else { return false };
         let (mut stored, is_whole) = Self::parse(bytes.as_deref());
         if !is_whole {
             self.file.set_damaged();

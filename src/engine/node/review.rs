@@ -67,10 +67,10 @@ impl Node {
 
     /// Puts the state files to use that could not be read at the start, and have become readable.
     fn take_returned_files(&mut self, now: Instant) {
-        self.connections.take_returned(now);
-        self.mail.with(|mail| mail.take_returned(&mut self.seen, now));
-        self.transfers.with(|transfers| transfers.take_returned(&self.rooms));
-        self.with_contacts(Contacts::take_returned);
+        self.connections.take_recovered(now);
+        self.mail.with(|mail| mail.take_recovered(&mut self.seen, now));
+        self.transfers.with(|transfers| transfers.take_recovered(&self.rooms));
+        self.with_contacts(Contacts::take_recovered);
         self.join_returned();
     }
 

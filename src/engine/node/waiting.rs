@@ -112,7 +112,7 @@ impl Node {
             ),
             (Account::Node, pin!(self.pairing.next(Pairing::next).map(Task::Pairing))),
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
-            (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
+            (Account::Node, pin!(api.event_bus.wait_for_demand().map(|()| Task::Timer))),
             (Account::Rooms, pin!(self.leaves.next().map(Task::Leaves))),
             // These two come late, because strangers can keep them busy.
             (Account::Discovery, pin!(service.map(Task::Service))),

@@ -27,7 +27,7 @@ use crate::{
         connections::{table::ConnectionTable, upkeep::PING},
         scope,
         transport::{
-            gauge::{Strain, Symptom},
+            gauge::{PathReport, Symptom},
             handshakes::Handshakes,
         },
     },
@@ -51,7 +51,7 @@ pub(super) struct Replacing {
 }
 
 struct Trial {
-    strain: Strain,
+    strain: PathReport,
     /// The connection on trial, or `None` if it is closed already.
     connection: Option<ConnectionId>,
     /// The host at which the two transports are compared.
@@ -74,12 +74,12 @@ impl Paths {
     /// network, or the symptom is being ignored.
     pub(super) fn on_strain(
         &mut self,
-        strain: Strain,
+        strain: PathReport,
         connections: &Connections,
         network: &dyn Network,
         now: Instant,
     ) {
-        let Strain { peer, ip, symptom, .. } = strain;
+        let PathReport { peer, ip, symptom, .. } = strain;
         let table = &connections.table;
         if self.replacing.trial.is_some()
             || connections.book.networks().is_neighbour(ip)
@@ -200,7 +200,7 @@ impl Replacing {
     }
 
     fn update_transport(&self) {
-        self.handshakes.set_shunned(self.shuns.iter().map(|shun| shun.ip).collect());
+        self.handshakes.set_quic_blocked(self.shuns.iter().map(|shun| shun.ip).collect());
     }
 }
 

@@ -37,7 +37,7 @@ impl Connections {
 
     /// Dials the addresses `addrs` from a peer's address record. `punched` are the targets of a hole punch;
     /// those that must not get packets are set to `None`.
-    pub(crate) fn on_card(
+    pub(crate) fn on_address_record(
         &mut self,
         peer: PeerId,
         addrs: Vec<Multiaddr>,

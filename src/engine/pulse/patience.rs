@@ -75,13 +75,13 @@ impl Patience {
 
     /// Halves the patience after a calm period, and returns whether it has done so.
     pub(super) fn relax(&mut self, now: Instant) -> bool {
-        let is_calm =
+        let is_quiet =
             self.doublings > 0 && now >= self.changed + Duration::from_secs(self.time().seconds().into());
-        if is_calm {
+        if is_quiet {
             self.doublings -= 1;
             self.changed = now;
         }
-        is_calm
+        is_quiet
     }
 }
 

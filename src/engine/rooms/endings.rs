@@ -24,7 +24,7 @@ use crate::base::{
     hash::sha256,
     model::{
         Room, Timestamp,
-        cursor::Place,
+        cursor::SequenceNumber,
         dating::{Dating, Steady, age, millis, time_of},
         post::Post,
     },
@@ -150,7 +150,7 @@ impl Endings {
 
     /// Adds the empty, cut run that reports a recent restore, unless the room has runs already. Called when
     /// this node joins the room, where its next run will begin at `time` or later.
-    pub(super) fn tell_of_restore(&mut self, room: &Room, time: Timestamp, now: Steady) {
+    pub(super) fn add_restore_run(&mut self, room: &Room, time: Timestamp, now: Steady) {
         let room = key_of(room);
         if let Some(&Ending { room: RESTORED, began, .. }) = self.runs.first()
             && now - began < millis(RESTORE_NEWS)
@@ -185,7 +185,7 @@ impl Endings {
     }
 
     /// Records the orderly end of a run. `place` has the run's ID and its next unused line number.
-    pub(super) fn end(&mut self, place: Place, now: Steady) {
+    pub(super) fn end(&mut self, place: SequenceNumber, now: Steady) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
             ending.lines = place.number.into();
             ending.flags &= DATED;
@@ -194,7 +194,7 @@ impl Endings {
     }
 
     /// Records that a crashed run had lines up to `place`, although the history lacked them.
-    pub(super) fn extend(&mut self, place: Place) {
+    pub(super) fn extend(&mut self, place: SequenceNumber) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
             ending.lines = ending.lines.max(place.number.into());
         }
@@ -239,7 +239,7 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
             said: Dating { at: time_of(age.max(by_wall), post.said.at), is_exact: false, is_dated },
             is_goodbye: true,
             is_cut: flags & CUT != 0,
-            ..Post::head(post.author, post.nick.clone(), began, Place { run, number: lines as u32 })
+            ..Post::head(post.author, post.nick.clone(), began, SequenceNumber { run, number: lines as u32 })
         });
     }
     goodbyes

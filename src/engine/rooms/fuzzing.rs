@@ -21,7 +21,7 @@ use crate::{
     base::{
         model::{
             Content, Data, Timestamp,
-            cursor::Place,
+            cursor::SequenceNumber,
             large::{ATTACHMENT, Large},
             limits::TEXT_BYTES,
             links::LineRef,
@@ -80,7 +80,7 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
     is_taken
 }
 
-fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: Place, size: usize) {
+fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: SequenceNumber, size: usize) {
     if let Body::Said(content) = body {
         assert!((1..size).contains(&(content.lines() as usize)));
         if let Some(batch) = content.batch() {
@@ -113,7 +113,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     let time = |number: u32| Timestamp::from_ms(START_MS + 10 + u64::from(number));
     let bodies = said.into_iter().map(Body::Said).chain([here, Body::Gone]);
     let sealed = (0..).step_by(2).zip(bodies).map(|(number, body)| {
-        let place = Place { run: (START_MS + 5) << 16, number };
+        let place = SequenceNumber { run: (START_MS + 5) << 16, number };
         envelope::seal_at(
             &AUTHOR,
             room,
@@ -144,7 +144,7 @@ fn linked_samples(time: Timestamp) -> Vec<Vec<u8>> {
     let line = LineRef { id: [7; _], time_ms: time.ms() };
     let (mut samples, mut draft) = (Vec::new(), Draft::Reply(line));
     for (number, text) in (20..).zip([Some("ho".into()), None, None]) {
-        let mut header = Header::from(Place { run: time.bits(), number });
+        let mut header = Header::from(SequenceNumber { run: time.bits(), number });
         header.links = draft.encode(time, &header, &seal).unwrap_or_default();
         let (data, carried) = (seal(&first, &header).unwrap_or_default(), header.replacements());
         let Ok(current) = envelope::read(carried.first().unwrap_or(&&data[..])) else { break };

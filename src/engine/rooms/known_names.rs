@@ -51,8 +51,8 @@ impl KnownNames {
     }
 
     /// Merges in the names of the file, if it was unreadable at the start and has become readable.
-    pub(super) fn take_returned(&mut self) {
-        let Some(bytes) = self.file.take_returned() else { return };
+    pub(super) fn take_recovered(&mut self) {
+        let Some(bytes) = self.file.take_recovered() else { return };
         for (name, is_private) in parse(&text_input::decode(&bytes.unwrap_or_default())).0 {
             if self.is_private(&name).is_none() {
                 self.note(&name, is_private);

@@ -491,7 +491,7 @@ mod tests {
             members.announced(&alive, Some(Timestamp::from_bits(1)), patience);
             members.on_asked(&alive, Some((asker, Timestamp::from_bits(2))), now);
             members.announced(&alive, Some(Timestamp::from_bits(3)), patience);
-            members.take_needless_doubts()
+            members.take_false_suspicions()
         });
         assert_eq!(counts, [1, 0, 0, 1]);
     }

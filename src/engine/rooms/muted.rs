@@ -46,8 +46,8 @@ impl Muted {
     }
 
     /// Merges in the peers of the file, if it was unreadable at the start and has become readable.
-    pub(super) fn take_returned(&mut self) {
-        let Some(bytes) = self.file.take_returned() else { return };
+    pub(super) fn take_recovered(&mut self) {
+        let Some(bytes) = self.file.take_recovered() else { return };
         let (stored, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
         if !damaged.is_empty() {
             self.file.set_damaged();

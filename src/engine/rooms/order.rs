@@ -200,7 +200,7 @@ impl Order {
 
     /// Frees memory by giving up the first hole of the author with the most held bytes. Holes that would not
     /// be reported as a gap are given up first.
-    pub(crate) fn relieve(&mut self, now: Instant) {
+    pub(crate) fn free_memory(&mut self, now: Instant) {
         let (sequences, mut shared) = self.split(now);
         if let Some(largest) =
             sequences.values_mut().max_by_key(|sequence| (sequence.waits_without_gap(), sequence.bytes))
@@ -263,7 +263,7 @@ impl Order {
     }
 
     /// Records that [`Self::awaits_neighbour`] is true at a neighbour.
-    pub(crate) fn on_passed_on(&mut self) {
+    pub(crate) fn on_neighbour_awaits_author(&mut self) {
         if let Some(round) = &mut self.round {
             round.neighbour_awaits_author = true;
         }

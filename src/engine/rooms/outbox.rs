@@ -30,7 +30,7 @@ use crate::{
         files,
         model::{
             Content, MessageId, Room, Timestamp,
-            cursor::Place,
+            cursor::SequenceNumber,
             links::{DELETED_TEXT, LineRef},
         },
         rate_limit::Bucket,
@@ -54,7 +54,7 @@ const ORDER_PATIENCE: Duration = Duration::from_secs(20);
 /// The unconfirmed chat lines of all rooms, and the file that stores them.
 pub(super) struct Outbox {
     /// One queue of lines for each room.
-    pub(super) trays: Vec<Tray>,
+    pub(super) trays: Vec<RoomQueue>,
     pub(super) file: StateFile,
     contents: file::Contents,
     /// Signals that an append has failed, so that the whole file has to be written.
@@ -82,7 +82,7 @@ pub(super) struct Destination {
 }
 
 /// The queue of lines for one room.
-pub(super) struct Tray {
+pub(super) struct RoomQueue {
     pub(super) to: Destination,
     /// Oldest first.
     pub(super) lines: Vec<Line>,
@@ -130,7 +130,7 @@ pub(super) struct Line {
 #[derive(Clone, Copy)]
 pub(super) struct Sent {
     pub(super) at: Instant,
-    pub(super) place: Place,
+    pub(super) place: SequenceNumber,
     pub(super) time: Timestamp,
     /// Number of complete history exchanges that have brought no receipt.
     pub(super) misses: u32,
@@ -160,8 +160,8 @@ impl Outbox {
     }
 
     /// Merges in the lines of the file, if it was unreadable at the start and has become readable.
-    pub(super) fn take_returned(&mut self) {
-        if let Some(bytes) = self.file.take_returned() {
+    pub(super) fn take_recovered(&mut self) {
+        if let Some(bytes) = self.file.take_recovered() {
             if let Some(bytes) = bytes {
                 self.read(&bytes);
             }
@@ -185,11 +185,11 @@ impl Outbox {
     }
 
     /// Returns the tray for a room, and creates it if necessary.
-    pub(super) fn tray(&mut self, to: Destination) -> &mut Tray {
+    pub(super) fn tray(&mut self, to: Destination) -> &mut RoomQueue {
         let at = self.trays.iter().position(|tray| tray.to.allows(&to)).unwrap_or(self.trays.len());
         match self.trays.get_mut(at) {
             Some(tray) => tray.to = to,
-            None => self.trays.push(Tray {
+            None => self.trays.push(RoomQueue {
                 to,
                 lines: Vec::new(),
                 reason: None,
@@ -203,7 +203,7 @@ impl Outbox {
     }
 
     /// Returns the tray of the line with this ID, and the line's index in that tray.
-    pub(super) fn find(&mut self, id: u64) -> Option<(&mut Tray, usize)> {
+    pub(super) fn find(&mut self, id: u64) -> Option<(&mut RoomQueue, usize)> {
         self.trays
             .iter_mut()
             .find_map(|tray| tray.lines.iter().position(|line| line.id == id).map(|at| (tray, at)))
@@ -345,7 +345,7 @@ impl Destination {
     }
 }
 
-impl Tray {
+impl RoomQueue {
     /// Returns the line at index `at` as frontends see it.
     pub(super) fn view(&self, at: usize) -> OutboxLine {
         let line = &self.lines[at];

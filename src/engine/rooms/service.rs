@@ -78,7 +78,7 @@ use super::{
         exchange::Ended,
         ledger::Checkpoint,
         limits::HISTORY_PER_TURN,
-        link::{Errand, Need},
+        link::{DataRequest, Need},
         service::ExchangeResult,
     },
     limits,
@@ -396,7 +396,7 @@ impl Rooms {
     }
 
     /// Serves an *errand*: a request for data of the log from the task of an exchange.
-    fn on_errand(&mut self, errand: Errand) {
+    fn on_errand(&mut self, errand: DataRequest) {
         if let Need::Wants(runs) = &errand.need {
             self.sending.note_listed(&errand.room, &errand.peer, runs, &self.shared);
         }
@@ -529,7 +529,8 @@ impl Rooms {
     /// the rooms whose ledgers were merged with the stored ones.
     fn poll_return(&mut self) -> Vec<Room> {
         if features::HISTORY.is_built
-            && let Some(merged) = self.shared.log.take_return(&self.shared.membership, &self.shared.clocks)
+            && let Some(merged) =
+                self.shared.log.take_recovered_database(&self.shared.membership, &self.shared.clocks)
         {
             for room in &merged {
                 readers::rejoin_readers(room, &mut self.shared);
@@ -580,7 +581,7 @@ impl Rooms {
 /// The part that gets the answer to a query of the log, with what it needs to continue.
 pub(crate) enum Requester {
     /// An exchange, with the ledger's checkpoint at the time of the query.
-    Exchange(Box<Errand>, Checkpoint),
+    Exchange(Box<DataRequest>, Checkpoint),
     /// A reader that is behind.
     Reader(Page),
     /// The MQTT server, for a session that is behind.

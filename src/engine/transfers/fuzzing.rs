@@ -183,12 +183,12 @@ impl Drop for Scratch {
 mod tests {
     use super::*;
     use crate::base::{
-        files::traits::{Kind, Traits},
+        files::traits::{FileMetadata, Kind},
         limits,
     };
 
     fn entry(kind: Kind, path: &str, contents: &[u8]) -> Vec<u8> {
-        let (traits, size) = (Traits { kind, modified: Some(1) }.encode(), contents.len() as u64);
+        let (traits, size) = (FileMetadata { kind, modified: Some(1) }.encode(), contents.len() as u64);
         [&traits[..], &size.to_be_bytes(), &(path.len() as u16).to_be_bytes(), path.as_bytes(), contents]
             .concat()
     }
@@ -204,7 +204,8 @@ mod tests {
         ];
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..400 {
-            let traits = Some(Traits { kind: Kind::ALL[random.usize(..4)], modified: Some(random.i64(..)) });
+            let traits =
+                Some(FileMetadata { kind: Kind::ALL[random.usize(..4)], modified: Some(random.i64(..)) });
             let offer = Offer { is_withdrawn: false, token: 7, size: 0, name: "f.txt".into(), traits };
             let packed = entries[..random.usize(..=entries.len())].concat();
             for (target, mut input) in

@@ -17,7 +17,7 @@ use crate::{
         faults::{self, FaultList, faults},
         files::{
             self, durable, os_text,
-            traits::{Kind, Traits},
+            traits::{FileMetadata, Kind},
         },
         limits,
         store::{self, StateFile, Watch},
@@ -40,7 +40,7 @@ pub(crate) struct Record {
     /// The modification time of the file to send in nanoseconds, or the fingerprint of a folder. If it
     /// changes, the source counts as a different file.
     pub(super) modified: u64,
-    pub(super) traits: Traits,
+    pub(super) traits: FileMetadata,
     /// A description of what is skipped in a folder to send.
     pub(super) skipped: String,
     /// The [list](super::listing) of a folder to send, if it is only in memory.
@@ -146,7 +146,7 @@ impl Record {
         let cause = fields.next()?;
         // A field is complete only if another one, perhaps empty, follows it. The records of version 0.2 end
         // here.
-        let mut traits = Traits::default();
+        let mut traits = FileMetadata::default();
         let mut skipped = String::new();
         let mut first_number = None;
         if let word @ [_, ..] = fields.next()?.as_bytes() {

@@ -157,8 +157,8 @@ impl Transfers {
     }
 
     /// Resumes the transfers whose records could not be read at the start, and have become readable.
-    pub(crate) fn take_returned(&mut self, rooms: &Rooms) {
-        while let Some(slot) = self.pending.take_returned(&self.slots, &self.faults) {
+    pub(crate) fn take_recovered(&mut self, rooms: &Rooms) {
+        while let Some(slot) = self.pending.take_recovered(&self.slots, &self.faults) {
             self.slots.push(slot);
             self.advance(rooms);
         }

@@ -17,7 +17,7 @@ use crate::base::{
         archive::{Entry, FIXED_BYTES, Head},
         exceptions::{Exceptions, Reason},
         packer::Mark,
-        traits::{Kind, Traits},
+        traits::{FileMetadata, Kind},
     },
     limits::FILE_PATH_BYTES,
 };
@@ -91,10 +91,10 @@ impl Unpacker {
                     self.end_file(open_entry, &path, traits, group)?;
                 }
                 _ if size > 0 || self.drop_reason.is_some() => return Err(malformed()),
-                Entry::Present(Traits { kind: Kind::Bundle, .. }) => return Err(malformed()),
+                Entry::Present(FileMetadata { kind: Kind::Bundle, .. }) => return Err(malformed()),
                 // A folder's first entry has no time. Its mode is not set until its second entry, because it
                 // has to keep its setgid bit meanwhile.
-                Entry::Present(Traits { modified: None, .. }) => {
+                Entry::Present(FileMetadata { modified: None, .. }) => {
                     if !self.is_resuming {
                         // An archive from another program may name a folder more than once.
                         self.placer.forget_listings();
@@ -142,7 +142,13 @@ impl Unpacker {
     }
 
     /// Sets the time and the mode of a complete file, or removes the file if it is to be dropped.
-    fn end_file(&mut self, open_entry: OpenEntry, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
+    fn end_file(
+        &mut self,
+        open_entry: OpenEntry,
+        path: &[u8],
+        traits: FileMetadata,
+        group: u32,
+    ) -> io::Result<()> {
         if let Some(reason) = self.drop_reason.take() {
             self.exceptions.on_left_out(path, reason);
             return open_entry.remove_file();
@@ -162,7 +168,7 @@ impl Unpacker {
 
 /// Sets the time and the mode of a received file or folder. `group` has the permission bits that its group
 /// may get.
-pub(super) fn apply_traits(file: &File, traits: Traits, group: u32) {
+pub(super) fn apply_traits(file: &File, traits: FileMetadata, group: u32) {
     let most = if traits.kind == Kind::File { 0o660 } else { 0o770 };
     // Errors are ignored: FAT has no modes, and the contents matter more.
     let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group) & most));

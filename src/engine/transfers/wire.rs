@@ -38,7 +38,7 @@ use crate::base::{
         exceptions::{Reason, printable},
         name,
         packer::Mark,
-        traits::Traits,
+        traits::FileMetadata,
     },
     limits::EXCEPTIONS_BYTES,
 };
@@ -62,7 +62,7 @@ pub(crate) struct Offer {
     /// The file's name, sanitised by [`name::safe`].
     pub(super) name: String,
     /// The type and the modification time, or `None` in version 1.
-    pub(super) traits: Option<Traits>,
+    pub(super) traits: Option<FileMetadata>,
 }
 
 /// The receiver's verdict on an offer. It has no error text, so that the sender learns no path outside its
@@ -110,7 +110,7 @@ impl Offer {
     pub(super) fn encode(&self) -> Vec<u8> {
         let kind = [self.is_withdrawn.into()];
         let length = [self.name.len() as u8];
-        let traits = self.traits.map(Traits::encode);
+        let traits = self.traits.map(FileMetadata::encode);
         let traits = traits.as_ref().map_or(&[][..], |traits| traits);
         [
             &kind[..],
@@ -130,8 +130,9 @@ impl Offer {
         let mut rest = vec![0; usize::from(length) + if version == Version::One { 0 } else { 9 }];
         stream.read_exact(&mut rest).await?;
         let (name, traits) = rest.split_at(length.into());
-        let traits =
-            traits.first_chunk().map(|traits| Traits::decode(*traits).ok_or(io::ErrorKind::InvalidData));
+        let traits = traits
+            .first_chunk()
+            .map(|traits| FileMetadata::decode(*traits).ok_or(io::ErrorKind::InvalidData));
         let name = name::safe(&String::from_utf8_lossy(name));
         let traits = traits.transpose()?;
         Ok(Offer {

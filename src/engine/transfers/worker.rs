@@ -36,7 +36,7 @@ use crate::{
             exceptions::Exceptions,
             os_text,
             packer::Packer,
-            traits::{Kind, Traits},
+            traits::{FileMetadata, Kind},
         },
         hash::sha256,
         store::Watch,
@@ -168,7 +168,7 @@ impl Worker {
             file.set_len(transfer.size)?;
             files::durable::settle(&file, &source)?;
         } else {
-            record.traits = Traits::of(&fs::metadata(&source)?);
+            record.traits = FileMetadata::of(&fs::metadata(&source)?);
         }
         // Listing a large folder takes long even on a healthy disk, so it is not watched.
         drop(watch);
@@ -384,7 +384,7 @@ fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()>
 /// Returns the size and the modification time of a file.
 fn size_and_time(file: &File) -> io::Result<(u64, u64)> {
     let metadata = file.metadata()?;
-    Ok((metadata.len(), Traits::of(&metadata).modified.unwrap_or_default().cast_unsigned()))
+    Ok((metadata.len(), FileMetadata::of(&metadata).modified.unwrap_or_default().cast_unsigned()))
 }
 
 /// Blocking access to a stream, for a worker thread. The node's thread drives the stream's connection.

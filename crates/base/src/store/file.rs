@@ -44,7 +44,7 @@ pub struct StateFile {
 struct Blockage {
     /// Why writes are rejected.
     obstacle: Option<String>,
-    /// See [`StateFile::take_returned`].
+    /// See [`StateFile::take_recovered`].
     returned: Option<Option<Vec<u8>>>,
 }
 
@@ -168,7 +168,7 @@ impl StateFile {
 
     /// If the file has become readable since it was opened, returns the bytes that [`Self::open`] would have,
     /// once. Writes work from then on, and the owner has to repeat the rejected ones.
-    pub fn take_returned(&self) -> Option<Option<Vec<u8>>> {
+    pub fn take_recovered(&self) -> Option<Option<Vec<u8>>> {
         let mut blockage = self.blockage.lock();
         let bytes = blockage.returned.take()?;
         blockage.obstacle = None;

@@ -304,7 +304,7 @@ impl ConnectedPeer {
 
     /// Returns two working connections with different boot IDs, which prove that two nodes share the peer's
     /// key.
-    pub fn two_programs(&self) -> Option<[(ConnectionId, &Multiaddr); 2]> {
+    pub fn duplicate_key_connections(&self) -> Option<[(ConnectionId, &Multiaddr); 2]> {
         let alive = self.connections.iter().filter(|(_, connection)| connection.is_alive);
         let mut known =
             alive.filter_map(|(id, connection)| Some((connection.boot_id?, *id, &connection.addr)));
@@ -390,12 +390,12 @@ mod tests {
     fn two_nodes_with_one_key_keep_a_connection_each() {
         let two = peer(&[(TCP, Some(1), true), (TCP, Some(2), true), (TCP, Some(2), true)]);
         assert_eq!(two.surplus(), [ConnectionId::new_unchecked(1)]);
-        assert!(two.two_programs().is_some());
+        assert!(two.duplicate_key_connections().is_some());
         assert!(
-            peer(&[(TCP, Some(1), false), (TCP, Some(2), true)]).two_programs().is_none(),
+            peer(&[(TCP, Some(1), false), (TCP, Some(2), true)]).duplicate_key_connections().is_none(),
             "it has restarted"
         );
-        assert!(peer(&[(TCP, Some(1), true), (QUIC, None, true)]).two_programs().is_none());
+        assert!(peer(&[(TCP, Some(1), true), (QUIC, None, true)]).duplicate_key_connections().is_none());
     }
 
     #[test]

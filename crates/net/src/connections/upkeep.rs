@@ -76,11 +76,11 @@ pub struct Behaviour {
 pub struct Event {
     pub peer: PeerId,
     pub connection: ConnectionId,
-    pub news: News,
+    pub news: EventKind,
 }
 
 #[derive(Debug)]
-pub enum News {
+pub enum EventKind {
     Identified(Introduction),
     /// The round-trip time of a ping, or its failure. The first of several consecutive failures is not
     /// reported.
@@ -277,11 +277,11 @@ impl NetworkBehaviour for Behaviour {
         }
     }
 
-    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, news: News) {
+    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, news: EventKind) {
         match news {
-            News::Observed(addr) => return self.on_observed(addr),
-            News::Identified(_) => self.connections.on_identified(&peer, connection),
-            News::Pinged(_) => {}
+            EventKind::Observed(addr) => return self.on_observed(addr),
+            EventKind::Identified(_) => self.connections.on_identified(&peer, connection),
+            EventKind::Pinged(_) => {}
         }
         self.events.push_back(Event { peer, connection, news });
     }

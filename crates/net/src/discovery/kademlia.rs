@@ -119,7 +119,7 @@ pub enum Event {
 #[derive(Debug, PartialEq)]
 pub enum Refusal {
     /// The key is too long, or the request type is not supported.
-    Unfit,
+    Unsupported,
     /// The peer exceeds [`PACE`].
     TooFast,
 }
@@ -299,7 +299,7 @@ impl Kademlia {
         let key = &request.key;
         request.closer.clear();
         match request.kind {
-            _ if key.len() > limits::DHT_KEY_BYTES => return Err(Refusal::Unfit),
+            _ if key.len() > limits::DHT_KEY_BYTES => return Err(Refusal::Unsupported),
             wire::ADD_PROVIDER => {
                 let told = record.filter(|(_, addrs)| !addrs.is_empty());
                 if let Some(provider) = told.or_else(|| self.table.get(&caller.peer).cloned()) {
@@ -318,7 +318,7 @@ impl Kademlia {
             }
             wire::PING => return Ok(request.encode()),
             wire::FIND_NODE | wire::GET_VALUE => {}
-            _ => return Err(Refusal::Unfit),
+            _ => return Err(Refusal::Unsupported),
         }
         request.closer = self.table.closest(table::hash(key), &caller.peer);
         Ok(request.encode())

@@ -1,7 +1,7 @@
 //! Detects QUIC connections that have much data to carry but deliver little, from their byte counters.
 //!
 //! Each connection feeds a `Gauge`, which sends nothing and has no timer. The gauge's findings reach the
-//! caller through [`Strains`], and the caller may then try another path. A [`Symptom`] does not prove that
+//! caller through [`PathReports`], and the caller may then try another path. A [`Symptom`] does not prove that
 //! the path is at fault: a slow link, a busy peer and a slow writer cause the same symptoms.
 
 use std::{
@@ -50,7 +50,7 @@ pub enum Symptom {
 }
 
 /// A report that a connection shows a symptom.
-pub struct Strain {
+pub struct PathReport {
     pub peer: PeerId,
     pub ip: IpAddr,
     pub symptom: Symptom,
@@ -62,17 +62,17 @@ pub struct Strain {
 /// Holds the latest report of a transport, and the waker of the task that waits for reports. A report that is
 /// overwritten is made again if its symptom lasts.
 #[derive(Clone, Default)]
-pub struct Strains(Arc<Mutex<(Option<Strain>, Option<Waker>)>>);
+pub struct PathReports(Arc<Mutex<(Option<PathReport>, Option<Waker>)>>);
 
-impl Strains {
-    pub(super) fn report(&self, strain: Strain) {
+impl PathReports {
+    pub(super) fn report(&self, strain: PathReport) {
         let (latest, waker) = &mut *self.0.lock();
         *latest = Some(strain);
         wake(waker);
     }
 
     /// Removes and returns the latest report, or waits for the next one.
-    pub fn poll(&self, cx: &mut Context<'_>) -> Poll<Strain> {
+    pub fn poll(&self, cx: &mut Context<'_>) -> Poll<PathReport> {
         let (latest, waker) = &mut *self.0.lock();
         latest.take().map_or_else(|| wait(waker, cx), Poll::Ready)
     }

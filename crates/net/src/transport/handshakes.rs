@@ -78,7 +78,7 @@ impl Handshakes {
     }
 
     /// Sets the addresses with which QUIC handshakes are refused, in both directions.
-    pub fn set_shunned(&self, ips: Vec<IpAddr>) {
+    pub fn set_quic_blocked(&self, ips: Vec<IpAddr>) {
         self.0.lock().shunned = ips;
     }
 
@@ -97,7 +97,7 @@ impl Handshakes {
 
     /// Sets whether QUIC dials of `peer` offer rare keep-alives. If the list is full, the oldest peer is
     /// forgotten.
-    pub(crate) fn set_patient(&self, peer: PeerId, is_patient: bool) {
+    pub(crate) fn set_offers_rare_keep_alives(&self, peer: PeerId, is_patient: bool) {
         let patient = &mut self.0.lock().patient;
         if let Some(at) = patient.iter().position(|other| *other == peer) {
             patient.remove(at);
@@ -180,7 +180,7 @@ impl Handshakes {
     }
 
     /// Whether the rate limit for all handshakes is reached, so that the limits per network apply.
-    pub fn are_many(&self, now: Instant) -> bool {
+    pub fn is_rate_limit_reached(&self, now: Instant) -> bool {
         self.0.lock().rate_limiter.is_reached(now)
     }
 

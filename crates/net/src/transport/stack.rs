@@ -46,20 +46,20 @@ pub(super) struct Stack {
 }
 
 /// A connection that a transport is establishing.
-pub(super) enum Making {
+pub(super) enum PendingConnection {
     /// A byte stream, which still needs Noise and yamux.
     Stream(BoxFuture<'static, io::Result<Unsecured>>),
     /// A connection with its own security, streams and timeouts.
     Connection(Connecting),
 }
 
-impl Making {
+impl PendingConnection {
     /// Wraps the output of a transport that produces byte streams.
     pub(super) fn stream<S>(made: BoxFuture<'static, io::Result<S>>) -> Self
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
-        Making::Stream(made.map_ok(Unsecured::new).boxed())
+        PendingConnection::Stream(made.map_ok(Unsecured::new).boxed())
     }
 }
 
@@ -76,8 +76,8 @@ impl Stack {
         }
     }
 
-    /// Appends a transport. `making` converts its dials and inbound upgrades to a [`Making`].
-    pub(super) fn add<T>(&mut self, transport: T, making: fn(OutputFuture<T>) -> Making)
+    /// Appends a transport. `making` converts its dials and inbound upgrades to a [`PendingConnection`].
+    pub(super) fn add<T>(&mut self, transport: T, making: fn(OutputFuture<T>) -> PendingConnection)
     where
         T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
     {
@@ -86,9 +86,9 @@ impl Stack {
 
     /// Adds what a connection still lacks: Noise, yamux and a handshake timeout for a byte stream, and
     /// traffic counting. `addr` is where the packets come from, which for a circuit is the relay.
-    fn finish(&self, making: Making, addr: &Multiaddr, is_dialer: bool) -> Connecting {
+    fn finish(&self, making: PendingConnection, addr: &Multiaddr, is_dialer: bool) -> Connecting {
         let connecting = match making {
-            Making::Stream(stream) => {
+            PendingConnection::Stream(stream) => {
                 let ip = addr.iter().find_map(|part| match part {
                     Protocol::Ip4(ip) => Some(ip.into()),
                     Protocol::Ip6(ip) => Some(ip.into()),
@@ -101,7 +101,7 @@ impl Stack {
                 let late = || Err(io::Error::other("Timeout has been reached"));
                 timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, late).boxed()
             }
-            Making::Connection(connecting) => connecting,
+            PendingConnection::Connection(connecting) => connecting,
         };
         if !features::WEB {
             return connecting;
@@ -138,7 +138,7 @@ impl Transport for Stack {
             && let Some(target) = self.outbound.proxy.target(&addr)
         {
             let stream = self.outbound.proxy.clone().connect(target, self.outbound.uplinks.clone());
-            return Ok(self.finish(Making::Stream(stream.boxed()), &addr, true));
+            return Ok(self.finish(PendingConnection::Stream(stream.boxed()), &addr, true));
         }
         for transport in &mut self.transports {
             match transport.dial(addr.clone(), opts) {
@@ -171,14 +171,18 @@ type OutputFuture<T> = BoxFuture<'static, io::Result<<T as Transport>::Output>>;
 trait ErasedTransport: Send {
     fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>>;
     fn remove_listener(&mut self, id: ListenerId) -> bool;
-    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Making, TransportError<io::Error>>;
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<Making, io::Error>>;
+    fn dial(
+        &mut self,
+        addr: Multiaddr,
+        opts: DialOpts,
+    ) -> Result<PendingConnection, TransportError<io::Error>>;
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<PendingConnection, io::Error>>;
 }
 
 /// Implements [`ErasedTransport`] for a [`Transport`].
 struct Adapter<T: Transport> {
     transport: T,
-    making: fn(OutputFuture<T>) -> Making,
+    making: fn(OutputFuture<T>) -> PendingConnection,
 }
 
 impl<T> ErasedTransport for Adapter<T>
@@ -193,12 +197,16 @@ where
         self.transport.remove_listener(id)
     }
 
-    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Making, TransportError<io::Error>> {
+    fn dial(
+        &mut self,
+        addr: Multiaddr,
+        opts: DialOpts,
+    ) -> Result<PendingConnection, TransportError<io::Error>> {
         let dial = self.transport.dial(addr, opts).map_err(|error| error.map(io::Error::other))?;
         Ok((self.making)(dial.map_err(io::Error::other).boxed()))
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<Making, io::Error>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<PendingConnection, io::Error>> {
         let event = ready!(Pin::new(&mut self.transport).poll(cx)).map_err(io::Error::other);
         Poll::Ready(event.map_upgrade(|upgrade| (self.making)(upgrade.map_err(io::Error::other).boxed())))
     }

@@ -35,7 +35,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use self::{dial::connect_plain, stream::GivenUp};
+pub use self::{dial::connect_plain, stream::DeadConnections};
 
 use std::{
     io,
@@ -81,7 +81,7 @@ pub struct Transport {
     listeners: Listeners<Listener>,
     handshakes: Handshakes,
     uplinks: UplinkTable,
-    pub(super) given_up: GivenUp,
+    pub(super) given_up: DeadConnections,
 }
 
 impl Transport {
@@ -90,7 +90,7 @@ impl Transport {
     }
 
     /// Creates a transport that shares the given state with the rest of its node.
-    pub(super) fn of_node(handshakes: Handshakes, uplinks: UplinkTable, given_up: GivenUp) -> Self {
+    pub(super) fn of_node(handshakes: Handshakes, uplinks: UplinkTable, given_up: DeadConnections) -> Self {
         Transport {
             config: Config::default(),
             listeners: Listeners::default(),

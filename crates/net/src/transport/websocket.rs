@@ -37,7 +37,7 @@ use super::{
     handover::BEHIND_PROXY,
     handshakes::Handshakes,
     limits,
-    stack::{Making, Stack},
+    stack::{PendingConnection, Stack},
     tcp,
 };
 use crate::{address::tcp_multiaddr, scope};
@@ -46,7 +46,7 @@ type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
 
 /// Adds `tcp` to the stack, wrapped so that it also dials and accepts WebSocket.
 pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
-    stack.add(Transport { tcp, handshakes: stack.handshakes.clone() }, Making::Stream);
+    stack.add(Transport { tcp, handshakes: stack.handshakes.clone() }, PendingConnection::Stream);
 }
 
 /// A TCP transport whose connections may or may not use WebSocket.
@@ -156,7 +156,7 @@ fn adopt(
     socket: TcpStream,
     remote: SocketAddr,
     handshakes: &Handshakes,
-    given_up: tcp::GivenUp,
+    given_up: tcp::DeadConnections,
 ) -> io::Result<Unsecured> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&socket, true)?;

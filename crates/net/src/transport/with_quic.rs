@@ -14,7 +14,7 @@ use libp2p::{core::muxing::StreamMuxerBox, identity::Keypair};
 use super::{
     BuildError, Side, TransportSet, limits, quic,
     quic_preference::QuicPreference,
-    stack::{Making, Stack},
+    stack::{PendingConnection, Stack},
 };
 use crate::features;
 
@@ -45,7 +45,9 @@ pub(super) fn add(
         webtransport: if features::WEBTRANSPORT { Some(quic.add_webtransport(key)?) } else { None },
     };
     stack.add(quic, |made| {
-        Making::Connection(made.map_ok(|(peer, connection)| (peer, StreamMuxerBox::new(connection))).boxed())
+        PendingConnection::Connection(
+            made.map_ok(|(peer, connection)| (peer, StreamMuxerBox::new(connection))).boxed(),
+        )
     });
     Ok((Box::pin(driver), Some(side)))
 }

@@ -3,7 +3,7 @@
 //! The words are matched to the operands of the command's row in the table, and become its JSON fields.
 
 use super::{
-    Asked, Order, Row, TABLE,
+    AnswerContext, Row, TABLE, UserCommand,
     table::offered,
     usage::{first_word, operands, usage},
 };
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Parses the text after the slash. `room` is the chat's current room.
-pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<Order, BadLine> {
+pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<UserCommand, BadLine> {
     let bad = |why| BadLine::new("bad_command", why);
     let (word, mut rest) = first_word(line);
     let row = TABLE.iter().find(|row| !word.is_empty() && row.chat.split(' ').any(|name| name == word));
@@ -57,7 +57,7 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
             _ => call = super::add(call, operand, given)?,
         }
     }
-    Asked::new(row, &call.maybe("room", room.as_ref())).order()
+    AnswerContext::new(row, &call.maybe("room", room.as_ref())).order()
 }
 
 /// Moves the options that a chat accepts, such as `--as NAME`, from `rest` into the JSON command. Returns that

@@ -9,7 +9,7 @@ use crate::{
         base64,
         model::{Data, large::Large},
     },
-    engine::api::{Chore, Command, Part, Upload},
+    engine::api::{ClientTask, Command, Part, Upload},
 };
 
 pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
@@ -50,11 +50,11 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
 pub(super) fn save(fields: &Fields) -> Result<Command, BadLine> {
     let dir = if fields.optional("path")?.is_some() { fields.path()? } else { ".".into() };
     let name = fields.unquoted(fields.optional("name")?.unwrap_or_default());
-    Ok(Command::Chore(Chore::Save { room: fields.room()?, name, dir }))
+    Ok(Command::ClientTask(ClientTask::Save { room: fields.room()?, name, dir }))
 }
 
 pub(super) fn download(fields: &Fields) -> Result<Command, BadLine> {
     let transfer = fields.whole("transfer")?;
     let offset = fields.number("offset")?.unwrap_or(0);
-    Ok(Command::Chore(Chore::Download { transfer, offset }))
+    Ok(Command::ClientTask(ClientTask::Download { transfer, offset }))
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::{Asked, named};
+use super::{AnswerContext, named};
 use crate::{
     app::{
         cli::Pair,
@@ -16,7 +16,7 @@ use crate::{
     },
     base::model::spelling,
     engine::{
-        api::{Command, PairWish},
+        api::{Command, PairRequest},
         node::limits::PAIRING_RIGHTS,
         settings::contacts,
     },
@@ -49,7 +49,7 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
     if room.is_none() && roster_name.is_some() {
         return Err(bad("--as gives a name in a private room; name that with --room".into()));
     }
-    Ok(Command::Pair(Some(Box::new(PairWish { code, name, rights, room, roster_name, wait }))))
+    Ok(Command::Pair(Some(Box::new(PairRequest { code, name, rights, room, roster_name, wait }))))
 }
 
 /// Builds the command from the words after `/pair`. The chat's current room is ignored.
@@ -87,7 +87,7 @@ pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), B
         .maybe("room", args.room.as_ref())
         .maybe("as", args.r#as.as_ref())
         .maybe_number("wait", wait.map(f64::from));
-    let command = Asked::new(named("pair")?, &call).order()?.command;
+    let command = AnswerContext::new(named("pair")?, &call).order()?.command;
     Ok((call, command))
 }
 
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
     use crate::app::frontend::commands::chat;
 
-    fn wish(line: &str) -> Result<Option<Box<PairWish>>, String> {
+    fn wish(line: &str) -> Result<Option<Box<PairRequest>>, String> {
         match chat::parse(line, Some("den")).map_err(|bad| bad.message)?.command {
             Command::Pair(wish) => Ok(wish),
             other => panic!("{line}: {other:?}"),

@@ -22,7 +22,7 @@ use crate::{
     },
     engine::api::{
         Command, SendMode,
-        revising::{Deed, LineName, LineWish, parse_id},
+        revising::{MessageSelector, ReviseAction, ReviseRequest, parse_id},
     },
 };
 
@@ -35,39 +35,41 @@ const LINE: Spec = operand(
 const TEXT: Spec = operand("text", "the new text").fills("text").times(Times::Many);
 const TYPED: Spec = operand("[^word] text", "").fills("text").times(Times::Many);
 
-pub(super) const REPLY: Row =
-    command("reply", |f| revise_command(f, selected_message(f)?, Deed::Reply(f.text("text")?.into())))
-        .takes(&[IN_ROOM, LINE, TEXT])
-        .shell(Group::Messages, "reply", "Answer a message of a room.")
-        .lists(original)
-        .says("replied in {@room} to {@lines}|replied in {@room}")
-        .only_with(HISTORY);
+pub(super) const REPLY: Row = command("reply", |f| {
+    revise_command(f, selected_message(f)?, ReviseAction::Reply(f.text("text")?.into()))
+})
+.takes(&[IN_ROOM, LINE, TEXT])
+.shell(Group::Messages, "reply", "Answer a message of a room.")
+.lists(original)
+.says("replied in {@room} to {@lines}|replied in {@room}")
+.only_with(HISTORY);
 
 pub(super) const EDIT: Row =
-    command("edit", |f| revise_command(f, selected_message(f)?, Deed::Edit(f.text("text")?.into())))
+    command("edit", |f| revise_command(f, selected_message(f)?, ReviseAction::Edit(f.text("text")?.into())))
         .takes(&[IN_ROOM, LINE, TEXT])
         .shell(Group::Messages, "edit", "Change the text of one of this node's messages.")
         .lists(original)
         .says("edited in {@room}; it was {@lines}|edited in {@room}")
         .only_with(HISTORY);
 
-pub(super) const DELETE: Row = command("delete", |f| revise_command(f, selected_message(f)?, Deed::Delete))
-    .takes(&[IN_ROOM, LINE])
-    .shell(
-        Group::Messages,
-        "delete",
-        "Delete one of this node's messages or attachments, also at the other members.",
-    )
-    .lists(original)
-    .says("deleted in {@room}: {@lines}|deleted in {@room}")
-    .only_with(HISTORY);
+pub(super) const DELETE: Row =
+    command("delete", |f| revise_command(f, selected_message(f)?, ReviseAction::Delete))
+        .takes(&[IN_ROOM, LINE])
+        .shell(
+            Group::Messages,
+            "delete",
+            "Delete one of this node's messages or attachments, also at the other members.",
+        )
+        .lists(original)
+        .says("deleted in {@room}: {@lines}|deleted in {@room}")
+        .only_with(HISTORY);
 
-pub(super) const TYPED_REPLY: Row = variant_of("reply", |f| typed(f, Deed::Reply))
+pub(super) const TYPED_REPLY: Row = variant_of("reply", |f| typed(f, ReviseAction::Reply))
     .takes(&[TYPED])
     .chat("reply", "answer the last line [with WORD]")
     .only_with(HISTORY);
 
-pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, Deed::Edit))
+pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, ReviseAction::Edit))
     .takes(&[TYPED])
     .chat("edit", "change your last line [with WORD]")
     .lists(original)
@@ -77,8 +79,8 @@ pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, Deed::Edit))
 pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
     revise_command(
         f,
-        if f.value.has("match") { selected_message(f)? } else { LineName::Latest },
-        Deed::Delete,
+        if f.value.has("match") { selected_message(f)? } else { MessageSelector::Latest },
+        ReviseAction::Delete,
     )
 })
 .takes(&[operand("^word", "").fills("match").times(Times::Optional)])
@@ -101,8 +103,8 @@ fn original(view: &View<'_>) -> Vec<String> {
     if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }
 
-fn revise_command(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {
-    Ok(fields.mode().apply(Command::Revise(Box::new(LineWish {
+fn revise_command(fields: &Fields, name: MessageSelector, deed: ReviseAction) -> Result<Command, BadLine> {
+    Ok(fields.mode().apply(Command::Revise(Box::new(ReviseRequest {
         room: fields.room()?,
         name,
         deed,
@@ -111,30 +113,30 @@ fn revise_command(fields: &Fields, name: LineName, deed: Deed) -> Result<Command
 }
 
 /// Reads which message is meant from the field `messageId`, or else from `match`.
-fn selected_message(fields: &Fields) -> Result<LineName, BadLine> {
+fn selected_message(fields: &Fields) -> Result<MessageSelector, BadLine> {
     let bad =
         |word, why| BadLine::new("bad_value", format!("'{}' names no message; give {why}", quote(word)));
     match fields.optional("match")? {
         Some(given) if !fields.value.has("messageId") => {
             match given.strip_prefix('^').unwrap_or(given).trim() {
                 "" => Err(bad(given, "a word of it, or its ID")),
-                word => Ok(LineName::of(word)),
+                word => Ok(MessageSelector::of(word)),
             }
         }
         _ => {
             let word = fields.text("messageId")?;
-            parse_id(word).map(LineName::Id).ok_or_else(|| bad(word, "the 64 digits of its messageId"))
+            parse_id(word).map(MessageSelector::Id).ok_or_else(|| bad(word, "the 64 digits of its messageId"))
         }
     }
 }
 
 /// Builds `/reply` or `/edit` from a text that may begin with `^WORD`.
-fn typed(fields: &Fields, deed: fn(String) -> Deed) -> Result<Command, BadLine> {
+fn typed(fields: &Fields, deed: fn(String) -> ReviseAction) -> Result<Command, BadLine> {
     let text = fields.text("text")?;
     let (first, rest) = first_word(text);
     // Emoticons such as `^^` and `^_^` are text.
     match first.strip_prefix('^').filter(|word| !word.is_empty() && !word.ends_with('^')) {
-        Some(word) => revise_command(fields, LineName::of(word), deed(rest.trim_start().into())),
-        None => revise_command(fields, LineName::Latest, deed(text.into())),
+        Some(word) => revise_command(fields, MessageSelector::of(word), deed(rest.trim_start().into())),
+        None => revise_command(fields, MessageSelector::Latest, deed(text.into())),
     }
 }

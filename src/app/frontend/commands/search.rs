@@ -11,7 +11,7 @@ use crate::{
     },
     base::{features, model::words::Words},
     engine::api::{
-        Chore, Command, limits,
+        ClientTask, Command, limits,
         search::{Bookmark, Search},
     },
 };
@@ -68,7 +68,7 @@ fn build(fields: &Fields) -> Result<Command, BadLine> {
         Some(0) => return Err(bad("a search for '0' messages finds nothing; ask for 1 or more".into())),
         Some(limit) => limit.min(limits::HISTORY_SHOWN_MOST as u64) as usize,
     };
-    Ok(Command::Chore(Chore::Search(Box::new(Search::new(fields.room()?, words, start, limit)))))
+    Ok(Command::ClientTask(ClientTask::Search(Box::new(Search::new(fields.room()?, words, start, limit)))))
 }
 
 fn hits(view: &View<'_>) -> Vec<String> {

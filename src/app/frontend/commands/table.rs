@@ -21,7 +21,7 @@ use crate::{
         features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, TRANSFERS},
         model::{Content, Role},
     },
-    engine::api::{Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
+    engine::api::{ClientTask, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
 };
 
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").fills("nick");
@@ -144,7 +144,7 @@ pub(super) static TABLE: &[Row] = &[
     command("send_large", super::large::begin).only_with(features::HISTORY),
     command("append", super::large::append).only_with(features::HISTORY),
     command("read", super::large::read).only_with(features::HISTORY),
-    command("attach", |f| Ok(Command::Chore(Chore::Attach { room: f.room()?, path: f.path()? })))
+    command("attach", |f| Ok(Command::ClientTask(ClientTask::Attach { room: f.room()?, path: f.path()? })))
         .takes(&[IN_ROOM, operand("file", "path of the file").fills("path")])
         .shell(Group::Messages, "attach", "Send a file to all members of a room, as it is.")
         .says("attached in {@room}")

@@ -22,7 +22,7 @@ use crate::{
     app::{
         cli::Ctl,
         frontend::{
-            commands::Asked,
+            commands::AnswerContext,
             display,
             json::{self, Object, Reading},
             text,
@@ -136,7 +136,7 @@ impl Addressee {
         &self,
         command: &Command,
         call: &Object,
-        asked: &Asked,
+        asked: &AnswerContext,
         json: bool,
     ) -> Result<(), CtlError> {
         if matches!(command, Command::Quit) {

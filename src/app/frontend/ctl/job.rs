@@ -5,7 +5,7 @@ use crate::{
     app::{
         cli::Values,
         frontend::{
-            commands::{self, Asked, Order, Row},
+            commands::{self, AnswerContext, Row, UserCommand},
             json::{BadLine, Object},
             text::one_line,
         },
@@ -34,14 +34,18 @@ impl Job<'_> {
 
     /// Validates the arguments as those of the node's command `name`. Returns the parsed command and its
     /// JSON.
-    pub(super) fn order(&self, name: &str) -> Result<(Order, Object), CtlError> {
+    pub(super) fn order(&self, name: &str) -> Result<(UserCommand, Object), CtlError> {
         let call = self.row.call(name, self.values).map_err(usage)?;
-        let order = commands::named(name).and_then(|row| Asked::new(row, &call).order());
+        let order = commands::named(name).and_then(|row| AnswerContext::new(row, &call).order());
         Ok((order.map_err(usage)?, call))
     }
 
     /// Prints the node's answer, as JSON or as text.
-    pub(super) fn show(&self, asked: &Asked, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+    pub(super) fn show(
+        &self,
+        asked: &AnswerContext,
+        answer: Result<ReceivedLine, CtlError>,
+    ) -> Result<(), CtlError> {
         // A misplaced recovery code is a usage error, although only the node can detect it.
         if let Err(CtlError::Refused(refusal)) = &answer
             && refusal.why == Refusal::RecoveryCode.to_string()

@@ -58,14 +58,14 @@ pub(super) fn send(
 /// Returns the `attach` or `save` command with an absolute path, since the node has another working
 /// directory. Also extends the client's time limit.
 pub(super) fn for_node(
-    chore: &crate::engine::api::Chore,
+    task: &crate::engine::api::ClientTask,
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
-    use crate::{base::files::os_text, engine::api::Chore};
-    let (call, room, path) = match chore {
-        Chore::Attach { room, path } => (Object::command("attach"), room, path),
-        Chore::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
-        Chore::Download { .. } | Chore::Search(_) => {
+    use crate::{base::files::os_text, engine::api::ClientTask};
+    let (call, room, path) = match task {
+        ClientTask::Attach { room, path } => (Object::command("attach"), room, path),
+        ClientTask::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
+        ClientTask::Download { .. } | ClientTask::Search(_) => {
             return Err(CtlError::Usage("the command has no path".into()));
         }
     };

@@ -24,7 +24,7 @@ use crate::{
     app::{
         cli::{Ctl, Values},
         frontend::{
-            commands::{self, Asked, Order},
+            commands::{self, AnswerContext, UserCommand},
             display,
             json::{self, Object, Reading},
             mainline::{TO_JOIN, answer},
@@ -88,7 +88,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
             (false, false) => row.name,
         },
     };
-    let (Order { command, asked }, mut call) = job.order(other)?;
+    let (UserCommand { command, asked }, mut call) = job.order(other)?;
     if let Command::History { .. } = command {
         call = call.flag("exact", true);
     }
@@ -169,7 +169,7 @@ fn prepare(
         // wrapped.
         Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
         Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
-        Command::Chore(chore) if features::HAS_LARGE => call = super::large::for_node(chore, client)?,
+        Command::ClientTask(task) if features::HAS_LARGE => call = super::large::for_node(task, client)?,
         _ => {}
     }
     Ok(call)
@@ -263,7 +263,7 @@ fn send(job: &Job<'_>) -> Result<(), CtlError> {
         let answer = client.ask(&Object::command("send").maybe("room", room.as_ref()).text("text", text));
         match answer {
             answer if job.is_json => unless_closed(print_json(answer)),
-            Ok(_) if is_terminal() => job.show(&Asked::bare(job.row), answer),
+            Ok(_) if is_terminal() => job.show(&AnswerContext::bare(job.row), answer),
             answer => answer.map(drop),
         }
     };

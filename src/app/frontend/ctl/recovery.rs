@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     app::frontend::{
-        commands::{Asked, roster},
+        commands::{AnswerContext, roster},
         json::{Object, Reading},
         limits::LINE_BYTES,
         mainline,
@@ -67,7 +67,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     let wait = seconds("wait", job.words("wait").pop())?.unwrap_or(RECOVERY_WAIT);
     super::client::limit_first_answer(Some(wait));
     let mut client = job.node.connect()?;
-    let asked = Asked::bare(job.row);
+    let asked = AnswerContext::bare(job.row);
     let mut call = job.row.call(job.row.name, job.values).map_err(usage)?.show("code", &read_code()?);
     let mut preview = call.clone().flag("preview", true);
     for option in ["remove", "keep"] {

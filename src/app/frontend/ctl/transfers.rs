@@ -37,7 +37,7 @@ use crate::{
             exceptions::Reason,
             os_text,
             packer::Packer,
-            traits::{Kind, Traits},
+            traits::{FileMetadata, Kind},
         },
         limits::FILE_NAME_BYTES,
         model::PeerName,
@@ -145,7 +145,7 @@ impl Sender<'_> {
     /// Sends many small files as one transfer. Returns `false` if they have to go one by one.
     fn send_bundle(&mut self, paths: Vec<String>) -> Result<bool, CtlError> {
         let name = format!("{} files", paths.len());
-        let traits = Traits { kind: Kind::Bundle, modified: None };
+        let traits = FileMetadata { kind: Kind::Bundle, modified: None };
         match self.upload(&name, &name, traits, None, &mut Packer::bundle(paths)) {
             Err(CtlError::Refused(_) | CtlError::File { .. }) => return Ok(false),
             result => result?,
@@ -218,7 +218,7 @@ impl Sender<'_> {
         &mut self,
         given: &str,
         name: &str,
-        traits: Traits,
+        traits: FileMetadata,
         mut left: Option<u64>,
         source: &mut dyn Read,
     ) -> Result<(), CtlError> {
@@ -344,17 +344,17 @@ const STDIN: &str = "/dev/stdin";
 
 /// Returns the kind and modification time of the file at `path`, and its size if that is reliable. Files in
 /// `/proc` and `/sys` report arbitrary sizes, so the size is verified by reading at the end.
-fn examine(path: &str) -> io::Result<(Traits, Option<u64>)> {
+fn examine(path: &str) -> io::Result<(FileMetadata, Option<u64>)> {
     let about = match path {
         "-" | STDIN => None,
         _ => Some(fs::metadata(os_text::decode(path))?).filter(|about| !about.file_type().is_fifo()),
     };
-    let Some(about) = about else { return Ok((Traits::default(), None)) };
+    let Some(about) = about else { return Ok((FileMetadata::default(), None)) };
     let size = about.len();
     let has_size = !about.is_dir()
         && files::open(&os_text::decode(path))?.read_at(&mut [0; 2], size.saturating_sub(1))? as u64
             == size.min(1);
-    Ok((Traits::of(&about), has_size.then_some(size)))
+    Ok((FileMetadata::of(&about), has_size.then_some(size)))
 }
 
 /// A file or a pipe to upload. A read fails with [`io::ErrorKind::WouldBlock`] well before the node would

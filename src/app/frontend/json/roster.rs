@@ -9,8 +9,8 @@ use crate::{
     base::features,
     base::model::{Role, roster_name::RosterName},
     engine::api::roster::{
-        Device, IfPrivate, Issue, LeafAccess, LeafDevice, LeafState, OpenInvitation, OwnersChanged,
-        RosterAnswer, RosterChange,
+        Device, IfPrivate, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OpenInvitation,
+        OwnersChanged, RosterAnswer, RosterChange,
     },
 };
 
@@ -92,7 +92,7 @@ pub(super) fn owners_changed(changed: &IfPrivate<OwnersChanged>) -> String {
 }
 
 /// Adds the ID of a newly issued invitation, and the notes on it.
-pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<Issue>>) -> Object {
+pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<IssuedInvitation>>) -> Object {
     let Some(issue) = issue.and_then(|issue| issue.get()) else { return ok };
     with_notes(
         ok.show("invitationId", &issue.id).flag_if("once", issue.terms.is_once),

@@ -5,9 +5,9 @@ use super::{Object, string, uplinks, who_am_i};
 use crate::{
     base::{
         accounts,
-        faults::StandingFault,
+        faults::ActiveFault,
         features, memory,
-        model::{Reach, Room},
+        model::{HistoryExtent, Room},
     },
     engine::api::{Answer, Diagnosis, MainlineStatus},
     net::named_hosts::NamedHost,
@@ -44,7 +44,7 @@ fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
 }
 
 /// Encodes how much of a room's history the node has.
-fn reach((room, reach): &(Room, Reach)) -> String {
+fn reach((room, reach): &(Room, HistoryExtent)) -> String {
     Object::new()
         .show("room", room)
         .number("messages", reach.messages)
@@ -83,7 +83,7 @@ pub(super) fn heap(object: Object) -> Object {
     let mut all = 0;
     for (name, bytes) in accounts::totals() {
         parts = parts.number(name, bytes);
-        all = all + bytes;
+        all += bytes;
     }
     if features::METRICS.is_built && all > 0 {
         object.number("heapBytes", all).raw("heap", &parts.line())
@@ -100,7 +100,7 @@ fn diagnosis(object: Object, diagnosis: &Diagnosis) -> Object {
         .text("advice", &diagnosis.advice)
 }
 
-fn fault(fault: &StandingFault) -> String {
+fn fault(fault: &ActiveFault) -> String {
     Object::new()
         .text("kind", fault.kind.word())
         .text("subject", &fault.subject)

@@ -5,7 +5,7 @@ use super::{BadLine, Fields, direction, nicknamed, object::Object};
 use crate::{
     base::{
         features,
-        files::traits::{Kind, Traits},
+        files::traits::{FileMetadata, Kind},
     },
     engine::api::{Transfer, UploadDetails},
 };
@@ -23,7 +23,7 @@ impl Fields {
         let modified =
             modified.map_err(|_| wrong("'modifiedNs' must be nanoseconds since 1970, as a string"))?;
         Ok(UploadDetails {
-            traits: Traits { kind, modified },
+            traits: FileMetadata { kind, modified },
             has_more: self.flag_if_any("more") == Some(true),
         })
     }

@@ -22,7 +22,7 @@ use crate::{
     },
     base::{base64, features},
     engine::api::{
-        Answer, Body, Chore, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES,
+        Answer, Body, ClientTask, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES,
     },
 };
 
@@ -52,7 +52,7 @@ impl<'a> Parts<'a> {
         if !features::HAS_LARGE {
             return Step::Submit(parsed);
         }
-        if let Command::Chore(Chore::Search(_)) = parsed.command {
+        if let Command::ClientTask(ClientTask::Search(_)) = parsed.command {
             self.reads.push(Box::pin(search(parsed, handle.clone(), answers.clone())));
             return Step::Later;
         }

@@ -20,9 +20,9 @@ use super::process::Usage;
 use crate::{
     base::{
         accounts,
-        faults::{Kind, StandingFault},
+        faults::{ActiveFault, Kind},
         features, memory,
-        model::{Reach, Room},
+        model::{HistoryExtent, Room},
     },
     engine::{
         api::{
@@ -38,10 +38,10 @@ use crate::{
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
-    reaches: Vec<(Room, Reach)>,
+    reaches: Vec<(Room, HistoryExtent)>,
     monitoring: Arc<Monitoring>,
     mainline: Option<Box<MainlineStatus>>,
-    faults: Vec<StandingFault>,
+    faults: Vec<ActiveFault>,
     usage: Usage,
 ) -> std::result::Result<String, Error> {
     let mut text = String::with_capacity(16 * 1024);
@@ -144,7 +144,7 @@ fn write_counter(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
-impl Collector for MetricSource<Vec<(Room, Reach)>> {
+impl Collector for MetricSource<Vec<(Room, HistoryExtent)>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let samples = self.0.iter().map(|(room, reach)| ([room.as_str()], reach.queued));
         Encoder(encoder).gauges("queued_messages", "Messages that no other member has yet", ["room"], samples)
@@ -201,7 +201,7 @@ impl Collector for MetricSource<Arc<Monitoring>> {
 
 /// Reports only the number of faults of each kind. Their subjects would show file paths to anybody who
 /// reaches the port.
-impl Collector for MetricSource<Vec<StandingFault>> {
+impl Collector for MetricSource<Vec<ActiveFault>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let count = |kind| self.0.iter().filter(|fault| fault.kind == kind).count() as u64;
         let samples = Kind::ALL.map(|kind| ([kind.word()], count(kind)));

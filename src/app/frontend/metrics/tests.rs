@@ -172,7 +172,7 @@ fn the_mainline_dht_has_metrics_while_it_is_on() {
 
 #[test]
 fn counters_are_encoded() {
-    let reach = crate::base::model::Reach { queued: 5, ..Default::default() };
+    let reach = crate::base::model::HistoryExtent { queued: 5, ..Default::default() };
     let reaches = vec![("den".parse().expect("a room"), reach)];
     let lost = vec![("den".parse().expect("a name"), 9)];
     let samples = parse(

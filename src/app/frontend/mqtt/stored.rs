@@ -144,7 +144,7 @@ impl SessionFile {
     }
 
     /// Whether a node with this key can read a journal with these bytes without finding damage.
-    pub(crate) fn is_journal_whole(key: &Keypair, bytes: &[u8]) -> bool {
+    pub(crate) fn is_journal_intact(key: &Keypair, bytes: &[u8]) -> bool {
         !frames::read(key, bytes).1
     }
 
@@ -179,7 +179,7 @@ impl SessionFile {
             loop {
                 let files = on_thread::run(read.clone()).await.unwrap_or_else(|_| read.clone()());
                 let Some(file) = files.unreadable(syncs) else { return files };
-                while file.take_returned().is_none() {
+                while file.take_recovered().is_none() {
                     async_io::Timer::after(MQTT_UNREADABLE_LOOK).await;
                 }
             }

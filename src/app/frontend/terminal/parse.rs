@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 use crate::{
-    app::frontend::commands::{Order, chat},
+    app::frontend::commands::{UserCommand, chat},
     base::{
         features,
         model::{
@@ -19,7 +19,7 @@ use crate::{
 #[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
 pub(in crate::app::frontend) enum ParsedLine {
     /// A command for the node.
-    Order(Order),
+    UserCommand(UserCommand),
     /// A blank line.
     Nothing,
     /// An invalid line, with the error.
@@ -74,7 +74,7 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
         return ParsedLine::Bad(Refusal::RecoveryCode.to_string());
     }
     let send = |text: &str| {
-        ParsedLine::Order(Order::of(Command::Send {
+        ParsedLine::UserCommand(UserCommand::of(Command::Send {
             room: current.cloned(),
             content: Content::Text(text.into()),
         }))
@@ -99,12 +99,12 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
         None => send(line),
         Some(text) if text.starts_with('/') => send(text),
         Some(command) => chat::parse(command, current.map(Room::as_str))
-            .map_or_else(|bad| ParsedLine::Bad(bad.message), ParsedLine::Order),
+            .map_or_else(|bad| ParsedLine::Bad(bad.message), ParsedLine::UserCommand),
     }
 }
 
 fn accept(invitation: Invitation) -> ParsedLine {
-    ParsedLine::Order(Order::of(Command::Accept(invitation)))
+    ParsedLine::UserCommand(UserCommand::of(Command::Accept(invitation)))
 }
 
 fn bad(error: InvitationError) -> ParsedLine {
@@ -118,7 +118,7 @@ mod tests {
     /// The command of a line, or its error.
     fn parsed(line: &str, is_typed: bool) -> Result<Command, String> {
         match parse(line, None, is_typed) {
-            ParsedLine::Order(order) => Ok(order.command),
+            ParsedLine::UserCommand(order) => Ok(order.command),
             ParsedLine::Nothing => Err(String::new()),
             ParsedLine::Bad(why) => Err(why),
         }

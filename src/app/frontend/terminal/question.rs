@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     app::frontend::{
-        commands::{Asked, Order},
+        commands::{AnswerContext, UserCommand},
         mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
     },
     base::features,
@@ -27,22 +27,22 @@ pub(super) struct Question {
     /// Whether another line has withdrawn the question, and the user has not been notified yet.
     is_withdrawn: bool,
     /// The `/invite` command that raised the question. It is repeated after a yes.
-    invite: Option<Order>,
+    invite: Option<UserCommand>,
     /// The command to run next: `invite`, once the answer is yes.
-    pub(super) repeated: Option<Order>,
+    pub(super) repeated: Option<UserCommand>,
 }
 
 /// An action that may need the DHT.
 pub(super) enum Occasion {
     /// Creating an invitation, with the command that creates another one after a yes.
-    Invite(Option<Box<Order>>),
+    Invite(Option<Box<UserCommand>>),
     Pair,
     /// Starting the node, or accepting an invitation whose room can be looked up in the DHT.
     Join,
 }
 
 impl Occasion {
-    pub(super) fn of(command: &Command, asked: &Asked) -> Option<Self> {
+    pub(super) fn of(command: &Command, asked: &AnswerContext) -> Option<Self> {
         match command {
             _ if !Question::IS_BUILT => None,
             Command::Invite { .. } => Some(Occasion::Invite(asked.again().order().ok().map(Box::new))),

@@ -8,7 +8,7 @@ use libp2p::PeerId;
 use super::Style;
 use crate::{
     app::frontend::{
-        commands::Asked,
+        commands::AnswerContext,
         display, json, limits,
         text::{self, printable, short},
     },
@@ -134,7 +134,7 @@ fn earlier(messages: &[Message], style: Style<'_>) -> Option<String> {
     });
     let room = shown.first()?.room.clone();
     let hidden = count - shown.len();
-    let mut text = style.answer(&Asked::history(), Answer::History(room.clone(), shown));
+    let mut text = style.answer(&AnswerContext::history(), Answer::History(room.clone(), shown));
     if features::HAS_EDITING && style.terminal && hidden > 0 {
         text += &format!(
             "\n* {hidden} or more earlier lines are not shown: /history --count {HISTORY_SHOWN_MOST} {room}"

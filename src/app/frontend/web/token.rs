@@ -49,7 +49,7 @@ impl Token {
 
     /// Whether `word` is the token. Compares in constant time, so that the duration reveals only the length.
     pub(super) fn is(&self, word: &str) -> bool {
-        if let Some((path, bytes)) = self.path.as_deref().zip(self.file.take_returned()) {
+        if let Some((path, bytes)) = self.path.as_deref().zip(self.file.take_recovered()) {
             match bytes.and_then(|bytes| read(path, &bytes, &self.file)) {
                 Some(stored) => _ = self.returned.set(stored),
                 None => self.file.write(format!("{self}\n").into_bytes()),

@@ -4,7 +4,7 @@
 //! A node can lose messages in a crash after a reader has got them, and fetch them again much later. They then lie beyond the
 //! cursor's mark, and only their numbers show that the reader has them.
 
-use super::{Place, Position};
+use super::{Position, SequenceNumber};
 use crate::base::model::{Timestamp, limits};
 
 /// Marks a floor in a cursor's text. Older versions read such a word as a position in a run that never
@@ -54,5 +54,5 @@ pub(super) fn from_word(word: Position) -> Option<Position> {
 }
 
 fn with_run(position: Position, run: u64) -> Position {
-    Position { next: Place { run, ..position.next }, ..position }
+    Position { next: SequenceNumber { run, ..position.next }, ..position }
 }

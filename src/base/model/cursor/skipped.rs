@@ -3,7 +3,7 @@
 
 use std::{fmt, ops::Range};
 
-use super::{Author, Place, Position};
+use super::{Author, Position, SequenceNumber};
 use crate::base::model::{Timestamp, limits};
 
 /// The skipped ranges of a cursor, oldest first.
@@ -98,7 +98,7 @@ impl SkippedRange {
 
     fn to_word(&self) -> Position {
         let first = Timestamp::from_bits(u64::from(self.numbers.start) << 1 | u64::from(self.is_gap));
-        Position::new(self.author | 0b11, first, Place { run: self.run, number: self.numbers.end })
+        Position::new(self.author | 0b11, first, SequenceNumber { run: self.run, number: self.numbers.end })
     }
 
     /// Whether the range contains the message just before `end`.
@@ -124,7 +124,7 @@ mod tests {
     }
 
     fn behind(author: Author, line: u32) -> Position {
-        Position::new(author, Timestamp::default(), Place { run: 7, number: line + 1 })
+        Position::new(author, Timestamp::default(), SequenceNumber { run: 7, number: line + 1 })
     }
 
     #[test]

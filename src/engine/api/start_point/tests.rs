@@ -67,7 +67,7 @@ fn another_node_leaves_out_only_what_both_clocks_date_before_the_start() {
 #[test]
 fn lines_that_share_an_envelope_are_read_one_by_one() {
     for run in [0, 100] {
-        let end = |number| Position { next: Place { run, number }, ..line(50, 0).end };
+        let end = |number| Position { next: SequenceNumber { run, number }, ..line(50, 0).end };
         let start_point = resumed(|cursor| cursor.advance(end(2), Timestamp::END), present(LOG, HOUR, 0));
         assert_eq!(
             [2, 3].map(|number| start_point.wants(&LineInfo { end: end(number), ..line(50, 0) })),

@@ -16,12 +16,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Time, Want, Wish};
+use super::{MeetingTarget, Time, Want};
 use crate::{
     base::backoff::Backoff,
     engine::meeting::{
         Obstacle, limits,
-        peer_record::{PeerRecord, Place, Purpose},
+        peer_record::{AddressInfo, PeerRecord, Purpose},
     },
     net::nat::hole_punch::{Stage, udp::Nat},
 };
@@ -171,7 +171,7 @@ impl Remote {
     }
 
     /// Advances the exchange, and returns what to send now. `number` is that of this node's record.
-    pub(super) fn step(&mut self, wish: &Wish, number: u32, Time { now, seconds }: Time) -> Step {
+    pub(super) fn step(&mut self, wish: &MeetingTarget, number: u32, Time { now, seconds }: Time) -> Step {
         let is_recent = |at: Instant| now < at + limits::CALL_PATIENCE;
         let has_fresh_signal = std::mem::take(&mut self.is_pending) && is_recent(self.heard);
         let stage = match self.again {
@@ -206,7 +206,7 @@ impl Remote {
     }
 
     /// Returns why the peer is not connected. The mere lack of an answer is reported only if `is_awaited`.
-    pub(super) fn obstacle(&self, own: &Place, is_awaited: bool, now: Instant) -> Option<Obstacle> {
+    pub(super) fn obstacle(&self, own: &AddressInfo, is_awaited: bool, now: Instant) -> Option<Obstacle> {
         let waited = now.saturating_duration_since(self.tried?);
         let remote = &self.record.place;
         let has_way = own.is_dialable

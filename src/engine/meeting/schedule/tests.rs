@@ -25,8 +25,8 @@ struct Node {
     key: Keypair,
     peer: PeerId,
     schedule: Schedule,
-    wishes: Vec<Wish>,
-    place: Place,
+    wishes: Vec<MeetingTarget>,
+    place: AddressInfo,
     is_on: bool,
     /// Seconds by which its clock is ahead.
     skew: i32,
@@ -39,19 +39,19 @@ struct Node {
     glances: u32,
     gets: u32,
     puts: u32,
-    reaches: Vec<Reach>,
+    reaches: Vec<PunchRequest>,
 }
 
-fn place(host: u8) -> Place {
+fn place(host: u8) -> AddressInfo {
     let addr = std::net::SocketAddrV4::new([203, 0, 113, host].into(), 4001);
-    Place { nat: Some(Nat::EndpointIndependent { addr, knows_blocks: true }), ..Place::default() }
+    AddressInfo { nat: Some(Nat::EndpointIndependent { addr, knows_blocks: true }), ..AddressInfo::default() }
 }
 
-fn wish(secret: u8, with: With, want: Want) -> Wish {
-    Wish {
+fn wish(secret: u8, with: With, want: Want) -> MeetingTarget {
+    MeetingTarget {
         relation: Relation { secret: [secret; 32], with },
         is_open: false,
-        has_board: false,
+        has_shared_slot: false,
         is_contact: false,
         want,
     }
@@ -112,7 +112,7 @@ impl World {
         let mut world = World::members(nodes);
         for node in &mut world.nodes {
             node.room = Urgency::Soon;
-            node.wishes.iter_mut().for_each(|wish| wish.has_board = true);
+            node.wishes.iter_mut().for_each(|wish| wish.has_shared_slot = true);
             node.wishes.push(wish(255, With::Members, Want::Missing));
         }
         world
@@ -163,7 +163,7 @@ impl World {
             Action::Get(_, urgency) | Action::Put(.., urgency) if *urgency > node.room => return,
             Action::Get(slot, _) | Action::GetFromOne(slot) => Some(*slot),
             Action::Put(signer, ..) => public_ed25519(signer),
-            Action::Reach(_) | Action::Check(_) => None,
+            Action::PunchRequest(_) | Action::Check(_) => None,
         };
         if let Some(slot) = slot {
             node.schedule.on_done(&slot, !node.is_far, self.now);
@@ -191,7 +191,7 @@ impl World {
                     *slot = (slot.0 + 1, value);
                 }
             }
-            Action::Reach(reach) => {
+            Action::PunchRequest(reach) => {
                 let (own, peer, nat) = (node.peer, reach.peer, node.place.nat);
                 self.open.push((at, reach.place.nat));
                 let there =
@@ -355,7 +355,7 @@ fn a_removed_member_cannot_keep_the_others_from_meeting() {
 fn a_card_of_another_peer_than_the_relations_is_ignored() {
     let mut world = World::new(3);
     let expected = world.nodes[0].peer;
-    let open = |with, want| Wish { is_open: true, ..wish(1, with, want) };
+    let open = |with, want| MeetingTarget { is_open: true, ..wish(1, with, want) };
     world.nodes[1].wishes = vec![open(With::Peer(expected), Want::Awaited)];
     for host in [2, 0] {
         world.nodes[host].wishes = vec![open(With::Guests, Want::No)];
@@ -370,8 +370,10 @@ fn a_card_of_another_peer_than_the_relations_is_ignored() {
 
 #[test]
 fn both_ends_learn_why_they_do_not_meet() {
-    let random =
-        |host| Place { nat: Some(Nat::Random { ip: [203, 0, 113, host].into() }), ..Place::default() };
+    let random = |host| AddressInfo {
+        nat: Some(Nat::Random { ip: [203, 0, 113, host].into() }),
+        ..AddressInfo::default()
+    };
     for (places, seconds, obstacle) in
         [([random(1), random(2)], 10, Obstacle::RandomPorts), ([random(1), place(2)], 45, Obstacle::NoPath)]
     {
@@ -476,7 +478,7 @@ fn an_idle_node_answers_a_contact_within_seven_seconds() {
     for phase in [0, 2, 4, 6, 8] {
         let mut world = World::members(2);
         for (node, want) in world.nodes.iter_mut().zip([Want::No, Want::Awaited]) {
-            node.wishes[0] = Wish { is_contact: true, want, ..node.wishes[0] };
+            node.wishes[0] = MeetingTarget { is_contact: true, want, ..node.wishes[0] };
         }
         world.start(0);
         world.run(QUICK_PERIOD.as_secs() + phase);

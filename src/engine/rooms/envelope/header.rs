@@ -7,7 +7,7 @@ use super::Unverified;
 use crate::{
     base::{
         features,
-        model::{OfflineAfter, Timestamp, cursor::Place},
+        model::{OfflineAfter, Timestamp, cursor::SequenceNumber},
         protobuf::varint,
     },
     engine::rooms::history::version::Version,
@@ -18,7 +18,7 @@ use crate::{
 pub(crate) struct Header {
     /// The run and number of the envelope's first line, or of the author's next line if the envelope has
     /// none.
-    pub(crate) place: Place,
+    pub(crate) place: SequenceNumber,
     /// Milliseconds since the run began, or 0 if the timestamp implies that age.
     pub(crate) run_age: u64,
     /// Milliseconds since the run's latest line, or 0 if not stated. Lines never state it, to save bytes.
@@ -71,23 +71,23 @@ impl Header {
     }
 }
 
-impl From<Place> for Header {
-    fn from(place: Place) -> Self {
+impl From<SequenceNumber> for Header {
+    fn from(place: SequenceNumber) -> Self {
         Header { place, ..Header::default() }
     }
 }
 
 impl Unverified {
     /// Returns the run and number of the first line, or `None` if the envelope has no numbered lines.
-    pub(crate) fn place_of_lines(&self) -> Option<Place> {
-        Some(Place::decode(&self.content.place))
+    pub(crate) fn place_of_lines(&self) -> Option<SequenceNumber> {
+        Some(SequenceNumber::decode(&self.content.place))
             .filter(|place| place.run != 0 && matches!(self.content.kind, 1 | 2 | 5))
     }
 
     pub(crate) fn header(&self) -> Header {
         let content = &self.content;
         Header {
-            place: Place::decode(&content.place),
+            place: SequenceNumber::decode(&content.place),
             run_age: content.run_age,
             pause: content.pause,
             taken: content.taken.clone(),

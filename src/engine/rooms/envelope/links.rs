@@ -22,7 +22,7 @@ use crate::{
     base::{
         model::{
             Content, Timestamp,
-            cursor::Place,
+            cursor::SequenceNumber,
             links::{DELETED, DELETED_TEXT, EDIT_TEXT, LineRef, Links},
         },
         protobuf::{Fields, Value, write_bytes, write_varints},
@@ -189,7 +189,8 @@ impl Change {
         let time = Timestamp::from_bits(u64::from_be_bytes(*time));
         let body = Body::Said(Content::Action(EDIT_TEXT.into()));
         let links = with_revision(field(CORRECTS, &self.line.encode()), DELETED);
-        let header = Header { links, lead: u32::from_be_bytes(*lead), ..Place::decode(place).into() };
+        let header =
+            Header { links, lead: u32::from_be_bytes(*lead), ..SequenceNumber::decode(place).into() };
         Some((Envelope { time, body, ..self.envelope.clone() }, header))
     }
 }

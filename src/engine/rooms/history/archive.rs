@@ -1,7 +1,7 @@
 //! The interface of the node's loop to the history on disk. `Store` in `rooms/service/room_log` owns it.
 //!
 //! The loop never waits for the disk. It sends writes and queries to the database's thread, and gets the
-//! results as [`News`]. Writes that are ready at about the same time share one commit.
+//! results as [`ArchiveEvent`]. Writes that are ready at about the same time share one commit.
 //!
 //! After a failure the node continues in memory. From time to time it makes an *attempt*: the thread checks
 //! the disk, and the loop then writes again all that the disk lacks.
@@ -98,7 +98,7 @@ pub(crate) struct Archive<A, W> {
     /// The contents of a database that has appeared after the start. Nothing is written until the node has
     /// taken them.
     other_database: Option<Opened>,
-    /// Whether the disk may have failed to answer queries, or lost runs, since [`Self::take_return`].
+    /// Whether the disk may have failed to answer queries, or lost runs, since [`Self::take_recovered_database`].
     pub(crate) was_away: bool,
     /// Whether there has been user data to write since the node started.
     pub(crate) has_had_data: bool,
@@ -108,7 +108,7 @@ pub(crate) struct Archive<A, W> {
     tidy: Option<Tidy>,
     /// The callers of the queries that the thread has yet to answer, in order.
     askers: VecDeque<A>,
-    news: VecDeque<News<A, W>>,
+    news: VecDeque<ArchiveEvent<A, W>>,
     extents: Vec<(Room, Extent)>,
     faults: FaultList,
 }
@@ -135,7 +135,7 @@ struct RoomWrites {
 }
 
 /// A result for a caller of [`Archive::ask`] or [`Archive::wait`].
-pub(crate) enum News<A, W> {
+pub(crate) enum ArchiveEvent<A, W> {
     /// The result of a query, or `None` if the disk cannot be read.
     Found(A, Option<Found>),
     /// The awaited commit has finished. The string is the reason if it has failed.
@@ -272,7 +272,7 @@ impl<A, W> Archive<A, W> {
         self.commit_at(at);
     }
 
-    /// Requests a commit. [`News::Stored`] reports when all writes so far are on the disk, or have failed.
+    /// Requests a commit. [`ArchiveEvent::Stored`] reports when all writes so far are on the disk, or have failed.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
         let may_try = self.thread.accepts_jobs() && now >= self.latest + COMMIT_DELAY;
@@ -280,7 +280,7 @@ impl<A, W> Archive<A, W> {
             && !self.is_writing
             && !may_try
         {
-            self.news.push_back(News::Stored(waiter, Some(why.clone())));
+            self.news.push_back(ArchiveEvent::Stored(waiter, Some(why.clone())));
         } else {
             self.waiters.push(waiter);
         }
@@ -314,13 +314,13 @@ impl<A, W> Archive<A, W> {
         self.rooms.keys().cloned().collect()
     }
 
-    /// Sends a query, whose result arrives as [`News::Found`]. A query by offset may skip messages that
+    /// Sends a query, whose result arrives as [`ArchiveEvent::Found`]. A query by offset may skip messages that
     /// arrived before `since`.
     pub(crate) fn ask(&mut self, room: &Room, query: Query, since: Steady, asker: A) {
         if self.thread.send(Job::Query(room.clone(), query, since)) {
             self.askers.push_back(asker);
         } else {
-            self.news.push_back(News::Found(asker, None));
+            self.news.push_back(ArchiveEvent::Found(asker, None));
         }
     }
 
@@ -373,7 +373,7 @@ impl<A, W> Archive<A, W> {
 
     /// Returns `Some` once when a database that was unreachable is back. The inner value has the database's
     /// contents if it is not the same database as before.
-    pub(crate) fn take_return(&mut self) -> Option<Option<Opened>> {
+    pub(crate) fn take_recovered_database(&mut self) -> Option<Option<Opened>> {
         if !self.is_ready || !self.was_away {
             return None;
         }
@@ -435,7 +435,7 @@ impl<A, W> Archive<A, W> {
         }
     }
 
-    pub(crate) fn next_news(&mut self) -> Option<News<A, W>> {
+    pub(crate) fn next_news(&mut self) -> Option<ArchiveEvent<A, W>> {
         self.news.pop_front()
     }
 
@@ -472,7 +472,7 @@ impl<A, W> Archive<A, W> {
     fn on_done(&mut self, done: Option<Done>, now: Instant) {
         let Some(Done { outcome, failure, is_due, is_transient, extents }) = done else {
             self.was_away = true;
-            self.news.extend(self.askers.drain(..).map(|asker| News::Found(asker, None)));
+            self.news.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
             return self.fail(opener::silence(&self.dir).to_string(), now);
         };
         self.extents = extents;
@@ -495,7 +495,7 @@ impl<A, W> Archive<A, W> {
             Outcome::Committed => self.on_committed(),
             Outcome::Found(found) => {
                 if let Some(asker) = self.askers.pop_front() {
-                    self.news.push_back(News::Found(asker, found));
+                    self.news.push_back(ArchiveEvent::Found(asker, found));
                 }
             }
             Outcome::Tidied(more) => {
@@ -509,7 +509,7 @@ impl<A, W> Archive<A, W> {
     fn on_committed(&mut self) {
         let Some((steady, waiters)) = self.commit.take() else { return };
         self.committed = steady;
-        self.news.extend(waiters.into_iter().map(|waiter| News::Stored(waiter, None)));
+        self.news.extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
             writes.has_committed_start = writes.has_committing_start;
             let is_forgotten = writes.forgetting == 1 && writes.written == Counts::default();
@@ -537,7 +537,7 @@ impl<A, W> Archive<A, W> {
             writes.written = writes.committed;
         }
         let waiters = self.take_waiters().into_iter();
-        self.news.extend(waiters.map(|waiter| News::Stored(waiter, Some(why.clone()))));
+        self.news.extend(waiters.map(|waiter| ArchiveEvent::Stored(waiter, Some(why.clone()))));
         let pause = DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
         self.failure = Some((why, pause));
         self.latest = now;
@@ -581,9 +581,9 @@ mod tests {
             archive.ask(&room, Query::FromOffset(0), 0, ());
             archive.wait((), now);
             assert!(!resume(&mut archive) && !archive.is_behind());
-            assert!(matches!(archive.next_news(), Some(News::Found((), None))));
+            assert!(matches!(archive.next_news(), Some(ArchiveEvent::Found((), None))));
             assert!(
-                matches!(archive.next_news(), Some(News::Stored((), Some(why))) if why.contains("'usb' does not answer"))
+                matches!(archive.next_news(), Some(ArchiveEvent::Stored((), Some(why))) if why.contains("'usb' does not answer"))
             );
         }
         drop(release);

@@ -12,7 +12,7 @@ use super::version::Version;
 use crate::{
     base::model::{
         MessageId, Timestamp,
-        cursor::{Author, Place, Position, author_of},
+        cursor::{Author, Position, SequenceNumber, author_of},
         dating::{Dating, Steady},
         post::Origin,
         spans::Span,
@@ -20,7 +20,7 @@ use crate::{
     engine::api::start_point::LineInfo,
 };
 
-/// Identifies a run: its author, and the run's ID as in [`Place::run`].
+/// Identifies a run: its author, and the run's ID as in [`SequenceNumber::run`].
 pub(crate) type RunId = (Author, u64);
 
 /// A stored message of a room.
@@ -40,7 +40,7 @@ pub struct Entry {
     pub data: Option<Arc<[u8]>>,
     /// The run and number of the first line. The run is 0 if the author does not number its lines, or if this
     /// node cannot read the message.
-    pub(crate) place: Place,
+    pub(crate) place: SequenceNumber,
     /// The number of lines in the envelope.
     pub(crate) lines: u32,
     /// Seconds by which `time` is ahead of the time that readers are shown.
@@ -93,7 +93,7 @@ impl Entry {
             subject,
             version: Version::of(time, Version::default()),
             data,
-            place: Place::default(),
+            place: SequenceNumber::default(),
             lines: 1,
             lead: 0,
             is_large: false,

@@ -29,7 +29,7 @@ use crate::{
         flat::FlatMap,
         model::{
             Timestamp,
-            cursor::{Author, Place, author_of},
+            cursor::{Author, SequenceNumber, author_of},
             dating::{Steady, millis},
             post::{Appended, Post},
             spans::Span,
@@ -130,7 +130,7 @@ impl Ledger {
     }
 
     /// Whether the line with this run and number has arrived.
-    pub(crate) fn has(&self, author: Author, first: Place) -> bool {
+    pub(crate) fn has(&self, author: Author, first: SequenceNumber) -> bool {
         self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
     }
 

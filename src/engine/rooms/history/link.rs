@@ -1,6 +1,6 @@
 //! The channel through which an exchange reads the history. An exchange runs in a task of its own, but the
-//! node's loop owns the history. So the task sends an [`Errand`], and `Recovery` answers it with a
-//! [`Supply`]. `numbers.rs` describes requests, runs and wants.
+//! node's loop owns the history. So the task sends an [`DataRequest`], and `Recovery` answers it with a
+//! [`DataResponse`]. `numbers.rs` describes requests, runs and wants.
 
 use std::io;
 
@@ -26,7 +26,7 @@ pub(crate) enum Need {
 
 /// The answer to a [`Need`]. Each kind of need fills only some of the fields.
 #[derive(Default)]
-pub(crate) struct Supply {
+pub(crate) struct DataResponse {
     /// The encoded runs or wants.
     pub(crate) bytes: Vec<u8>,
     /// The wanted lines. For runs, only `next` is set.
@@ -38,16 +38,16 @@ pub(crate) struct Supply {
 }
 
 /// A request from the task of an exchange to the node's loop.
-pub(crate) struct Errand {
+pub(crate) struct DataRequest {
     pub(crate) room: Room,
     pub(crate) peer: PeerId,
     pub(crate) need: Need,
-    pub(crate) answer: oneshot::Sender<Supply>,
+    pub(crate) answer: oneshot::Sender<DataResponse>,
 }
 
 /// The task's end of the channel, with the parameters of its exchange.
 pub(crate) struct Link {
-    pub(crate) errands: Sender<Errand>,
+    pub(crate) errands: Sender<DataRequest>,
     /// This node's encoded request to compare by numbers. Empty if this node compares by time only.
     pub(crate) request: Vec<u8>,
     /// Whether the peer has compared by numbers before, so that the first greeting needs no entries of the
@@ -64,10 +64,10 @@ impl Link {
     ///
     /// # Errors
     /// This node has left the room, cannot read its disk, or cannot decode what the peer has sent.
-    pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<Supply> {
+    pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<DataResponse> {
         let (answer, supply) = oneshot::channel();
         // If the node has stopped, `answer` is dropped with the errand, and the wait below fails.
-        let _ = self.errands.try_send(Errand { room: room.clone(), peer, need, answer });
+        let _ = self.errands.try_send(DataRequest { room: room.clone(), peer, need, answer });
         supply.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }
 }

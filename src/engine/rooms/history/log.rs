@@ -30,7 +30,7 @@ use crate::{
         accounts::Account,
         flat::FlatMap,
         model::{
-            Keep, MessageId, Reach, Room, Timestamp,
+            HistoryExtent, Keep, MessageId, Room, Timestamp,
             cursor::{Author, author_of},
             dating::Steady,
             post::Origin,
@@ -284,13 +284,13 @@ impl History {
     }
 
     /// Returns how far back a room's history reaches, and how large it is.
-    pub(crate) fn reach(&self, room: &Room) -> Reach {
-        self.logs.get(room).map_or_else(Reach::default, |log| Reach {
+    pub(crate) fn reach(&self, room: &Room) -> HistoryExtent {
+        self.logs.get(room).map_or_else(HistoryExtent::default, |log| HistoryExtent {
             oldest_ms: log.entries.front().map(|entry| entry.shown_ms()),
             whole_since_ms: Some(log.evicted.ms()).filter(|ms| *ms > 0),
             messages: log.entries.len(),
             bytes: log.cost() + log.entries.len() * UNCOUNTED_BYTES,
-            ..Reach::default()
+            ..HistoryExtent::default()
         })
     }
 

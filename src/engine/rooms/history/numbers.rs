@@ -30,7 +30,7 @@ use super::{
 use crate::base::{
     model::{
         Timestamp,
-        cursor::{Author, Place},
+        cursor::{Author, SequenceNumber},
         dating::{Dating, Steady, age, time_of},
         spans::{Span, Spans},
     },
@@ -90,7 +90,7 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
         let mut had = run.had.clone();
         had.close_holes(u32::MAX);
         if author == peer {
-            had.remove_doubtful();
+            had.remove_inexact();
         }
         write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, had.iter().count() as u64]);
         for span in had.iter() {
@@ -118,7 +118,10 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
         let mut had = Spans::default();
         had.set_run(run);
         for [number, lines] in (0..count).map_while(|_| varints(bytes)) {
-            had.cover(Span { first: Place { run, number: number as u32 }, lines: lines as u32 }, u32::MAX);
+            had.cover(
+                Span { first: SequenceNumber { run, number: number as u32 }, lines: lines as u32 },
+                u32::MAX,
+            );
         }
         if let Err(at) = runs.binary_search_by_key(&id, |other| other.id) {
             runs.insert(at, Offered { id, began: time_of(age, now), bytes: [chat, data], had });
@@ -135,8 +138,8 @@ pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<
     // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no
     // receipt.
     for run in &mut runs {
-        run.had.doubt_if_full();
-        run.had.remove_doubtful();
+        run.had.mark_inexact_if_full();
+        run.had.remove_inexact();
     }
     runs
 }

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 
 use super::{Entry, floors::Floors, runs::Run};
 use crate::base::model::{
-    MessageId, Nick, Reach, Room, Timestamp, cursor::Author, dating::Steady, post::Origin,
+    HistoryExtent, MessageId, Nick, Room, Timestamp, cursor::Author, dating::Steady, post::Origin,
 };
 
 /// A change to the stored history of a room.
@@ -93,7 +93,7 @@ pub(crate) struct StoredRoom {
 /// How much of a room's history is on the disk, and what has been evicted.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
-    pub(crate) reach: Reach,
+    pub(crate) reach: HistoryExtent,
     /// The floors of the evicted lines that have no number. They hold the times that readers are shown, not
     /// steady times.
     pub(crate) unnumbered: Floors,

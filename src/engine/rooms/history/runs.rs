@@ -10,7 +10,7 @@ pub(crate) use super::entry::RunId;
 use super::{Entry, limits};
 use crate::base::model::{
     Nick, Timestamp,
-    cursor::{Place, author_of},
+    cursor::{SequenceNumber, author_of},
     dating::{Dating, Steady},
     post::{Appended, Post},
     spans::Spans,
@@ -109,8 +109,8 @@ impl Run {
     }
 
     /// Returns the run and number of the next line to append.
-    pub(crate) fn place(&self) -> Place {
-        Place { run: self.had.run(), number: self.next }
+    pub(crate) fn place(&self) -> SequenceNumber {
+        SequenceNumber { run: self.had.run(), number: self.next }
     }
 
     /// Returns a *head*: a post without lines, which reports that the run has reached [`Self::place`].
@@ -165,7 +165,7 @@ impl Run {
             said_by: one.said_by.max(other.said_by),
             ..if one.offset <= other.offset { one } else { other }
         });
-        self.had.doubt_below(other.had.exact_from());
+        self.had.mark_inexact_below(other.had.exact_from());
         for span in other.had.iter() {
             self.had.cover(span, self.next);
         }

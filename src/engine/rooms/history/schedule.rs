@@ -99,7 +99,7 @@ impl Schedule {
     }
 
     /// Postpones the planned exchange with a neighbour.
-    pub(crate) fn put_off(&mut self, room: &Room, peer: PeerId, at: Instant) {
+    pub(crate) fn postpone(&mut self, room: &Room, peer: PeerId, at: Instant) {
         if let Some(due) = self.due.get_mut(&(room.clone(), peer)) {
             due.at = at;
         }

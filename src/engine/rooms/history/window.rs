@@ -12,7 +12,7 @@
 
 use super::limits;
 use crate::{
-    base::model::{Timestamp, cursor::Place},
+    base::model::{Timestamp, cursor::SequenceNumber},
     engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
@@ -110,7 +110,7 @@ impl Window {
             awaits_neighbour: flags & 8 != 0,
             is_disk_away: flags & 16 != 0,
             progress: Progress {
-                next: Place { run, number: (numbers >> 32) as u32 },
+                next: SequenceNumber { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,
             },
         }
@@ -121,7 +121,7 @@ impl Window {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     /// The run and number of the next line to deliver.
-    pub(crate) next: Place,
+    pub(crate) next: SequenceNumber,
     /// The number of the first line after the latest gap, or 0.
     pub(crate) gap_end: u32,
 }

@@ -49,7 +49,7 @@ pub(super) struct Suspicions {
     was_cut_off: bool,
     /// The current minimum `--offline-after` for members with a pulse. It grows while the room is overloaded.
     patience: Option<OfflineAfter>,
-    /// Number of suspicions that have proved false since [`Members::take_needless_doubts`].
+    /// Number of suspicions that have proved false since [`Members::take_false_suspicions`].
     needless: u8,
     /// The neighbours to ping. Only neighbours with a pulse are ever suspected.
     to_ping: Vec<PeerId>,
@@ -192,7 +192,7 @@ impl Members {
     }
 
     /// Returns the number of suspicions that have proved false since the last call.
-    pub(crate) fn take_needless_doubts(&mut self) -> u8 {
+    pub(crate) fn take_false_suspicions(&mut self) -> u8 {
         std::mem::take(&mut self.suspicions.needless)
     }
 

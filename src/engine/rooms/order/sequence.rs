@@ -2,7 +2,7 @@
 //! posts are held until earlier lines arrive. [`Order`](super::Order) has one [`Sequence`] for each author.
 //!
 //! A *post* is a validated envelope. A *run* is the sequence of lines that an author has numbered from 0
-//! since a start, and a [`Place`] is a run with a line number. A post without lines, such as an announcement
+//! since a start, and a [`SequenceNumber`] is a run with a line number. A post without lines, such as an announcement
 //! or a goodbye, only shows how far its author has counted. A line is *heard* if it was written while this
 //! node listened, so that its absence is a loss.
 
@@ -19,7 +19,7 @@ use crate::{
         features,
         model::{
             Timestamp,
-            cursor::{Author, Place, author_of},
+            cursor::{Author, SequenceNumber, author_of},
             dating::{Steady, millis},
             post::{Appended, Origin, Post},
             spans::{Span, Spans},
@@ -54,7 +54,7 @@ pub(super) struct Sequence {
     /// Whether the sequence counts the envelopes of an MQTT server with version 0.2, instead of lines.
     is_series: bool,
     /// The place of the next line to append. `None` if no post has been appended.
-    next: Option<Place>,
+    next: Option<SequenceNumber>,
     /// The timestamp of the latest appended post.
     pub(super) latest: Timestamp,
     /// The number of the line after the current run's latest gap, or 0.
@@ -78,7 +78,7 @@ pub(super) struct Sequence {
 pub(super) struct Held {
     pub(super) post: Post,
     /// The post's place, or the position of its envelope if the sequence counts envelopes.
-    place: Place,
+    place: SequenceNumber,
     /// How many numbers the post uses.
     count: u32,
     /// When the post arrived. For a post that was fetched during a round, it is the beginning of that round.
@@ -119,13 +119,13 @@ pub(super) fn key_of(post: &Post) -> Author {
 
 /// Returns the place of an envelope from an MQTT server with version 0.2, or `None` for any other post. That
 /// version numbers only the envelopes of its MQTT server.
-fn series_of(post: &Post) -> Option<Place> {
+fn series_of(post: &Post) -> Option<SequenceNumber> {
     let content = &post.message.as_ref()?.content;
     if post.place.run != 0 || !content.is_of_series() {
         return None;
     }
     let position = content.data()?.position()?;
-    Some(Place { run: u64::from(position.series) + 1, number: position.number })
+    Some(SequenceNumber { run: u64::from(position.series) + 1, number: position.number })
 }
 
 impl SharedState<'_> {
@@ -386,7 +386,7 @@ impl Sequence {
     }
 
     /// Returns the next number to append in the run of `place`, or `None` if none of that run was appended.
-    fn expected(&self, place: Place, ledger: &Ledger) -> Option<u32> {
+    fn expected(&self, place: SequenceNumber, ledger: &Ledger) -> Option<u32> {
         let stored = ledger.get((self.key(), place.run)).map(|run| run.next).filter(|next| *next > 0);
         self.next.filter(|next| next.shares_run(place)).map(|next| next.number).max(stored)
     }
@@ -443,7 +443,7 @@ impl Sequence {
     }
 
     /// Whether later posts than this one have been appended. Timestamps decide where numbers cannot.
-    fn is_late(&self, post: &Post, place: Place, expected: Option<u32>) -> bool {
+    fn is_late(&self, post: &Post, place: SequenceNumber, expected: Option<u32>) -> bool {
         match (expected, self.next) {
             (Some(expected), _) => place.number < expected && !post.is_cut,
             (None, Some(next)) if place.run == 0 || next.run == 0 || self.is_series => {

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     base::model::{
         Content, Data,
-        cursor::{Cursor, Place},
+        cursor::{Cursor, SequenceNumber},
         dating::Dating,
         post::Origin,
     },
@@ -66,7 +66,7 @@ impl Test {
         let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_ms(run_ms + u64::from(number));
         let envelope = Envelope { author: self.author, room, nick, time, body };
-        let post = Post::new(envelope, &Place { run: run_ms << 16, number }.into(), [0; 32], origin);
+        let post = Post::new(envelope, &SequenceNumber { run: run_ms << 16, number }.into(), [0; 32], origin);
         let said = Dating { at: (time.ms() + self.lag_ms).cast_signed(), is_exact: true, is_dated: true };
         self.order.push(Post { said, ..post }, true, self.now);
     }
@@ -156,7 +156,7 @@ fn the_tail_of_a_run_that_was_open_when_this_node_had_caught_up_is_waited_for() 
     test.order.on_compared(Timestamp::END, test.now);
     test.order.listening.on_caught_up(test.now);
     test.wait(limits::ORDER_SETTLE);
-    let end = Post::head(test.author, None, began, Place { run: began.bits(), number: 3 });
+    let end = Post::head(test.author, None, began, SequenceNumber { run: began.bits(), number: 3 });
     test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
     test.push(START - 9, 1, Body::text("1"), Origin::Earlier);
     test.answer(true);
@@ -194,7 +194,7 @@ fn after_a_restart_the_end_of_a_run_is_not_given_up_because_another_neighbour_la
         let mut test = Test { author: before.author, ..Test::new() };
         test.order.ledger = before.order.ledger;
         let began = Timestamp::from_ms(START + 1);
-        let end = Post::head(test.author, None, began, Place { run: began.bits(), number: 3 });
+        let end = Post::head(test.author, None, began, SequenceNumber { run: began.bits(), number: 3 });
         test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
         test.order.on_compared(Timestamp::END, test.now);
         assert_eq!(test.appended(), "");
@@ -237,7 +237,7 @@ fn lines_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() 
 fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     let mut test = Test::settled();
     let (mut cursor, time) = (Cursor::default(), Timestamp::from_ms(START - 9));
-    let next = Place { run: time.bits(), number: 1 };
+    let next = SequenceNumber { run: time.bits(), number: 1 };
     cursor.advance(crate::base::model::cursor::Position::new(author_of(&test.author), time, next), time);
     test.order.listening.add_reader(StartPoint::new(Start::Cursor(cursor), Present::default(), &|_| None));
     test.say(START - 9, &[2]);
@@ -271,7 +271,7 @@ fn a_hole_of_a_far_author_is_waited_for_while_a_neighbour_asks_it() {
         test.wait(2 * limits::ORDER_PATIENCE);
         test.answer(false);
         test.wait(limits::ORDER_PACE);
-        test.order.on_passed_on();
+        test.order.on_neighbour_awaits_author();
         test.answer(false);
         assert_eq!(test.appended(), expected);
     }
@@ -356,7 +356,7 @@ fn an_author_whose_clock_was_set_back_goes_on_in_order() {
 fn a_full_stage_gives_up_one_hole() {
     let mut test = Test::settled();
     test.say(START + 1, &[0, 2, 3, 5]);
-    test.order.relieve(test.now);
+    test.order.free_memory(test.now);
     assert_eq!(test.appended(), "0 gap:1 2 3");
 }
 

@@ -15,7 +15,7 @@ use std::str::FromStr;
 
 use libp2p::identity::Keypair;
 
-use super::{Destination, Line, Tray};
+use super::{Destination, Line, RoomQueue};
 use crate::{
     base::{
         features,
@@ -44,7 +44,7 @@ pub(super) struct Contents {
 
 impl Contents {
     /// Encodes the whole file.
-    pub(super) fn encode(&mut self, trays: &mut [Tray], key: &Keypair) -> Vec<u8> {
+    pub(super) fn encode(&mut self, trays: &mut [RoomQueue], key: &Keypair) -> Vec<u8> {
         seal_changed(trays, key);
         let mut bytes = FIRST_LINE.to_vec();
         let mut ids = FlatSet::default();
@@ -58,7 +58,7 @@ impl Contents {
 
     /// Returns the bytes to append, or `None` if the whole file has to be written, as when half of it would
     /// be outdated.
-    pub(super) fn encode_changes(&mut self, trays: &mut [Tray], key: &Keypair) -> Option<Vec<u8>> {
+    pub(super) fn encode_changes(&mut self, trays: &mut [RoomQueue], key: &Keypair) -> Option<Vec<u8>> {
         let (mut bytes, changed) = seal_changed(trays, key);
         let mut gone = std::mem::take(&mut self.ids);
         let mut new = 0;
@@ -108,10 +108,10 @@ impl Contents {
 
 /// Encodes and encrypts each line that lacks a record. Returns the new records in the file's format, and
 /// their number.
-fn seal_changed(trays: &mut [Tray], key: &Keypair) -> (Vec<u8>, usize) {
+fn seal_changed(trays: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
     let mut bytes = Vec::new();
     let mut count = 0;
-    for Tray { to, lines, .. } in trays {
+    for RoomQueue { to, lines, .. } in trays {
         for line in lines.iter_mut().filter(|line| line.record.is_empty()) {
             // Encryption fails only for a key that cannot be exported, and this key is stored in a file.
             line.record = encode_line(to, line, key).unwrap_or_default();

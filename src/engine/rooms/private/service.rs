@@ -345,7 +345,7 @@ impl PrivateRooms {
     }
 
     /// Creates a room, whose first owner is this node.
-    pub(crate) fn found_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
+    pub(crate) fn create_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
@@ -613,8 +613,8 @@ impl PrivateRooms {
 
     /// Loads the rooms of a key file that has just become readable, in place of those with the same names or
     /// IDs. Returns whether there was such a file. The node then has to join its private rooms again.
-    pub(crate) fn take_returned(&mut self) -> bool {
-        features::PRIVATE.is_built && self.file.take_returned(&mut self.rooms, &self.own)
+    pub(crate) fn take_recovered(&mut self) -> bool {
+        features::PRIVATE.is_built && self.file.take_recovered(&mut self.rooms, &self.own)
     }
 
     /// Starts writing the changes, and returns the file.

@@ -3,7 +3,7 @@
 //! its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
 //!
 //! An *offset* is a position in this node's log, and a *mark* is an offset with the ID of its log. A
-//! [`Crossing`] has this node's positions towards one far end. A *scope* is the beginning of a subject, such
+//! [`LinkProgress`] has this node's positions towards one far end. A *scope* is the beginning of a subject, such
 //! as `all` or `to/NAME`, and a *command* is a line that goes from the hub to a leaf.
 
 mod index;
@@ -34,7 +34,7 @@ use crate::{
         rooms::{
             history::ledger::{
                 Ledger,
-                crossings::{Crossing, scope_hash},
+                crossings::{LinkProgress, scope_hash},
             },
             limits,
         },
@@ -72,11 +72,11 @@ impl FarEnd {
 
     /// Describes the hub of this node, which is the leaf `own_name`.
     pub(crate) fn hub(room: Room, own_name: &str) -> Self {
-        FarEnd { room, peer: Crossing::HUB, name: own_name.into(), scopes: vec![scope_hash(own_name)] }
+        FarEnd { room, peer: LinkProgress::HUB, name: own_name.into(), scopes: vec![scope_hash(own_name)] }
     }
 
     pub(crate) fn is_hub(&self) -> bool {
-        self.peer == Crossing::HUB
+        self.peer == LinkProgress::HUB
     }
 
     /// Whether the hub sends the lines of a subject to the leaf.
@@ -163,13 +163,13 @@ impl Bridge<'_> {
 
     /// Returns the positions towards a far end. Changes to them are stored with the next commit, but do not
     /// cause a commit.
-    pub(crate) fn crossing(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
+    pub(crate) fn crossing(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
         self.shared.log.ledger_mut(&far.room)?.crossings.get_mut(far.peer)
     }
 
     /// Begins to keep positions towards a far end, unless they exist already. A leaf is owed the commands
     /// from now on.
-    pub(crate) fn open(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
+    pub(crate) fn open(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
         let room = &far.room;
         if self.ledger(room)?.crossings.all.is_empty() {
             // Old retained values have taken no offset, so the latest of them may lie at the end of the log.
@@ -178,7 +178,7 @@ impl Bridge<'_> {
             counts.length = counts.length.max(end.unwrap_or(0));
             self.outbound.on_left(room);
         }
-        let Crossing { scope, due, .. } = *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
+        let LinkProgress { scope, due, .. } = *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
         let index = self.outbound.index(room, self.ledger(room)?.counts.length, self.shared)?;
         if scope != far.scopes[0] {
             let has_waiting = due.is_some_and(|due| index.next_command(scope, due).is_some());
@@ -196,7 +196,7 @@ impl Bridge<'_> {
     }
 
     /// Like [`Self::open`], for a leaf that is enrolled but may not connect for a long time.
-    pub(crate) fn open_in_advance(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
+    pub(crate) fn open_in_advance(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
         let crossings = &self.ledger(&far.room)?.crossings;
         let is_new = crossings.get(far.peer).is_none();
         let restore_run = crossings.restore_run;
@@ -223,7 +223,7 @@ impl Bridge<'_> {
     /// Returns the offset at which to continue for a far end that has stored the lines up to a mark.
     pub(crate) fn resume(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
-        let Crossing { first, passed, .. } = *ledger.crossings.get(far.peer)?;
+        let LinkProgress { first, passed, .. } = *ledger.crossings.get(far.peer)?;
         let offset = match ledger.counts_of(mark.log) {
             Some(counts) => counts.length.min(mark.offset),
             // The leaf needs the retained values, and gets the other lines only from its `due` on.
@@ -236,7 +236,7 @@ impl Bridge<'_> {
     }
 
     /// Checks whether lines for a far end may have been lost: with another history or hub, with a crashed run
-    /// of a leaf, or by a restore. If so, returns the value that [`Crossing::cut_run`] gets when the far end
+    /// of a leaf, or by a restore. If so, returns the value that [`LinkProgress::cut_run`] gets when the far end
     /// has stored the gap.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;

@@ -20,12 +20,12 @@ use crate::{
         faults::FaultList,
         features,
         memory::Usage,
-        model::{Nick, Reach, Room, dating::millis, invitation::secret::RoomId, large::BodyId},
+        model::{HistoryExtent, Nick, Room, dating::millis, invitation::secret::RoomId, large::BodyId},
     },
     engine::{
         api::{
             Answer, Earlier, Line, Paging, Refusal, SendMode, Start, internal::Retained, reply,
-            revising::LineWish, roster::Roster, search::Search, walk::Walk,
+            revising::ReviseRequest, roster::Roster, search::Search, walk::Walk,
         },
         rooms::Settings,
     },
@@ -130,7 +130,7 @@ impl Rooms {
     /// sends the message.
     pub(crate) fn revise(
         &mut self,
-        request: LineWish,
+        request: ReviseRequest,
         mode: SendMode,
         client: (u32, Sender<Result<Answer, Refusal>>),
         cx: &mut Context<'_>,
@@ -279,7 +279,7 @@ impl Rooms {
     }
 
     /// Returns the extent of the history of each joined room, and of other rooms in which queued lines wait.
-    pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
+    pub(crate) fn reaches(&self) -> Vec<(Room, HistoryExtent)> {
         let joined = self.membership().order();
         joined
             .iter()

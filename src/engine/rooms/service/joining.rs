@@ -96,11 +96,11 @@ impl Rooms {
 
     /// Loads the files that could not be read at the start, but can be now. Returns the rooms that were left
     /// in order to load their keys, which the node has to join again.
-    pub(crate) fn take_returned(&mut self, cx: &mut Context<'_>) -> Vec<Room> {
-        self.sending.take_returned();
+    pub(crate) fn take_recovered(&mut self, cx: &mut Context<'_>) -> Vec<Room> {
+        self.sending.take_recovered();
         let membership = &mut self.shared.membership;
-        membership.take_returned();
-        if !membership.privacy_mut().keys.take_returned() {
+        membership.take_recovered();
+        if !membership.privacy_mut().keys.take_recovered() {
             return Vec::new();
         }
         let mut left: Vec<Room> =
@@ -257,7 +257,7 @@ impl Rooms {
         }
         if !self.shared.membership.is_founded(name) {
             self.shared.membership.check_private(name)?;
-            self.shared.membership.privacy_mut().keys.found_room(name, self.shared.clocks.tick())?;
+            self.shared.membership.privacy_mut().keys.create_room(name, self.shared.clocks.tick())?;
         }
         self.join_private(name, was_keyless, cx)
     }

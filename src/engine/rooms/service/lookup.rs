@@ -13,7 +13,7 @@ use crate::{
     engine::{
         api::{
             Answer, Earlier, Refusal, reply,
-            revising::{Deed, FoundLine, LineName, LineWish},
+            revising::{FoundLine, MessageSelector, ReviseAction, ReviseRequest},
         },
         rooms::history::query::{Found, Query},
     },
@@ -23,7 +23,7 @@ type Reply = Sender<Result<Answer, Refusal>>;
 
 /// A search for a line, from the latest one backwards.
 pub(crate) struct Lookup {
-    request: LineWish,
+    request: ReviseRequest,
     answer: Reply,
     /// The key of the entry before which the search continues.
     before: (u64, Timestamp, MessageId),
@@ -34,7 +34,7 @@ pub(crate) struct Lookup {
 }
 
 /// Starts the search for the line of a request. `answer` gets the line or a refusal.
-pub(super) fn look_up(request: LineWish, corrections: u32, answer: Reply, shared: &mut Shared) {
+pub(super) fn look_up(request: ReviseRequest, corrections: u32, answer: Reply, shared: &mut Shared) {
     let room = match shared.membership.named(request.room.clone()) {
         Ok(room) => room,
         Err(refusal) => return reply(&answer, Err(refusal)),
@@ -62,22 +62,22 @@ pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, sha
 
 /// Searches a page. Returns whether the lookup is answered.
 fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> bool {
-    let LineWish { name, deed, .. } = &lookup.request;
+    let ReviseRequest { name, deed, .. } = &lookup.request;
     for entry in &found.entries {
         lookup.before = entry.page_key();
         let Some(data) = &entry.data else { continue };
         if shared.log.is_expired(room, entry, &shared.clocks) {
             continue;
         }
-        if matches!(name, LineName::Id(id) if !may_have(entry, id)) {
+        if matches!(name, MessageSelector::Id(id) if !may_have(entry, id)) {
             continue;
         }
         let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared).into_iter();
         let Some(message) = lines.rfind(|line| name.fits(line)) else { continue };
         let is_own = message.author == Some(shared.membership.local());
         let is_match = match deed {
-            Deed::Reply(_) => !is_own || *name != LineName::Latest,
-            Deed::Edit(_) | Deed::Delete => is_own,
+            ReviseAction::Reply(_) => !is_own || *name != MessageSelector::Latest,
+            ReviseAction::Edit(_) | ReviseAction::Delete => is_own,
         };
         if is_match {
             let line = FoundLine {
@@ -89,7 +89,7 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
             reply(&lookup.answer, Ok(Answer::Found(Box::new(line))));
             return true;
         }
-        lookup.has_matched_other = *name != LineName::Latest;
+        lookup.has_matched_other = *name != MessageSelector::Latest;
     }
     if found.next.is_none() {
         let why = if lookup.has_matched_other {

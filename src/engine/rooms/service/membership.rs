@@ -450,8 +450,8 @@ impl Membership {
 
     /// Loads the muted peers and the names of rooms from files that could not be read at the start, but can
     /// be now.
-    pub(super) fn take_returned(&mut self) {
-        self.moderation.take_returned();
+    pub(super) fn take_recovered(&mut self) {
+        self.moderation.take_recovered();
         self.privacy.take_returned_names();
     }
 

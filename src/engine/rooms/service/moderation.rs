@@ -39,9 +39,9 @@ impl Moderation {
     }
 
     /// Loads the file of muted peers if it could not be read at the start, but can be now.
-    pub(super) fn take_returned(&mut self) {
+    pub(super) fn take_recovered(&mut self) {
         if features::MODERATION.is_built {
-            self.muted.take_returned();
+            self.muted.take_recovered();
         }
     }
 

@@ -343,7 +343,7 @@ impl Privacy {
 
     /// Loads the file of room names if it could not be read at the start, but can be now.
     pub(super) fn take_returned_names(&mut self) {
-        self.names.take_returned();
+        self.names.take_recovered();
     }
 
     /// Begins to write the names, if they have changed.

@@ -16,7 +16,7 @@ use crate::{
         features, logs,
         model::{
             Collector, Content, Data, MessageId, Room, Timestamp,
-            cursor::Place,
+            cursor::SequenceNumber,
             dating::{Steady, millis},
             limits::TEXT_BYTES,
             recovery_code::{Channel, CodeGuard},
@@ -72,7 +72,7 @@ pub(super) struct Publisher {
 /// This node's *run* in a room: the sequence of lines that it numbers from 0.
 pub(super) struct OwnRun {
     /// The run's ID and the number of the next line. The ID is 0 until the first envelope is sealed.
-    pub(super) place: Place,
+    pub(super) place: SequenceNumber,
     began: Instant,
     /// When the latest line was sealed.
     spoke: Instant,
@@ -180,7 +180,7 @@ impl From<PublishError> for SendError {
 
 impl OwnRun {
     pub(super) fn new(now: Instant) -> Self {
-        OwnRun { place: Place::default(), began: now, spoke: now, sealed: Timestamp::default() }
+        OwnRun { place: SequenceNumber::default(), began: now, spoke: now, sealed: Timestamp::default() }
     }
 }
 
@@ -340,7 +340,7 @@ impl Publisher {
         // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
         if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
             endings.end(run.place, *steady);
-            run.place = Place { run: time.bits(), number: 0 };
+            run.place = SequenceNumber { run: time.bits(), number: 0 };
             run.began = *now;
         }
         let dated = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };

@@ -37,7 +37,7 @@ use crate::{
                     HISTORY_FIRST, HISTORY_IDLE_ROUNDS, HISTORY_INTERVAL, HISTORY_RECEIVED, HISTORY_SECOND,
                     HISTORY_SPARE, RETAINED_SUBJECTS, SHORT_HALVINGS,
                 },
-                link::{Errand, Link},
+                link::{DataRequest, Link},
                 log::Remembered,
                 service::{Ended, ExchangeResult, Offer, delay},
                 sweep::Sweep,
@@ -75,9 +75,9 @@ pub(super) struct Recovery {
     received: VecDeque<Received>,
     /// The channel on which the tasks of exchanges ask for data from the log. Each task has at most one
     /// errand open.
-    errands: (Sender<Errand>, Receiver<Errand>),
+    errands: (Sender<DataRequest>, Receiver<DataRequest>),
     /// The errand that has woken the node.
-    errand: Option<Errand>,
+    errand: Option<DataRequest>,
     /// When the next regular comparison with a random neighbour is due.
     due: Instant,
     /// The count of sent and delivered messages when a regular comparison was last due. While the count stays
@@ -152,7 +152,7 @@ impl Recovery {
         self.errand = self.errands.1.recv().await.ok();
     }
 
-    pub(super) fn next_errand(&mut self) -> Option<Errand> {
+    pub(super) fn next_errand(&mut self) -> Option<DataRequest> {
         self.errand.take().or_else(|| self.errands.1.try_recv().ok())
     }
 
@@ -216,7 +216,7 @@ impl Recovery {
                 state.members().is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
             if is_there && is_withheld(&room, shared) {
-                shared.exchanges.schedule.put_off(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
+                shared.exchanges.schedule.postpone(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
                 continue;
             }
             let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
@@ -529,7 +529,7 @@ fn update_order(order: &mut Order, received: &Received, is_last: bool, now: Inst
             order.on_fetching();
         }
         if ended.window.awaits_neighbour {
-            order.on_passed_on();
+            order.on_neighbour_awaits_author();
         }
         if ended.window.is_disk_away {
             order.on_disk_away();

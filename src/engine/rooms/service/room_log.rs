@@ -36,7 +36,7 @@ use crate::{
         metrics::Recall,
         model::{
             Content, Keep, Message, MessageId, Room, Timestamp,
-            cursor::Place,
+            cursor::SequenceNumber,
             dating::{Dating, Steady, millis},
             post::{Appended, Origin, Post},
         },
@@ -167,7 +167,7 @@ impl RoomLog {
             && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > max_bytes
             && let Some((room, state)) = self.rooms.iter_mut().max_by_key(|(_, state)| state.order.bytes())
         {
-            state.order.relieve(clocks.now());
+            state.order.free_memory(clocks.now());
             let room = room.clone();
             self.append_ready(&room, clocks);
         }
@@ -255,7 +255,7 @@ impl RoomLog {
             taken_ms: None,
         };
         let said = Dating { at: clocks.steady(), is_exact: true, is_dated: true };
-        let head = Post::head(author, None, time, Place::default());
+        let head = Post::head(author, None, time, SequenceNumber::default());
         let post = Post { lines: 1, message: Some(Box::new(message)), origin, said, ..head };
         if let Some(state) = self.rooms.get_mut(room) {
             let appended = state.order.ledger.assign_offset(post.into());

@@ -34,7 +34,7 @@ use crate::{
         flat::FlatMap,
         model::{
             Content, MessageId, Room,
-            cursor::Place,
+            cursor::SequenceNumber,
             post::{Origin, Post},
             spans::Span,
         },
@@ -456,8 +456,8 @@ impl Sending {
     }
 
     /// Returns the run and the number of this node's next line in a room.
-    pub(super) fn place(&self, room: &Room) -> Place {
-        self.runs.get(room).map_or_else(Place::default, |run| run.place)
+    pub(super) fn place(&self, room: &Room) -> SequenceNumber {
+        self.runs.get(room).map_or_else(SequenceNumber::default, |run| run.place)
     }
 
     /// Waits until a neighbour has sent a question or an answer about a version, or the outbox is written.

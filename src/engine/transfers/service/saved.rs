@@ -88,9 +88,9 @@ impl PendingRecords {
     }
 
     /// Returns the slot of a transfer whose record has become readable.
-    pub(super) fn take_returned(&mut self, others: &[Slot], faults: &FaultList) -> Option<Slot> {
+    pub(super) fn take_recovered(&mut self, others: &[Slot], faults: &FaultList) -> Option<Slot> {
         let (at, record) = self.unreadable.iter().enumerate().find_map(|(at, (_, path, file))| {
-            Some((at, Record::restore(&file.take_returned()??, file, path.clone(), faults)?))
+            Some((at, Record::restore(&file.take_recovered()??, file, path.clone(), faults)?))
         })?;
         let (number, ..) = self.unreadable.remove(at);
         self.check(number, record).map(|record| late_slot(record, others))

@@ -35,8 +35,8 @@ impl Store {
     }
 
     /// Like [`Self::load`], if the file has just become readable.
-    pub fn take_returned(&self, book: &mut Book, now: Instant) -> Option<Vec<PeerId>> {
-        Some(Self::read(&self.file, self.file.take_returned()?, book, now))
+    pub fn take_recovered(&self, book: &mut Book, now: Instant) -> Option<Vec<PeerId>> {
+        Some(Self::read(&self.file, self.file.take_recovered()?, book, now))
     }
 
     fn read(file: &StateFile, bytes: Option<Vec<u8>>, book: &mut Book, now: Instant) -> Vec<PeerId> {

@@ -26,7 +26,7 @@ use libp2p::{
 use warren_base::{bell::Bell, delay::Delay, logs, timeout::io_timeout};
 
 use super::{
-    News, Shared,
+    EventKind, Shared,
     info::{self, Info},
 };
 use crate::{connections::limits, features, protocols::frame};
@@ -94,7 +94,7 @@ pub struct Handler {
     wanted: Vec<Kind>,
     /// Whether a stream for a push is queued or being opened.
     is_pushing: bool,
-    news: Vec<News>,
+    news: Vec<EventKind>,
     /// The running tasks, the oldest first. A task has a kind if the peer controls how many such tasks there
     /// are.
     tasks: Vec<(Option<Kind>, BoxFuture<'static, Outcome>)>,
@@ -244,15 +244,15 @@ impl Handler {
             if features::QUIC {
                 // The next dial of a relayed peer is a hole punch.
                 let is_patient = is_metered || self.is_relayed && known.is_metered.is_some();
-                self.shared.lock().handshakes.set_patient(self.peer, is_patient);
+                self.shared.lock().handshakes.set_offers_rare_keep_alives(self.peer, is_patient);
             }
             if let Some(addr) =
                 reading.info.observed.take().filter(|addr| known.observed.as_ref() != Some(addr))
             {
                 known.observed = Some(addr.clone());
-                self.news.push(News::Observed(addr));
+                self.news.push(EventKind::Observed(addr));
             }
-            self.news.push(News::Identified(known.introduction.clone()));
+            self.news.push(EventKind::Identified(known.introduction.clone()));
         }
         self.read(reading);
         Ok(())
@@ -273,7 +273,7 @@ impl Handler {
     /// stream.
     fn on_ping_failure(&mut self, error: io::Error, pause: Duration) {
         if std::mem::replace(&mut self.has_failed, true) {
-            self.news.push(News::Pinged(Err(match error.kind() {
+            self.news.push(EventKind::Pinged(Err(match error.kind() {
                 io::ErrorKind::TimedOut => Failure::Timeout,
                 _ => Failure::Other { error: Box::new(error) },
             })));
@@ -285,7 +285,7 @@ impl Handler {
     fn on_refusal(&mut self, kind: Kind, error: StreamUpgradeError<Infallible>) {
         let error = match error {
             StreamUpgradeError::NegotiationFailed if kind == Kind::Ping => {
-                return self.news.push(News::Pinged(Err(Failure::Unsupported)));
+                return self.news.push(EventKind::Pinged(Err(Failure::Unsupported)));
             }
             StreamUpgradeError::NegotiationFailed => {
                 io::Error::other("the peer does not support this protocol")
@@ -320,7 +320,7 @@ impl Handler {
             Outcome::Due(kind) => self.wanted.push(kind),
             Outcome::Pinged(stream, Ok(rtt)) => {
                 self.has_failed = false;
-                self.news.push(News::Pinged(Ok(rtt)));
+                self.news.push(EventKind::Pinged(Ok(rtt)));
                 self.ping_after(self.ping_interval, stream);
             }
             Outcome::Pinged(_, Err(error)) => self.on_ping_failure(error, self.ping_interval),
@@ -348,7 +348,7 @@ impl Handler {
 
 impl ConnectionHandler for Handler {
     type FromBehaviour = Push;
-    type ToBehaviour = News;
+    type ToBehaviour = EventKind;
     type InboundProtocol = Kinds;
     type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
     type InboundOpenInfo = ();
@@ -361,7 +361,7 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<Self::OutboundProtocol, Kind, News>> {
+    ) -> Poll<ConnectionHandlerEvent<Self::OutboundProtocol, Kind, EventKind>> {
         loop {
             if let Some(news) = self.news.pop() {
                 return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(news));

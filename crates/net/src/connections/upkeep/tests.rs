@@ -83,14 +83,14 @@ fn until<A: NetworkBehaviour, B: NetworkBehaviour, T>(
 
 fn introduction(event: OursEvent) -> Option<Introduction> {
     match event {
-        OursEvent::Upkeep(Event { news: News::Identified(introduction), .. }) => Some(introduction),
+        OursEvent::Upkeep(Event { news: EventKind::Identified(introduction), .. }) => Some(introduction),
         _ => None,
     }
 }
 
 fn pinged(event: OursEvent) -> Option<Result<Duration, Failure>> {
     match event {
-        OursEvent::Upkeep(Event { news: News::Pinged(result), .. }) => Some(result),
+        OursEvent::Upkeep(Event { news: EventKind::Pinged(result), .. }) => Some(result),
         _ => None,
     }
 }

@@ -348,7 +348,7 @@ fn a_server_names_providers_and_itself_but_not_the_asker() {
 #[test]
 fn values_and_a_peer_that_is_too_fast_are_refused() {
     let (mut scene, peer) = (Scene::new(&[]), PeerId::random());
-    assert_eq!(scene.request(peer, 0, &[]), Err(Refusal::Unfit));
+    assert_eq!(scene.request(peer, 0, &[]), Err(Refusal::Unsupported));
     assert!((1..STREAM_BURST).all(|_| scene.request(peer, wire::PING, &[]).is_ok()));
     assert_eq!(scene.request(peer, wire::PING, &[]), Err(Refusal::TooFast));
     assert!(scene.request(PeerId::random(), wire::FIND_NODE, &[]).is_ok());

@@ -40,8 +40,7 @@ pub(crate) mod approach {
     }
 
     impl crate::nat::Traversal {
-        pub fn poll_approaches(&mut self, _: Instant, _: &mut impl PunchCounter, _: &mut Vec<Action>) {
-        }
+        pub fn poll_approaches(&mut self, _: Instant, _: &mut impl PunchCounter, _: &mut Vec<Action>) {}
     }
 }
 

@@ -3,12 +3,12 @@
 //! TCP is added to the stack as it is, and MQTT clients that ask for WebSocket get an error.
 
 use super::{
-    stack::{Making, Stack},
+    stack::{PendingConnection, Stack},
     tcp,
 };
 
 pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
-    stack.add(tcp, Making::stream);
+    stack.add(tcp, PendingConnection::stream);
 }
 
 pub fn for_mqtt(

@@ -14,7 +14,7 @@ use super::{BuildError, Side, TransportSet, stack::Stack};
 pub enum Datagrams {}
 
 impl Datagrams {
-    pub(crate) fn strains(&self) -> super::gauge::Strains {
+    pub(crate) fn strains(&self) -> super::gauge::PathReports {
         match *self {}
     }
 

@@ -304,7 +304,7 @@ impl Core {
     fn admit(&mut self, now: Instant, incoming: Incoming, mut answer: Vec<u8>) {
         // Finished handshakes that were not polled yet count as well.
         let pending = self.half_open.max(self.arrivals.len());
-        let needs_retry = pending >= limits::QUIC_RETRY_ABOVE || self.handshakes.are_many(now);
+        let needs_retry = pending >= limits::QUIC_RETRY_ABOVE || self.handshakes.is_rate_limit_reached(now);
         if needs_retry && !incoming.remote_address_validated() {
             self.drops.retried = self.drops.retried.wrapping_add(1);
             return match self.endpoint.retry(incoming, &mut answer) {

@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, time::Duration};
 use futures::future::BoxFuture;
 use warren_base::{delay::Delay, logs, timeout::io_timeout};
 
-use super::{Error, GivenUp, Stream, socket};
+use super::{DeadConnections, Error, Stream, socket};
 use crate::{address::Endpoint, transport::egress::UplinkTable};
 
 /// Connects to `target`, from `local_port` if that is possible.
@@ -16,7 +16,7 @@ pub(super) async fn dial(
     local_port: Option<u16>,
     timeout: Duration,
     uplinks: UplinkTable,
-    given_up: GivenUp,
+    given_up: DeadConnections,
 ) -> Result<Stream, Error> {
     let connected = async { connect(&target, local_port, &uplinks).await.map(Some) };
     let late = async {

@@ -16,7 +16,7 @@ use rustix::io::Errno;
 use socket2::SockRef;
 use warren_base::{backoff::Backoff, delay::Delay, descriptors::Caller, logs};
 
-use super::{Error, GivenUp, Stream, socket};
+use super::{DeadConnections, Error, Stream, socket};
 use crate::{
     address::tcp_multiaddr,
     transport::{
@@ -47,7 +47,7 @@ pub(super) struct Listener {
     /// arrived.
     uplink_listeners: Vec<Listener>,
     table: UplinkTable,
-    given_up: GivenUp,
+    given_up: DeadConnections,
 }
 
 impl Listener {
@@ -58,7 +58,7 @@ impl Listener {
         shared: bool,
         handshakes: Handshakes,
         table: &UplinkTable,
-        given_up: &GivenUp,
+        given_up: &DeadConnections,
     ) -> io::Result<Self> {
         let socket = Polled::unchanged(socket::listen(addr, backlog, shared)?)?;
         let bound = socket.get_ref().local_addr()?;

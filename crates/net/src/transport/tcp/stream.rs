@@ -1,6 +1,6 @@
 //! An asynchronous TCP connection, which also counts its bytes for the traffic meter.
 //!
-//! The transport returns it, and DNS and other protocols use it for plain connections. [`GivenUp`] lets a
+//! The transport returns it, and DNS and other protocols use it for plain connections. [`DeadConnections`] lets a
 //! node have a dead connection reset instead of closed.
 
 use std::{
@@ -35,9 +35,9 @@ const TCP_GIVEN_UP: usize = 32;
 /// A shared list of the remote addresses of connections that a node considers dead and has not dropped yet,
 /// the oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct GivenUp(Arc<Mutex<Vec<Multiaddr>>>);
+pub struct DeadConnections(Arc<Mutex<Vec<Multiaddr>>>);
 
-impl GivenUp {
+impl DeadConnections {
     /// Marks the TCP connection to `addr`, so that it is reset when it is dropped. Ignores QUIC and relayed
     /// addresses.
     ///
@@ -64,7 +64,7 @@ pub struct Stream {
     /// The remote IP address, for the traffic meter. It is looked up at the first successful read or write.
     peer: Option<IpAddr>,
     /// Only the connections of a transport have this list.
-    given_up: Option<GivenUp>,
+    given_up: Option<DeadConnections>,
 }
 
 impl Stream {
@@ -73,7 +73,7 @@ impl Stream {
     }
 
     /// Makes the connection reset on drop if its remote address is in `given_up` by then.
-    pub(crate) fn reset_if_in(mut self, given_up: GivenUp) -> Self {
+    pub(crate) fn reset_if_in(mut self, given_up: DeadConnections) -> Self {
         self.given_up = Some(given_up);
         self
     }

@@ -498,7 +498,7 @@ fn a_connection_that_was_given_up_is_reset_and_no_other() {
         let (dead, mut far) = connected(LOOPBACKS[0]).await;
         let (alive, mut other) = connected(LOOPBACKS[0]).await;
         let addr = address::tcp_multiaddr(dead.get_ref().peer_addr().expect("a peer"));
-        let (own, neighbour) = (GivenUp::default(), GivenUp::default());
+        let (own, neighbour) = (DeadConnections::default(), DeadConnections::default());
         let (dead, alive) = (dead.reset_if_in(own.clone()), alive.reset_if_in(own.clone()));
         own.add(&addr.with(Protocol::P2p(libp2p::PeerId::random())));
         neighbour.add(&address::tcp_multiaddr(alive.get_ref().peer_addr().expect("a peer")));

@@ -132,7 +132,7 @@ impl Broker {
         if let Some(payload) = &mut incoming.payload {
             payload.extend_from_slice(part);
         }
-        incoming.missing = incoming.missing - part.len();
+        incoming.missing -= part.len();
         from.heard = self.now;
         if let Some(incoming) = from.incoming.take_if(|incoming| incoming.missing == 0) {
             self.uploads.bytes -= incoming.reserved;

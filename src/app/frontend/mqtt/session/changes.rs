@@ -238,7 +238,7 @@ impl Queue {
 
     fn restore(&mut self, message: &Arc<Publication>, options: DeliveryOptions, serial: u32) {
         let delivery = Delivery { serial, ..Delivery::new(message.clone(), options) };
-        self.bytes = self.bytes + delivery.size();
+        self.bytes += delivery.size();
         self.latest_serial = serial;
         self.waiting.push_back(delivery);
     }

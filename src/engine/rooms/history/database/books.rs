@@ -17,7 +17,7 @@ use crate::{
         flat::FlatMap,
         limits::HISTORY_AGE,
         logs,
-        model::{DiskKeep, Reach, Room, dating::Steady},
+        model::{DiskKeep, HistoryExtent, Room, dating::Steady},
     },
     engine::rooms::history::{
         floors::Floors,
@@ -389,12 +389,12 @@ impl Tally {
     pub(super) fn extent(&self) -> Extent {
         let [messages, bytes] =
             [self.total.count, self.total.cost].map(|sum| usize::try_from(sum).unwrap_or(usize::MAX));
-        let reach = Reach {
+        let reach = HistoryExtent {
             oldest_ms: self.oldest_ms,
             whole_since_ms: self.evicted_ms,
             messages,
             bytes,
-            ..Reach::default()
+            ..HistoryExtent::default()
         };
         Extent { reach, unnumbered: self.unnumbered.clone().unwrap_or(self.shared_floor()) }
     }

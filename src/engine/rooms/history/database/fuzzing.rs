@@ -8,7 +8,7 @@ use crate::{
     base::{
         faults::FaultList,
         hash::sha256,
-        model::{cursor::Place, post::Origin},
+        model::{cursor::SequenceNumber, post::Origin},
     },
     engine::rooms::history::{Entry, Key, runs::Run},
     net::fuzzing::{parsed, peer, with_file},
@@ -62,7 +62,7 @@ fn open(dir: &Path) -> io::Result<Database> {
 fn add(database: &mut Database, number: u8) -> io::Result<()> {
     let (author, data) = (peer(number), [number; 8]);
     let entry = Entry {
-        place: Place { run: 1, number: number.into() },
+        place: SequenceNumber { run: 1, number: number.into() },
         offset: Some((number.into(), Origin::Gossip)),
         ..Entry::new(Key::new(&author, NOW, sha256(data)), Some(data.into()))
     };

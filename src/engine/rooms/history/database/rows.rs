@@ -23,7 +23,7 @@ use crate::{
         hash::sha256,
         model::{
             Timestamp,
-            cursor::{Author, Place},
+            cursor::{Author, SequenceNumber},
             dating::Dating,
             post::Origin,
         },
@@ -193,7 +193,7 @@ fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
         subject,
         version: Version(version as u64),
         data,
-        place: Place { run: number(4)? as u64, number: small(5)? },
+        place: SequenceNumber { run: number(4)? as u64, number: small(5)? },
         lines: small(6)?,
         lead: small(7)?,
         is_large: number(8)? != 0,

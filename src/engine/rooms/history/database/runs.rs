@@ -15,7 +15,7 @@ use super::{
     sql::numbers_of,
 };
 use crate::{
-    base::model::{Timestamp, cursor::Place, dating::Steady, spans::Span},
+    base::model::{Timestamp, cursor::SequenceNumber, dating::Steady, spans::Span},
     engine::rooms::history::{
         limits::{QUERY_RUNS, RUNS},
         query::Found,
@@ -262,11 +262,11 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)
     };
     for &[number, lines] in record.had.as_chunks().0 {
-        decoded.had.cover(Span { first: Place { run, number }, lines }, next);
+        decoded.had.cover(Span { first: SequenceNumber { run, number }, lines }, next);
     }
     match record.exact_from {
-        Some(number) => decoded.had.doubt_below(number),
-        None => decoded.had.doubt_if_full(),
+        Some(number) => decoded.had.mark_inexact_below(number),
+        None => decoded.had.mark_inexact_if_full(),
     }
     Some(decoded)
 }

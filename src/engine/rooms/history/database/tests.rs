@@ -20,7 +20,7 @@ use crate::{
         faults::{FaultList, Kind},
         files::TestDir,
         hash::sha256,
-        model::{cursor::Place, dating::Dating, post::Origin},
+        model::{cursor::SequenceNumber, dating::Dating, post::Origin},
     },
     engine::rooms::history::{
         Class, Entry, Key,
@@ -61,7 +61,7 @@ fn line(author: u32, number: u32, size: usize) -> Entry {
     let data = format!("{:size$}", format!("secret {author} {number} ")).into_bytes();
     let time = Timestamp::from_ms(NOW_MS + u64::from(number));
     Entry {
-        place: Place { run: 1, number },
+        place: SequenceNumber { run: 1, number },
         offset: Some((number.into(), Origin::Gossip)),
         ..Entry::new(Key::new(&peer(author), time, sha256(&data)), Some(data.into()))
     }

@@ -15,7 +15,7 @@ use crate::{
         history::{
             ledger::Checkpoint,
             limits,
-            link::{Link, Need, Supply},
+            link::{DataResponse, Link, Need},
             numbers,
             sync::{self, Step, Violation},
             window::Window,
@@ -62,7 +62,8 @@ pub(super) async fn compare(
     let is_initiator = ended.sweep.is_some();
     let outcome = ended.by_numbers.insert(ByNumbers::default());
     let offers = !(is_initiator && window.only_fetches);
-    let runs = if offers { link.get(room, peer, Need::Runs(request)).await? } else { Supply::default() };
+    let runs =
+        if offers { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
     let offered = swap(stream, runs.bytes).await?;
     let end = numbers::decode_end(&mut &offered[..]);
     let wanted = swap(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
@@ -90,7 +91,7 @@ async fn swap(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8
 }
 
 /// Sends the wanted lines, in as many steps as they need.
-async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Result<()> {
+async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> io::Result<()> {
     let mut entries = lines.found.entries.iter();
     loop {
         let mut step = Step::default();

@@ -19,7 +19,7 @@ use crate::base::{
 pub(crate) struct Crossings {
     /// The state for each leaf, or for the hub, sorted by peer.
     #[prost(message, repeated, tag = "1")]
-    pub(crate) all: Vec<Crossing>,
+    pub(crate) all: Vec<LinkProgress>,
     /// Sealed envelopes with received lines that are not in the log yet. After a crash, the next start
     /// publishes them.
     #[prost(bytes = "vec", repeated, tag = "2")]
@@ -41,7 +41,7 @@ pub(crate) struct Crossings {
 
 /// The progress of the link to one leaf, or to the hub.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Crossing {
+pub(crate) struct LinkProgress {
     #[prost(fixed64, tag = "1")]
     pub(crate) peer: Author,
     /// The ID of the other end's log, and the offset up to which this node has stored that log's lines.
@@ -113,34 +113,34 @@ pub(crate) struct Crossing {
 /// other end has stored it. The other end's count of gaps does.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct ReportedGap {
-    /// The other end's [`Crossing::stored_gaps`] before this gap.
+    /// The other end's [`LinkProgress::stored_gaps`] before this gap.
     #[prost(uint32, tag = "1")]
     gaps_before: u32,
-    /// The value that [`Crossing::cut_run`] gets once the gap is confirmed.
+    /// The value that [`LinkProgress::cut_run`] gets once the gap is confirmed.
     #[prost(uint64, tag = "2")]
     cut_run: u64,
 }
 
 impl Crossings {
-    pub(crate) fn get(&self, peer: Author) -> Option<&Crossing> {
+    pub(crate) fn get(&self, peer: Author) -> Option<&LinkProgress> {
         self.all.get(self.find(peer).ok()?)
     }
 
-    pub(crate) fn get_mut(&mut self, peer: Author) -> Option<&mut Crossing> {
+    pub(crate) fn get_mut(&mut self, peer: Author) -> Option<&mut LinkProgress> {
         self.find(peer).ok().map(|at| &mut self.all[at])
     }
 
     /// Returns the state for a peer, and creates it if necessary.
-    pub(crate) fn entry(&mut self, peer: Author) -> &mut Crossing {
+    pub(crate) fn entry(&mut self, peer: Author) -> &mut LinkProgress {
         let at = self.find(peer).unwrap_or_else(|at| {
-            self.all.insert(at, Crossing { peer, ..Crossing::default() });
+            self.all.insert(at, LinkProgress { peer, ..LinkProgress::default() });
             at
         });
         &mut self.all[at]
     }
 
     /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted`:
-    /// see [`Crossing::commands`].
+    /// see [`LinkProgress::commands`].
     pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
         for crossing in
             self.all.iter_mut().filter(|crossing| scope.is_none_or(|scope| scope == crossing.scope))
@@ -171,7 +171,7 @@ impl Crossings {
     }
 
     pub(crate) fn has_leaves(&self) -> bool {
-        self.all.iter().any(|one| one.peer != Crossing::HUB)
+        self.all.iter().any(|one| one.peer != LinkProgress::HUB)
     }
 
     /// Whether this node is a hub, and a message with this subject goes down to one of its leaves.
@@ -185,7 +185,7 @@ impl Crossings {
     }
 }
 
-impl Crossing {
+impl LinkProgress {
     /// The key under which a leaf stores the state for its hub, whichever peer that is.
     pub(crate) const HUB: Author = 1;
 

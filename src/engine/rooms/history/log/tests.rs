@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    base::model::cursor::Place,
+    base::model::cursor::SequenceNumber,
     engine::rooms::{
         history::window::{Terms, Window},
         limits::CLOCK_RESERVE,
@@ -370,7 +370,7 @@ proptest! {
 fn only_the_author_replaces_a_line() {
     let [author, other] = [(); 2].map(|()| PeerId::random());
     let version = |author: &PeerId, n: usize, revision: u8| Entry {
-        place: Place { run: 1, number: 0 },
+        place: SequenceNumber { run: 1, number: 0 },
         revision,
         ..Entry::new(Key::new(author, at(0), id(n)), Some([0; 10].into()))
     };

@@ -7,7 +7,7 @@ fn spans(ranges: &[(u32, u32)]) -> Spans {
     let mut spans = Spans::default();
     spans.set_run(RUN);
     for &(number, end) in ranges {
-        spans.cover(Span { first: Place { run: RUN, number }, lines: end - number }, u32::MAX);
+        spans.cover(Span { first: SequenceNumber { run: RUN, number }, lines: end - number }, u32::MAX);
     }
     spans
 }

@@ -1,12 +1,16 @@
 use libp2p::PeerId;
 
 use super::*;
-use crate::base::model::{cursor::Place, dating::Dating};
+use crate::base::model::{cursor::SequenceNumber, dating::Dating};
 
 /// The first post of a run, said at a second of the steady clock.
 fn post(author: PeerId, run: u64, second: Steady, is_exact: bool) -> Post {
     let said = Dating { at: 1000 * second, is_exact, is_dated: false };
-    Post { said, lines: 1, ..Post::head(author, None, Timestamp::from_bits(run), Place { run, number: 0 }) }
+    Post {
+        said,
+        lines: 1,
+        ..Post::head(author, None, Timestamp::from_bits(run), SequenceNumber { run, number: 0 })
+    }
 }
 
 fn sorted<const N: usize>(order: &RunOrder, author: PeerId, mut runs: [u64; N]) -> [u64; N] {

@@ -7,7 +7,7 @@ use libp2p::identity::Keypair;
 use super::{ENVELOPE, Envelopes, Epoch};
 use crate::{
     base::{
-        model::{Content, Data, Timestamp, cursor::Place},
+        model::{Content, Data, Timestamp, cursor::SequenceNumber},
         protobuf::write_bytes,
     },
     engine::rooms::envelope::{self, Body, Header},
@@ -59,7 +59,7 @@ pub(super) fn reading(number: u32, value: &[u8]) -> Body {
 
 /// The envelope of an author's line with this number.
 pub(super) fn signed(author: &Keypair, number: u32, body: &Body) -> Vec<u8> {
-    let header = Header { place: Place { run: time(0).bits(), number }, ..Header::default() };
+    let header = Header { place: SequenceNumber { run: time(0).bits(), number }, ..Header::default() };
     envelope::seal_at(author, EPOCH.topic(), &parsed("ada"), (time(number), &header), body)
         .unwrap_or_default()
 }

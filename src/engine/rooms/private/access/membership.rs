@@ -149,7 +149,7 @@ impl Access {
     }
 
     /// Whether this node owns a room that has open invitations, but is too full to list their holders.
-    pub(crate) fn invites_in_vain(&self) -> bool {
+    pub(crate) fn is_full_with_open_invitations(&self) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
             keys.is_full()
                 && keys

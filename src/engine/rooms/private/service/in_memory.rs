@@ -65,7 +65,7 @@ mod tests {
         let (time, start) = (Timestamp::from_ms(1_800_000_000_000), Instant::now());
         let rooms: Vec<Room> = (0..limits::ROOMS).map(|n| format!("r{n}").parse().expect("a room")).collect();
         for room in &rooms {
-            owner.found_room(room, time).expect("a new room");
+            owner.create_room(room, time).expect("a new room");
             owner.on_joined(room, start);
             let secret = owner.invite_to(room, Role::Member, time).expect("it is the owner");
             guest.redeem(room, &secret, time).expect("a new invitation");

@@ -77,8 +77,8 @@ impl KeyFile {
 
     /// Loads the file if it has just become readable, and returns whether it has. Its rooms replace those
     /// with the same names or IDs.
-    pub(super) fn take_returned(&mut self, all: &mut KnownRooms, own: &Identity) -> bool {
-        let Some(bytes) = self.file.take_returned() else { return false };
+    pub(super) fn take_recovered(&mut self, all: &mut KnownRooms, own: &Identity) -> bool {
+        let Some(bytes) = self.file.take_recovered() else { return false };
         let (rooms, is_whole, truncated) =
             bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
         self.obstacle = None;

@@ -18,7 +18,7 @@ use crate::{
     engine::rooms::{
         history::{
             Entry,
-            ledger::crossings::{Crossing, Crossings, scope_hash},
+            ledger::crossings::{Crossings, LinkProgress, scope_hash},
             query::{Found, Query},
         },
         service::{Requester, privacy::decode_post, shared::Shared},
@@ -89,7 +89,7 @@ impl Outbound {
         add_value(index, room, post, shared);
         note_delay(index, room, post, offset, shared);
         let Some(ledger) = shared.log.ledger_mut(room) else { return };
-        if ledger.is_ending || ledger.crossings.get(Crossing::HUB).is_some() {
+        if ledger.is_ending || ledger.crossings.get(LinkProgress::HUB).is_some() {
             return;
         }
         let mut add_command = |subject: &str, offset: u64, lines: u32, is_counted: bool| {
@@ -292,7 +292,8 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
     let bytes = if data.bytes.is_empty() { 0 } else { data.bytes.len() + data.series.len() };
     index.add_value(scope, subject, bytes);
 
-    let is_leaf = shared.log.crossings(room).is_some_and(|crossings| crossings.get(Crossing::HUB).is_some());
+    let is_leaf =
+        shared.log.crossings(room).is_some_and(|crossings| crossings.get(LinkProgress::HUB).is_some());
     if leaf::is_downward(data.subject.as_str()) != is_leaf
         && let Some(offset) = last(subject).and_then(offset_of)
     {

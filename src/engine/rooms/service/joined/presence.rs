@@ -304,8 +304,8 @@ impl Presence {
     }
 
     /// Takes the number of doubts that have turned out to be needless since the last call.
-    pub(crate) fn take_needless_doubts(&mut self) -> u8 {
-        self.members.take_needless_doubts()
+    pub(crate) fn take_false_suspicions(&mut self) -> u8 {
+        self.members.take_false_suspicions()
     }
 
     /// See [`Members::take_doubted_neighbours`].
@@ -332,7 +332,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::base::model::cursor::Place;
+    use crate::base::model::cursor::SequenceNumber;
 
     const NOON_MS: u64 = 1_790_000_000_000;
 
@@ -355,7 +355,7 @@ mod tests {
         };
         let sign = Sign { nick: &envelope.nick, is_chat: false, from: Ipv4Addr::LOCALHOST.into() };
         presence.on_message(envelope.author, sign, now);
-        presence.on_header(&envelope, &Place { run: time.bits(), number: 0 }.into(), time);
+        presence.on_header(&envelope, &SequenceNumber { run: time.bits(), number: 0 }.into(), time);
         envelope.author
     }
 

@@ -183,7 +183,8 @@ impl Membership {
                     Exclusion::Full | Exclusion::AwaitsOwner => &mut full,
                 };
                 list.push((room.to_string(), exclusion.why(room)));
-            } else if self.privacy.keys.get(room).is_some_and(|access| access.invites_in_vain()) {
+            } else if self.privacy.keys.get(room).is_some_and(|access| access.is_full_with_open_invitations())
+            {
                 let why = format!(
                     "the private room '{room}' is full with {} members, so its invitations admit nobody; remove a \
                      member, or revoke them",

@@ -283,7 +283,7 @@ mod tests {
         let Node { local, names, joined, privacy } = &mut node;
         let name = "grace/phone".parse().expect("a roster name");
         let time = Timestamp::from_ms(1_790_000_000_000);
-        privacy.keys.found_room(&den(), time).expect("a new room");
+        privacy.keys.create_room(&den(), time).expect("a new room");
         let renamed = privacy.keys.edit(&den(), Timestamp::from_ms(time.ms() + 1000), &mut |amendment| {
             assert!(amendment.rename(local, &name, None));
             Ok(())

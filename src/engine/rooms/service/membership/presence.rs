@@ -18,7 +18,7 @@ use crate::{
     base::{
         features, logs,
         metrics::Validation,
-        model::{Nick, OfflineAfter, Room, cursor::Place},
+        model::{Nick, OfflineAfter, Room, cursor::SequenceNumber},
     },
     engine::{
         api::{Departure, Event, EventBus, Refusal, RoomInfo},
@@ -240,7 +240,7 @@ impl Membership {
 
     /// Notifies the MQTT server whether the author of a live envelope is a broker, too. A broker with 0.2,
     /// which numbers no lines, does not announce itself as a broker, and is recognised by sending a series.
-    fn note_broker(&mut self, envelope: &Envelope, place: Place, is_announced: bool) {
+    fn note_broker(&mut self, envelope: &Envelope, place: SequenceNumber, is_announced: bool) {
         let Envelope { author, room, nick, body, .. } = envelope;
         if !self.is_broker(room) {
             return;
@@ -314,8 +314,8 @@ impl Membership {
     }
 
     /// Takes the counts of doubts that turned out to be needless, and returns the greatest count of any room.
-    pub(crate) fn take_needless_doubts(&mut self) -> u8 {
-        self.joined.values_mut().map(|state| state.presence.take_needless_doubts()).max().unwrap_or(0)
+    pub(crate) fn take_false_suspicions(&mut self) -> u8 {
+        self.joined.values_mut().map(|state| state.presence.take_false_suspicions()).max().unwrap_or(0)
     }
 
     /// Takes the neighbours that have to be pinged, of all rooms.

@@ -18,7 +18,7 @@ use crate::{
         rooms::{
             history::{
                 ledger::Checkpoint,
-                link::{Errand, Link, Need, Supply},
+                link::{DataRequest, DataResponse, Link, Need},
                 numbers::{self, Interest},
                 query::{Found, Query},
                 window::Window,
@@ -57,7 +57,7 @@ impl Recovery {
 
 /// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed,
 /// the errand is dropped, which ends its exchange.
-pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
+pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()> {
     let room = &errand.room.clone();
     let now = shared.clocks.steady();
     let ledger = &shared.log.logged(room)?.order.ledger;
@@ -88,13 +88,13 @@ pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
 /// Answers an errand. `found` is the result of its query, if it needed one. `end` is the ledger's checkpoint
 /// at the time of that query.
 pub(crate) fn supply(
-    Errand { room, peer, need, answer }: Errand,
+    DataRequest { room, peer, need, answer }: DataRequest,
     found: Option<Found>,
     end: Checkpoint,
     shared: &mut Shared,
 ) {
     let history = shared.log.history();
-    let mut supply = Supply { now: shared.clocks.steady(), ..Supply::default() };
+    let mut supply = DataResponse { now: shared.clocks.steady(), ..DataResponse::default() };
     match need {
         Need::Runs(_) => {
             supply.found = found.unwrap_or_default();

@@ -10,7 +10,7 @@ use crate::{
     base::{
         features,
         model::{
-            Keep, MessageId, Reach, Room, Timestamp,
+            HistoryExtent, Keep, MessageId, Room, Timestamp,
             cursor::author_of,
             dating::{Steady, millis},
             large::BodyId,
@@ -83,12 +83,12 @@ impl RoomLog {
     }
 
     /// Returns the extent of a room's history, and the number of its queued lines.
-    pub(crate) fn reach(&self, room: &Room) -> Reach {
+    pub(crate) fn reach(&self, room: &Room) -> HistoryExtent {
         let stored = self.store().and_then(|store| store.archive.extent(room));
         let ledger =
             self.rooms.get(room).map(|state| &state.order.ledger).or_else(|| self.store()?.parked.get(room));
         let queued = ledger.map_or(0, |ledger| ledger.queued);
-        Reach {
+        HistoryExtent {
             queued,
             is_on_disk: self.store().is_some(),
             ..stored.map_or_else(|| self.history.reach(room), |extent| extent.reach)

@@ -6,7 +6,7 @@ use crate::{
         features,
         model::{
             Timestamp,
-            cursor::{Author, Place},
+            cursor::{Author, SequenceNumber},
             dating::Steady,
             large::BodyId,
         },
@@ -27,13 +27,13 @@ pub(super) struct Inputs(Vec<Input>);
 #[derive(Clone, Copy)]
 pub(super) struct Input {
     client: u32,
-    line: Place,
+    line: SequenceNumber,
     pub(super) body: Option<BodyId>,
 }
 
 impl Inputs {
     /// Records a queued line of a client. Only the client's first line and first body are kept.
-    pub(super) fn note(&mut self, client: u32, line: Place, body: &Body) {
+    pub(super) fn note(&mut self, client: u32, line: SequenceNumber, body: &Body) {
         let known = self.0.iter().position(|input| input.client == client);
         let mut input = known.map_or(Input { client, line, body: None }, |at| self.0.remove(at));
         if features::HAS_LARGE

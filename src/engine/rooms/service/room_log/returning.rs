@@ -40,8 +40,12 @@ impl RoomLog {
     }
 
     /// If the disk has just come back, returns the joined rooms whose offsets have changed.
-    pub(crate) fn take_return(&mut self, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
-        let other = self.store_mut()?.archive.take_return()?;
+    pub(crate) fn take_recovered_database(
+        &mut self,
+        membership: &Membership,
+        clocks: &Clocks,
+    ) -> Option<Vec<Room>> {
+        let other = self.store_mut()?.archive.take_recovered_database()?;
         // Neighbours have not got the stored lines that they asked for meanwhile.
         for state in self.rooms.values_mut() {
             state.order.ledger.renew_runs();

@@ -12,7 +12,7 @@ use crate::{
         features,
         model::{
             Room, Timestamp,
-            cursor::{Mark, Place, Position},
+            cursor::{Mark, Position, SequenceNumber},
             dating::{LONGEST, Steady, millis},
         },
     },
@@ -209,7 +209,7 @@ impl RoomLog {
         &mut self,
         room: &Room,
         client: Option<u32>,
-        line: Place,
+        line: SequenceNumber,
         body: &Body,
         clocks: &Clocks,
     ) {
@@ -226,7 +226,7 @@ impl RoomLog {
     }
 
     /// Remembers a client's lines for [`Self::check_input`].
-    pub(crate) fn note_input(&mut self, room: &Room, client: u32, line: Place, body: &Body) {
+    pub(crate) fn note_input(&mut self, room: &Room, client: u32, line: SequenceNumber, body: &Body) {
         if features::CONTROL.is_built
             && let Some(state) = self.rooms.get_mut(room)
         {

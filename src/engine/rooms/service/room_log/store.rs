@@ -30,7 +30,7 @@ use crate::{
             Settings, envelope,
             history::{
                 Entry, History, Key,
-                archive::{Archive, News, Opener},
+                archive::{Archive, ArchiveEvent, Opener},
                 disk,
                 ledger::{Counts, Ledger},
                 limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
@@ -484,16 +484,16 @@ impl RoomLog {
     fn take_news(&mut self, mut mesh: Option<&mut Router>) {
         while let Some(news) = self.store_mut().and_then(|store| store.archive.next_news()) {
             match (news, &mut mesh) {
-                (News::Found((room, query, requester), found), _) => {
+                (ArchiveEvent::Found((room, query, requester), found), _) => {
                     self.on_disk_answer(&room, &query, requester, found)
                 }
-                (News::Stored(Waiter::Answer(to, answer), failure), _) => {
+                (ArchiveEvent::Stored(Waiter::Answer(to, answer), failure), _) => {
                     reply(&to, failure.map_or(*answer, |why| Err(Refusal::NotStored(why))));
                 }
-                (News::Stored(Waiter::Acknowledgement(author, topic, spans), None), Some(mesh)) => {
+                (ArchiveEvent::Stored(Waiter::Acknowledgement(author, topic, spans), None), Some(mesh)) => {
                     mesh.acknowledge(&author, topic, &spans);
                 }
-                (News::Stored(Waiter::Acknowledgement(..), _), _) => {}
+                (ArchiveEvent::Stored(Waiter::Acknowledgement(..), _), _) => {}
             }
         }
     }

@@ -10,7 +10,7 @@ use super::Sending;
 use crate::{
     base::model::{
         MessageId, Room,
-        cursor::{Place, author_of},
+        cursor::{SequenceNumber, author_of},
         dating::Dating,
         post::{Origin, Post},
     },
@@ -35,7 +35,7 @@ impl Sending {
         let state = shared.log.logged(room);
         let own = author_of(&shared.membership.local());
         self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
-        self.endings.tell_of_restore(room, shared.clocks.hybrid().now(), shared.clocks.steady());
+        self.endings.add_restore_run(room, shared.clocks.hybrid().now(), shared.clocks.steady());
         self.note_cuts(room, shared);
         self.runs.insert(room.clone(), OwnRun::new(shared.clocks.now()));
         self.writers.on_joined(room);
@@ -164,7 +164,7 @@ impl Sending {
             shared.membership.local(),
             Some(shared.membership.nick().clone()),
             time,
-            Place { run: time.bits(), number: 0 },
+            SequenceNumber { run: time.bits(), number: 0 },
         );
         shared.log.post_endings(
             room,

@@ -20,7 +20,7 @@ use crate::{
         rooms::{
             envelope::links::{Change, Draft},
             history::Entry,
-            outbox::{Destination, Line, Sent, Tray, limits},
+            outbox::{Destination, Line, RoomQueue, Sent, limits},
             private::{Access, Source},
             service::{
                 Context,
@@ -90,8 +90,8 @@ impl Sending {
     }
 
     /// Loads the outbox's file if it could not be read at the start, but can be now.
-    pub(crate) fn take_returned(&mut self) {
-        self.outbox.with(|outbox| outbox.take_returned());
+    pub(crate) fn take_recovered(&mut self) {
+        self.outbox.with(|outbox| outbox.take_recovered());
     }
 
     /// Lists all lines that wait, room by room.
@@ -306,7 +306,7 @@ impl Sending {
         let is_earlier =
             |line: &Line| line.sent.is_none() && line.envelope().is_some() && Some(line.id) != current;
         loop {
-            let Tray { to, lines, .. } = self.outbox.get_mut()?.trays.get_mut(at)?;
+            let RoomQueue { to, lines, .. } = self.outbox.get_mut()?.trays.get_mut(at)?;
             let index = lines.iter().position(is_earlier)?;
             let room = to.room.clone();
             let data = lines[index].envelope()?.to_vec();
@@ -347,7 +347,7 @@ impl Sending {
         Some(sent)
     }
 
-    fn tray(&mut self, at: usize) -> Option<&mut Tray> {
+    fn tray(&mut self, at: usize) -> Option<&mut RoomQueue> {
         self.outbox.get_mut()?.trays.get_mut(at)
     }
 }
@@ -383,7 +383,12 @@ fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static
 }
 
 /// Removes a line from its tray, and reports its final state to the frontends.
-pub(super) fn finish(tray: &mut Tray, at: usize, state: LineState, event_bus: &EventBus) -> Box<OutboxLine> {
+pub(super) fn finish(
+    tray: &mut RoomQueue,
+    at: usize,
+    state: LineState,
+    event_bus: &EventBus,
+) -> Box<OutboxLine> {
     let view = Box::new(OutboxLine { state, ..tray.view(at) });
     tray.lines.remove(at);
     event_bus.emit(Event::Line(view.clone()));

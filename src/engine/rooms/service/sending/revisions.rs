@@ -13,7 +13,7 @@ use crate::{
     engine::{
         api::{
             Answer, Event, LineState, Refusal, SendMode, reply,
-            revising::{Deed, FoundLine, LineWish},
+            revising::{FoundLine, ReviseAction, ReviseRequest},
         },
         rooms::{
             envelope::{
@@ -35,7 +35,7 @@ impl Sending {
     /// repeats the request with `found` set, and that call sends the message.
     pub(crate) fn revise(
         &mut self,
-        mut request: LineWish,
+        mut request: ReviseRequest,
         mode: SendMode,
         (client, answer): (u32, Reply),
         shared: &mut Shared,
@@ -50,7 +50,7 @@ impl Sending {
         };
         let room = Some(found.room.clone());
         let (words, text) = match request.deed {
-            Deed::Reply(text) => {
+            ReviseAction::Reply(text) => {
                 let mode = SendMode { reply: Some(found.line()), ..mode };
                 return self.send_lines(
                     room,
@@ -61,8 +61,8 @@ impl Sending {
                     cx,
                 );
             }
-            Deed::Edit(text) => (format!("{EDIT_TEXT}: {text}"), Some(text)),
-            Deed::Delete => (DELETION_TEXT.into(), None),
+            ReviseAction::Edit(text) => (format!("{EDIT_TEXT}: {text}"), Some(text)),
+            ReviseAction::Delete => (DELETION_TEXT.into(), None),
         };
         let draft = match self.change(&found, text, shared) {
             Ok(change) => Some(Draft::Correction(Box::new(change))),
@@ -138,7 +138,7 @@ impl Sending {
     /// text. Returns `None` if the request is a reply, or names another line.
     fn amend_unsent(
         &mut self,
-        request: &LineWish,
+        request: &ReviseRequest,
         answer: &Sender<Result<Answer, Refusal>>,
         shared: &mut Shared,
     ) -> Option<()> {
@@ -150,13 +150,13 @@ impl Sending {
         let id = line.id;
         let before = line.content.text().0.to_owned();
         let content = match (&request.deed, &line.content) {
-            (Deed::Reply(_), _) => return None,
-            (Deed::Delete, _) => {
+            (ReviseAction::Reply(_), _) => return None,
+            (ReviseAction::Delete, _) => {
                 self.unsend(None, Some(id), answer.clone(), shared);
                 return Some(());
             }
-            (Deed::Edit(text), Content::Action(_)) => Content::Action(text.clone()),
-            (Deed::Edit(text), _) => Content::Text(text.clone()),
+            (ReviseAction::Edit(text), Content::Action(_)) => Content::Action(text.clone()),
+            (ReviseAction::Edit(text), _) => Content::Text(text.clone()),
         };
         if let Err(refusal) = self.check_line(&room, &content, shared) {
             reply(answer, Err(refusal));

@@ -12,7 +12,7 @@ use super::{NO_CLIENT, Sending};
 use crate::{
     base::model::{
         Content, Data, Room, Timestamp,
-        cursor::{Author, Mark, Place},
+        cursor::{Author, Mark, SequenceNumber},
         large::Large,
         limits::TEXT_BYTES,
         post::Origin,
@@ -165,7 +165,7 @@ impl Sending {
             // A disk that hangs may still store the envelopes, so no other line may get their numbers.
             let run = self.runs.get_mut(room)?;
             self.endings.end(run.place, shared.clocks.steady());
-            run.place = Place::default();
+            run.place = SequenceNumber::default();
             run.sealed = Timestamp::default();
             return None;
         }

@@ -16,7 +16,7 @@ use crate::{
         metrics::Metrics,
         model::{
             Content, MessageId, Room, Timestamp,
-            cursor::Place,
+            cursor::SequenceNumber,
             post::{Appended, Origin, Post},
         },
     },
@@ -66,7 +66,7 @@ fn with_rooms(test: impl FnOnce(&mut Rooms, &mut Context<'_>)) {
 
 /// Creates a post of a run that has just begun. Its text is its number.
 fn post(author: PeerId, number: u32, shared: &Shared) -> Post {
-    let place = Place { run: shared.clocks.time().bits(), number };
+    let place = SequenceNumber { run: shared.clocks.time().bits(), number };
     let envelope = Envelope {
         author,
         room: room(),
@@ -182,7 +182,7 @@ fn intake_gives_the_log_a_message_but_not_its_forged_copy() {
     with_rooms(|Rooms { intake, shared, .. }, cx| {
         let key = Keypair::generate_ed25519();
         let time = shared.clocks.time();
-        let header = Place { run: time.bits(), number: 0 }.into();
+        let header = SequenceNumber { run: time.bits(), number: 0 }.into();
         let valid =
             envelope::seal_at(&key, &room(), shared.membership.nick(), (time, &header), &Body::text("hi"))
                 .expect("the key signs");

@@ -16,7 +16,7 @@ use crate::{
     limits::MAINLINE_ANSWER_BYTES,
     transport::{
         egress::UplinkTable,
-        gauge::Strains,
+        gauge::PathReports,
         limits,
         listeners::can_reach,
         quic::{
@@ -134,7 +134,7 @@ impl Datagrams {
         self.sockets.carriers.clone()
     }
 
-    pub(crate) fn strains(&self) -> Strains {
+    pub(crate) fn strains(&self) -> PathReports {
         self.sockets.strains.clone()
     }
 
@@ -160,7 +160,7 @@ impl fmt::Debug for Datagrams {
 pub(crate) struct Sockets {
     table: Mutex<Table>,
     pub(super) carriers: Arc<crate::transport::quic::Carriers>,
-    pub(super) strains: Strains,
+    pub(super) strains: PathReports,
     pub(crate) uplinks: UplinkTable,
 }
 

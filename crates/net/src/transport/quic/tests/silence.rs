@@ -13,7 +13,7 @@ use crate::{tests::DEAD_LINK, transport::limits};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn punched(pair: &mut Pair) {
-    pair.client.setup.handshakes.set_patient(pair.server.peer, true);
+    pair.client.setup.handshakes.set_offers_rare_keep_alives(pair.server.peer, true);
 }
 
 fn metered_client(pair: &mut Pair) {

@@ -87,7 +87,8 @@ fn a_disk_that_a_wrong_clock_has_filled_keeps_later_lines_and_is_whole_from_the_
 
 #[test]
 fn evicted_unnumbered_lines_leave_a_floor_for_their_author_above_that_of_0_4() {
-    let unnumbered = |author, number| Entry { place: Place::default(), ..line(author, number, 4000) };
+    let unnumbered =
+        |author, number| Entry { place: SequenceNumber::default(), ..line(author, number, 4000) };
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
     let room = database.books.find_or_add(&den());

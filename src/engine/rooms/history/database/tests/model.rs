@@ -37,7 +37,11 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
         }
         let number = &mut numbers[author as usize];
         entries.push(Entry {
-            place: if author == 2 { Place::default() } else { Place { run: u64::MAX, number: *number } },
+            place: if author == 2 {
+                SequenceNumber::default()
+            } else {
+                SequenceNumber { run: u64::MAX, number: *number }
+            },
             lines,
             lead: rng.u32(..6).saturating_sub(3),
             is_large: rng.u8(..20) == 0,

@@ -73,7 +73,7 @@ impl Family {
         let mut family = Family { nodes, secrets, sides, clocks, code, mergers, began: now, now };
         family.add_node();
         let time = family.time(0);
-        family.nodes[0].found_room(&room(), time).expect("a new room");
+        family.nodes[0].create_room(&room(), time).expect("a new room");
         family
     }
 

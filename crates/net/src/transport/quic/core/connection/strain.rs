@@ -16,7 +16,7 @@ use quinn_proto::{ConnectionError, Transmit};
 
 use super::ConnectionState;
 use crate::transport::{
-    gauge::{Gauge, Strain, Strains, Symptom},
+    gauge::{Gauge, PathReport, PathReports, Symptom},
     limits::FULL_DATAGRAM_BYTES,
     quic::congestion::Congestion,
 };
@@ -29,7 +29,7 @@ const LARGE_DATAGRAM_BYTES: usize = 1100;
 pub(super) struct PathMonitor {
     gauge: Gauge,
     peer: PeerId,
-    strains: Strains,
+    strains: PathReports,
     /// Whether the connection's packets currently vanish. It is shared with the reports.
     is_void: Arc<AtomicBool>,
     /// The bytes that were sent and received in large datagrams. Both totals wrap.
@@ -59,7 +59,7 @@ impl PathMonitor {
 
 impl ConnectionState {
     /// Starts reporting this connection's symptoms to `strains`.
-    pub(in crate::transport::quic) fn watch(&mut self, peer: PeerId, strains: Strains) {
+    pub(in crate::transport::quic) fn watch(&mut self, peer: PeerId, strains: PathReports) {
         self.watch = Some(PathMonitor {
             gauge: Gauge::new(self.received),
             peer,
@@ -117,7 +117,7 @@ impl ConnectionState {
     fn report(&self, symptom: Symptom) {
         if let Some(PathMonitor { peer, strains, is_void, .. }) = &self.watch {
             let ip = self.remote.ip().to_canonical();
-            strains.report(Strain { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
+            strains.report(PathReport { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
         }
     }
 }
