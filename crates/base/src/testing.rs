@@ -109,6 +109,7 @@ pub fn duplex() -> (Async<UnixStream>, Async<UnixStream>) {
 pub struct TestDir(pub PathBuf);
 
 impl TestDir {
+    #[allow(clippy::new_without_default, reason = "it creates a directory, which a default should not do")]
     pub fn new() -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
