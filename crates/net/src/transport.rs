@@ -1,17 +1,20 @@
 //! TCP, QUIC and DNS for any libp2p swarm, without tokio.
 //!
-//! These are the transports of a warren node. They run on [`async_io`], and so under smol or any other executor.
+//! These are the transports of a warren node. `warren_net::transport` and `warren::transport` are the same
+//! module. They run on [`async_io`], and so under smol or any other executor.
 //!
 //! - [`tcp::Transport`] and [`quic::Transport`] take the places of `libp2p-tcp` and `libp2p-quic`.
 //! - [`dns::Transport`] resolves names before another transport dials.
 //! - [`beside`] returns TCP with Noise and yamux, and QUIC, ready for a swarm.
 //!
-//! Depend on the same version of `libp2p` as this crate does. `examples/swarm.rs` is a whole program.
+//! Depend on the same version of `libp2p` as this crate does. `examples/swarm.rs` in warren's source is a
+//! whole program.
 //!
 //! ```
+//! # use warren_net::transport;
 //! use futures::StreamExt;
 //! use libp2p::{Swarm, Transport as _, identity::Keypair, ping, swarm};
-//! use warren::transport::{self, TransportSet, dns};
+//! use transport::{TransportSet, dns};
 //!
 //! # smol::block_on(async {
 //! let key = Keypair::generate_ed25519();
@@ -27,29 +30,41 @@
 
 #[cfg_attr(not(feature = "dns"), path = "transport/inert/dns.rs")]
 pub mod dns;
+#[doc(hidden)]
 pub mod egress;
+#[doc(hidden)]
 pub mod gauge;
+#[doc(hidden)]
 pub mod handover;
+#[doc(hidden)]
 pub mod handshakes;
 mod interfaces;
+#[doc(hidden)]
 pub mod limits;
 mod listeners;
+#[doc(hidden)]
 pub mod meter;
+#[doc(hidden)]
 pub mod nat64;
+#[doc(hidden)]
 pub mod netlink;
 mod noise;
+#[doc(hidden)]
 pub mod proxy;
 #[cfg(feature = "quic")]
 pub mod quic;
 #[cfg(feature = "quic")]
 mod quic_preference;
+#[doc(hidden)]
 pub mod readiness;
 mod stack;
 pub mod tcp;
+#[doc(hidden)]
 pub mod traffic;
 mod upgrade;
 mod waiting;
 #[cfg_attr(not(feature = "web"), path = "transport/inert/websocket.rs")]
+#[doc(hidden)]
 pub mod websocket;
 #[cfg_attr(not(feature = "quic"), path = "transport/inert/with_quic.rs")]
 mod with_quic;
@@ -77,6 +92,7 @@ use libp2p::{
 use warren_base::{memory, rate_limit::Rate};
 
 pub(crate) use self::with_quic::refused_peer;
+#[doc(hidden)]
 pub use self::with_quic::{Carrier, Carriers, Chain, Route, ServerConfig};
 use self::{
     handshakes::Handshakes,
@@ -92,28 +108,33 @@ use crate::{
 /// A transport that is ready for a swarm: every connection is authenticated and multiplexed.
 pub type Authenticated = Boxed<(PeerId, StreamMuxerBox)>;
 
-/// Any byte stream, such as one without security. It is boxed, and by the type of the swarm's streams, so that what reads
-/// and writes it is in the program once.
+/// A byte stream that is not encrypted yet. It has the boxed type of the swarm's streams, so that the code
+/// that reads and writes streams is compiled only once.
+#[doc(hidden)]
 pub type Unsecured = SubstreamBox;
 
-/// Streams that a peer opens on one connection.
+/// The rate at which a peer may open streams on one connection.
 const STREAM_PACE: Rate = Rate { burst: limits::STREAM_BURST, interval: limits::STREAM_INTERVAL };
 
 /// The transports to use, of those that this build has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TransportSet {
-    /// All; dials prefer QUIC.
+    /// TCP and QUIC.
     #[default]
     All,
+    /// TCP only.
     Tcp,
+    /// QUIC only.
     Quic,
 }
 
 impl TransportSet {
+    /// Whether the set includes TCP.
     pub fn has_tcp(self) -> bool {
         matches!(self, TransportSet::All | TransportSet::Tcp)
     }
 
+    /// Whether the set includes QUIC, and this build has it.
     pub fn has_quic(self) -> bool {
         features::QUIC && self != TransportSet::Tcp
     }
@@ -122,8 +143,10 @@ impl TransportSet {
 /// Why no transport could be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
+    /// The key cannot be used for Noise.
     #[error("cannot prepare Noise: this node's key does not sign, or the system has no random numbers")]
     Noise(libp2p::noise::Error),
+    /// QUIC cannot be set up.
     #[error(transparent)]
     Quic(#[from] with_quic::Error),
 }
@@ -134,7 +157,8 @@ impl From<libp2p::noise::Error> for BuildError {
     }
 }
 
-/// The state that all sockets of one node share. A clone is the same state.
+/// The state that all sockets of one node share. Clones refer to the same state.
+#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct Outbound {
     pub uplinks: egress::UplinkTable,
@@ -148,24 +172,24 @@ impl Outbound {
     }
 }
 
-/// A transport, and what has to run beside it.
+/// A transport, with the parts that its swarm needs.
 #[doc(hidden)]
 pub struct Built {
     pub transport: Authenticated,
-    /// Sends and receives for QUIC; has to run as a task beside the swarm.
+    /// Sends and receives for QUIC. It has to run as a task.
     pub driver: BoxFuture<'static, ()>,
-    /// The relay client's behaviour, which belongs into the swarm's. Without it there are no circuits.
+    /// The relay client's behaviour, which has to be part of the swarm's. Without it there are no circuits.
     pub circuits: circuit::Behaviour,
-    /// What the sockets of QUIC receive beside QUIC, if there are any.
+    /// The other users of the QUIC sockets. `None` without QUIC.
     pub side: Option<Side>,
-    /// For admission.
+    /// The inbound handshakes, which admission may abort.
     pub handshakes: Handshakes,
     pub traffic: traffic::Traffic,
     /// Limits the bytes that this node has not read.
     pub budget: Arc<Budget>,
 }
 
-/// What else the sockets of QUIC serve: the datagrams of STUN and of UDP hole punching, and WebTransport.
+/// The other users of the QUIC sockets: STUN, UDP hole punching and WebTransport.
 #[doc(hidden)]
 pub struct Side {
     stun: Datagrams,
@@ -194,14 +218,15 @@ impl Side {
     }
 }
 
-/// TCP with Noise XX and yamux, QUIC, and circuits through relays. Names are resolved before dialling where this build
-/// can do that.
+/// TCP with Noise XX and yamux, QUIC, and circuits through relays. Names are resolved before dialling where
+/// this build can do that.
 #[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
     build_for(key, transports, false, &Outbound::default())
 }
 
-/// The same for a node, whose line may be metered.
+/// Like [`build`], with the uplinks and the proxy of a node, whose link may be metered.
+#[doc(hidden)]
 pub fn build_for(
     key: &Keypair,
     transports: TransportSet,
@@ -219,9 +244,14 @@ pub fn build_for(
     Ok(Built { transport, driver, circuits, side, handshakes, traffic, budget })
 }
 
-/// Direct connections by TCP and QUIC for any swarm, or for dials beside that of a node, and a driver that has to run until the transport is
-/// dropped. A dial with [`PortUse::New`](libp2p::core::transport::PortUse::New) comes from a port of its own. Names are
-/// not resolved.
+/// Returns a transport for direct connections by TCP and QUIC, and its driver.
+///
+/// The driver has to run until the transport is dropped. A dial with
+/// [`PortUse::New`](libp2p::core::transport::PortUse::New) comes from a port of its own. Names are not
+/// resolved.
+///
+/// # Errors
+/// See [`BuildError`].
 pub fn beside(
     key: &Keypair,
     transports: TransportSet,
@@ -229,7 +259,8 @@ pub fn beside(
     beside_node(key, transports, &Outbound::default())
 }
 
-/// The same with the uplinks and the proxy of a node.
+/// Like [`beside`], with the uplinks and the proxy of a node.
+#[doc(hidden)]
 pub fn beside_node(
     key: &Keypair,
     transports: TransportSet,
@@ -239,7 +270,8 @@ pub fn beside_node(
         .map(|(stack, driver, _)| (stack.boxed(), driver))
 }
 
-/// QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold together.
+/// Combines QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold
+/// together.
 fn stack(
     key: &Keypair,
     transports: TransportSet,
