@@ -1,4 +1,4 @@
-//! How peers find and reach each other: transports, connections, relays, NAT traversal and discovery.
+#![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 // Unused code is looked for in the full build: a smaller one does not need all that its parts share.
 #![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
@@ -13,6 +13,7 @@ mod connections;
 mod discovery;
 #[cfg(any(feature = "dns", feature = "mdns"))]
 mod dns;
+mod endpoint;
 mod external_names;
 mod features;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -37,6 +38,7 @@ mod tests;
 pub mod transport;
 mod unread;
 
+pub use self::endpoint::{Builder, Endpoint, Error, Event, Path, Stream};
 use self::{
     circuit_limit::CircuitLimit,
     ip::{connect_udp, ip_from_bytes, unspecified},
