@@ -35,7 +35,7 @@ use crate::{
     connections::{
         checks::Checked,
         dial_error,
-        upkeep::{self, News},
+        upkeep::{self, EventKind},
     },
     protocols::{Protocol, StreamEvent, Streams},
     scope,
@@ -371,15 +371,15 @@ impl<B: NetworkBehaviour> Endpoint<B> {
 
     fn on_upkeep(&mut self, upkeep::Event { peer, connection, news }: upkeep::Event) {
         match news {
-            News::Identified(introduction) => {
+            EventKind::Identified(introduction) => {
                 let behaviour = self.swarm.behaviour_mut();
                 behaviour.traversal_streams.on_identified(&peer, connection);
                 if behaviour.is_relay(&peer) {
                     self.nat.on_relay_identified(peer, &introduction.listen_addrs, self.peers.table());
                 }
             }
-            News::Pinged(Ok(_) | Err(ping::Failure::Unsupported)) | News::Observed(_) => {}
-            News::Pinged(Err(error)) => {
+            EventKind::Pinged(Ok(_) | Err(ping::Failure::Unsupported)) | EventKind::Observed(_) => {}
+            EventKind::Pinged(Err(error)) => {
                 logs::info!("{peer} does not answer, closing the connection: {error}");
                 self.swarm.close_connection(connection);
             }

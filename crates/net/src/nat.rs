@@ -107,6 +107,7 @@ pub struct Traversal {
     pub hole_punch: HolePunch,
     uplinks: Option<Uplinks>,
     /// Hole punches that do not use a relay.
+    #[doc(hidden)]
     pub approaches: hole_punch::Approaches,
 }
 
@@ -122,6 +123,7 @@ pub enum Event {
 impl Traversal {
     /// Creates the subsystems. `side` receives the STUN and hole punching datagrams that arrive at the QUIC
     /// sockets, and is `None` without QUIC.
+    #[doc(hidden)]
     pub fn from_settings(
         settings: &Settings<'_>,
         key: &Keypair,

@@ -214,7 +214,10 @@ impl<T: Send + 'static> Protocol<T> {
     }
 
     /// Waits for the next event. Results come first, since they make room for more tasks.
-    #[allow(clippy::should_implement_trait, reason = "it returns a future, like the `next` of every subsystem")]
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "it returns a future, like the `next` of every subsystem"
+    )]
     pub fn next(&mut self) -> impl Future<Output = StreamEvent<T>> {
         future::poll_fn(|cx| {
             self.0.poll(cx).map(|event| match event {

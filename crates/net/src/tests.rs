@@ -17,6 +17,6 @@ pub(crate) const DEAD_LINK: Duration = Duration::from_secs(30);
 
 /// Returns a key of the kind that `--secret-key-seed` makes.
 pub(crate) fn seeded_key(seed: u64) -> Keypair {
-    let secret = secp256k1::SecretKey::try_from_bytes(sha256(&seed.to_be_bytes())).expect("a valid key");
+    let secret = secp256k1::SecretKey::try_from_bytes(sha256(seed.to_be_bytes())).expect("a valid key");
     secp256k1::Keypair::from(secret).into()
 }

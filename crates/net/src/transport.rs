@@ -187,9 +187,12 @@ pub struct Built {
     /// The other users of the QUIC sockets. `None` without QUIC.
     pub side: Option<Side>,
     /// The inbound handshakes, which admission may abort.
+    #[doc(hidden)]
     pub handshakes: Handshakes,
+    #[doc(hidden)]
     pub traffic: traffic::Traffic,
     /// Limits the bytes that this node has not read.
+    #[doc(hidden)]
     pub budget: Arc<Budget>,
 }
 
@@ -208,11 +211,13 @@ impl Side {
     }
 
     /// For the datagrams of forwarded UDP ports.
+    #[doc(hidden)]
     pub fn carriers(&self) -> Arc<Carriers> {
         self.stun.carriers()
     }
 
     /// The connections that carry little of much.
+    #[doc(hidden)]
     pub fn strains(&self) -> gauge::PathReports {
         self.stun.strains()
     }

@@ -293,6 +293,12 @@ pub(crate) const FEW_MEMBERS: usize = 16;
 /// Minimum time between a member's last announcement and the one with which it answers a question about it.
 pub(crate) const MISSING_ANSWER: Duration = Duration::from_secs(5);
 
+/// How long a member has to answer a question about it. With the delay before the question, and the time to notice a
+/// dead link, a dead member is removed after 45 s.
+pub(crate) const MISSING_WAIT: Duration = Duration::from_secs(12);
+
+const _: () = assert!(2 * MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
+
 /// How far the time of a question about a missing member may differ from this node's clock. An older question
 /// is stale, and so might not reach the member.
 pub(crate) const MISSING_AGE: Duration = Duration::from_secs(60);

@@ -84,8 +84,10 @@ impl Router {
         self.topics.get(topic).map(|topic| &*topic.name)
     }
 
-    #[cfg(test)]
-    pub(crate) fn find(&self, name: &str) -> Option<TopicId> {
+    /// Returns the joined topic of this name, for tests.
+    #[cfg(any(test, feature = "fuzzing"))]
+    #[doc(hidden)]
+    pub fn find(&self, name: &str) -> Option<TopicId> {
         self.topics.find(name.as_bytes())
     }
 

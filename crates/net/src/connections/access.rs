@@ -20,6 +20,7 @@ pub struct AccessLists {
 impl AccessLists {
     /// Builds the lists. Bootstrap peers and relays are implicitly allowed, since the operator configured
     /// them.
+    #[doc(hidden)]
     pub fn from_lists(
         allow: &[PeerId],
         deny: &[PeerId],

@@ -22,6 +22,7 @@ pub struct BootstrapPeers {
     /// Whether the node has found the peers that it needs. Dials are then less frequent.
     is_steady: bool,
     /// The addresses of members that invited this node. Failing to reach them is not worth a warning.
+    #[doc(hidden)]
     pub friends: Vec<Multiaddr>,
 }
 
@@ -116,6 +117,7 @@ impl BootstrapPeers {
     }
 
     /// Makes the next dial of one peer due now. If that dial fails, the delays grow as before.
+    #[doc(hidden)]
     pub fn end_back_off(&mut self, peer: &PeerId, now: Instant) {
         for target in self.targets.iter_mut().filter(|target| target.peer.as_ref() == Some(peer)) {
             if let DialState::Waiting(at) = &mut target.state {
@@ -152,6 +154,7 @@ impl BootstrapPeers {
     }
 
     /// The dials under way, with their addresses.
+    #[doc(hidden)]
     pub fn dials(&self) -> impl Iterator<Item = (ConnectionId, &[Multiaddr])> {
         self.targets.iter().filter_map(|target| match target.state {
             DialState::Dialing(id) => Some((id, &target.addrs[..])),
@@ -160,6 +163,7 @@ impl BootstrapPeers {
     }
 
     /// Records the peer that another dial found at `addr`.
+    #[doc(hidden)]
     pub fn set_peer_at(&mut self, addr: &Multiaddr, peer: PeerId) {
         for target in self.targets.iter_mut().filter(|target| target.addrs.contains(addr)) {
             target.peer = Some(peer);
@@ -175,6 +179,7 @@ impl BootstrapPeers {
 
     /// Returns the log level for the failure of dial `id`. Only the first failure of an outage is a warning,
     /// since a chat displays warnings. Call it before [`Self::failed`] or [`Self::failed_at_once`].
+    #[doc(hidden)]
     pub fn report_failure(&mut self, id: ConnectionId) -> log::Level {
         let target = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id));
         let is_reported = target.is_some_and(|target| {
@@ -234,6 +239,7 @@ impl BootstrapPeers {
     }
 
     /// The bootstrap peers whose IDs are known.
+    #[doc(hidden)]
     pub fn peers(&self) -> impl Iterator<Item = PeerId> {
         self.targets.iter().filter_map(|target| target.peer)
     }

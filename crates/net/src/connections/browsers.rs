@@ -26,11 +26,13 @@ pub struct BrowserAddresses {
     /// The browser addresses of the connected relays.
     relays: Vec<(PeerId, Multiaddr)>,
     /// The suffix that follows `/quic-v1` in WebTransport addresses. `None` if WebTransport is not offered.
+    #[doc(hidden)]
     pub webtransport: Option<Multiaddr>,
 }
 
 impl BrowserAddresses {
     /// Recomputes this node's browser addresses from its `native` ones, and calls `tell` for each change.
+    #[doc(hidden)]
     pub fn update(&mut self, native: &OwnAddresses, tell: &mut dyn FnMut(FromSwarm<'_>)) {
         let mut bytes: usize = native.iter().map(|addr| addr.len() + 3).sum();
         let mut own = Vec::new();
@@ -77,6 +79,7 @@ impl BrowserAddresses {
     }
 
     /// Like [`Self::on_relay`], and accepts the host name by which this node has `dialled` the relay.
+    #[doc(hidden)]
     pub fn on_dialled_relay(
         &mut self,
         relay: PeerId,
@@ -95,6 +98,7 @@ impl BrowserAddresses {
         }
     }
 
+    #[doc(hidden)]
     pub fn forget(&mut self, peer: &PeerId) {
         self.relays.retain(|(relay, _)| relay != peer);
     }

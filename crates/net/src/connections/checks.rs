@@ -73,6 +73,7 @@ impl NetworkWatch {
 
     /// Returns whether the changes that [`Self::is_different`] has read since the last call affect peers in
     /// other networks.
+    #[doc(hidden)]
     pub fn has_moved(&mut self) -> bool {
         let mut outer = self.known.clone();
         let outward = Outward::now();
@@ -119,6 +120,7 @@ impl Checks {
     }
 
     /// Queues a check of each connection to a peer.
+    #[doc(hidden)]
     pub fn request_all(&mut self, peer: PeerId, entry: &ConnectedPeer) {
         for id in entry.connections.keys() {
             self.request(peer, *id, entry.rtt);
@@ -127,6 +129,7 @@ impl Checks {
 
     /// Like [`Self::request_all`], but shortens the timeouts by `spent`, the time that the peer already had
     /// to respond otherwise.
+    #[doc(hidden)]
     pub fn request_late(&mut self, peer: PeerId, entry: &ConnectedPeer, spent: Duration) {
         let earlier = self.queue.len();
         self.request_all(peer, entry);
@@ -137,6 +140,7 @@ impl Checks {
 
     /// Queues a ping on each connection to a peer, with a long timeout, since it travels behind the data sent
     /// earlier.
+    #[doc(hidden)]
     pub fn follow(&mut self, peer: PeerId, entry: &ConnectedPeer) {
         let pings = entry.connections.keys().map(|id| (peer, *id, limits::DELIVERY_PING));
         self.queue.extend(pings);

@@ -63,12 +63,14 @@ impl SameKey {
         Self::with_faults(streams, &FaultList::default())
     }
 
+    #[doc(hidden)]
     pub fn with_faults(streams: &Streams, faults: &FaultList) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
         SameKey { protocol, known: heapless::Deque::new(), warned: None, faults: faults.clone(), found: None }
     }
 
     /// Returns the peer that was found to be two nodes since the last call, with their addresses.
+    #[doc(hidden)]
     pub fn take_found(&mut self) -> Option<(PeerId, [Multiaddr; 2])> {
         self.found.take()
     }

@@ -31,9 +31,12 @@ pub const AGENT: &str = "warren/";
 /// All connections, by peer. `relay::limits::CONNECTIONS` limits their number.
 #[derive(Default)]
 pub struct ConnectionTable {
+    #[doc(hidden)]
     pub peers: HashMap<PeerId, ConnectedPeer>,
     /// Dials that a frontend requested: it receives an error if they fail.
+    #[doc(hidden)]
     pub asked: LinearMap<ConnectionId, Multiaddr, { PENDING_OUTBOUND as usize }>,
+    #[doc(hidden)]
     pub surplus: Option<Surplus>,
 }
 
@@ -105,6 +108,7 @@ pub struct PendingPeer {
 
 impl ConnectionTable {
     /// The version of a connected warren.
+    #[doc(hidden)]
     pub fn version(&self, peer: &PeerId) -> Option<&str> {
         let agent = self.peers.get(peer)?.agent.as_ref()?.strip_prefix(AGENT)?;
         agent.split(|c: char| !c.is_ascii_alphanumeric() && !".-+".contains(c)).next()
@@ -168,6 +172,7 @@ impl ConnectionTable {
     }
 
     /// The relays through which peers are connected.
+    #[doc(hidden)]
     pub fn relays_in_use(&self) -> FlatSet<PeerId> {
         let connections = self.peers.values().flat_map(|peer| peer.connections.values());
         connections.filter_map(|connection| scope::relay_of(&connection.addr)).collect()
@@ -184,6 +189,7 @@ impl ConnectionTable {
     }
 
     /// Like [`Self::dialled`], with the IP address that answered in place of a name.
+    #[doc(hidden)]
     pub fn reached(&self, peer: &PeerId) -> Option<&Multiaddr> {
         let dialled = self.dialled(peer)?;
         let mut connections = self.peers.get(peer)?.connections.values();
@@ -192,6 +198,7 @@ impl ConnectionTable {
 
     /// Replaces the relay's DNS name in a reported circuit address by the address at which this node reached
     /// that relay. Reported names are never resolved, and here no lookup is needed.
+    #[doc(hidden)]
     pub fn without_relay_name(&self, addr: Multiaddr) -> Multiaddr {
         if scope::has_name(&addr)
             && let Some(relay) = scope::relay_of(&addr)
@@ -205,6 +212,7 @@ impl ConnectionTable {
 
     /// The QUIC addresses of selected peers that follow from names, and need no lookup: the port that a peer reports with a
     /// name, at the IP address of its connection; and the other IP family of a name that this node has dialled.
+    #[doc(hidden)]
     pub fn quic_by_name(&self, is_selected: impl Fn(&PeerId) -> bool) -> Vec<Multiaddr> {
         let mut addrs = Vec::new();
         for (_, peer) in self.peers.iter().filter(|(peer, _)| is_selected(peer)) {

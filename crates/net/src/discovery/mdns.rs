@@ -111,6 +111,7 @@ impl Behaviour {
     }
 
     /// Restricts mDNS to the interfaces with these names. An empty list allows all.
+    #[doc(hidden)]
     pub fn only_on(mut self, names: Vec<String>) -> Self {
         self.names = names;
         self

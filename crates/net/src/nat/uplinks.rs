@@ -134,6 +134,7 @@ impl Uplinks {
     }
 
     /// Applies the configured relays and bootstrap peers, and requests a new examination.
+    #[doc(hidden)]
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
         let mut named: Vec<_> = settings.relays.iter().map(|(_, addr)| addr.clone()).collect();
         named.extend_from_slice(settings.bootstrap);

@@ -148,6 +148,7 @@ impl Reservations {
         }
     }
 
+    #[doc(hidden)]
     pub fn is_for_members(&self, peer: &PeerId) -> bool {
         features::MEMBER_RELAYS && self.known.get(peer).is_some_and(|relay| relay.is_for_members)
     }
@@ -170,6 +171,7 @@ impl Reservations {
     }
 
     /// Returns the relays that the operator configured.
+    #[doc(hidden)]
     pub fn named_peers(&self) -> impl Iterator<Item = PeerId> {
         self.known.iter().filter(|(_, relay)| relay.named.is_some()).map(|(peer, _)| *peer)
     }

@@ -127,16 +127,19 @@ impl Behaviour {
     }
 
     /// Creates a relay that serves only the peers marked by [`Self::set_member`].
+    #[doc(hidden)]
     pub fn for_members(local: PeerId) -> Self {
         Self { is_for_members: true, ..Self::new(local, Limits::FOR_MEMBERS) }
     }
 
+    #[doc(hidden)]
     pub fn is_for_members(&self) -> bool {
         self.is_for_members
     }
 
     /// Marks a connected peer as a member or not. A former member that has a reservation or a circuit is
     /// disconnected. Has no effect on a public relay.
+    #[doc(hidden)]
     pub fn set_member(&mut self, peer: PeerId, is_member: bool) {
         if !self.is_for_members {
             return;
@@ -183,6 +186,7 @@ impl Behaviour {
     }
 
     /// Sets the node's budget for unread stream data, which the relay enlarges for each circuit.
+    #[doc(hidden)]
     pub fn set_unread(&mut self, budget: Arc<Budget>) {
         self.unread = Some(budget);
     }
@@ -226,6 +230,7 @@ impl Behaviour {
     }
 
     /// Returns how many reservations and how many circuits were rejected by a limit.
+    #[doc(hidden)]
     pub fn refused(&self) -> [u32; 2] {
         self.refused
     }

@@ -74,6 +74,7 @@ impl RelayLimits {
 
     /// Returns the default limits, scaled to a memory `budget` in bytes. `most_peers` is the number of peers
     /// for which the process has file descriptors.
+    #[doc(hidden)]
     pub fn within(budget: usize, most_peers: usize) -> Self {
         let least = Self::default();
         let times = (budget / RELAY_BUDGET_BYTES)

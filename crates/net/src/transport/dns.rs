@@ -114,6 +114,7 @@ pub struct Transport<T> {
 impl<T> Transport<T> {
     /// Creates a transport that uses this machine's settings, and records in `resolved` the address at which
     /// each dial by name connects.
+    #[doc(hidden)]
     pub fn system(inner: T, resolved: ResolvedNames) -> Self {
         Transport { resolved, ..Transport::new(inner, Config::default()) }
     }

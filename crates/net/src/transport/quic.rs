@@ -74,6 +74,7 @@ use libp2p::{
 };
 use warren_base::logs;
 
+#[doc(hidden)]
 pub use self::endpoint::carrier::{Carrier, Carriers, Route};
 use self::{
     config::Setup,

@@ -35,6 +35,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
 pub use self::{dial::connect_plain, stream::DeadConnections};
 
 use std::{

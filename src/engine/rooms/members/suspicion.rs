@@ -26,12 +26,6 @@ use crate::{
 /// Meanwhile the member may return, or another member may ask.
 const MISSING_DELAY: Duration = Duration::from_secs(1);
 
-/// How long a member has to answer a question about it. With [`MISSING_DELAY`] and
-/// [`DEAD_LINK`], a dead member is removed after 45 s.
-const MISSING_WAIT: Duration = Duration::from_secs(12);
-
-const _: () = assert!(2 * limits::MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
-
 /// How long the lines of a failed member do not make it a member again. A node that receives nothing can keep
 /// sending until its connections time out.
 const FAILURE_MEMORY: Duration = DEAD_LINK;
@@ -89,7 +83,7 @@ impl Member {
 
     /// Returns how long the member has to answer a question.
     fn answer_timeout(&self, patience: Option<OfflineAfter>) -> Duration {
-        self.pulse.map_or(MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
+        self.pulse.map_or(limits::MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
 }
 
@@ -97,7 +91,7 @@ impl Suspicion {
     /// Whether the member has shown no sign of life since the suspicion began. This is checked lazily, so
     /// that it adds no cost to each message.
     fn still_applies(&self, member: &Member) -> bool {
-        let is_silent = member.answers() || member.last_message + MISSING_WAIT <= self.deadline;
+        let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.deadline;
         member.may_be_suspected() && member.announced == self.announced && is_silent
     }
 }

@@ -21,6 +21,7 @@ pub struct Store {
 
 impl Store {
     /// Fills the book from the file of an earlier run. Returns its peers, the best first.
+    #[doc(hidden)]
     pub fn load(
         path: Option<&Path>,
         book: &mut Book,
@@ -35,6 +36,7 @@ impl Store {
     }
 
     /// Like [`Self::load`], if the file has just become readable.
+    #[doc(hidden)]
     pub fn take_recovered(&self, book: &mut Book, now: Instant) -> Option<Vec<PeerId>> {
         Some(Self::read(&self.file, self.file.take_recovered()?, book, now))
     }

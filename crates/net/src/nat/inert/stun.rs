@@ -51,6 +51,7 @@ impl StunService {
 
     pub fn on_listeners_changed(&self) {}
 
+    #[doc(hidden)]
     pub fn reconfigure(&mut self, _: &Settings<'_>) {}
 
     pub fn ask_peers<'a>(&mut self, _: impl Iterator<Item = &'a Multiaddr>) {}

@@ -63,8 +63,10 @@ pub struct Behaviour {
     reservations: Reservations,
     resolved: ResolvedNames,
     /// The circuit limits that each connected relay last announced.
+    #[doc(hidden)]
     pub announced: Vec<(PeerId, CircuitLimit)>,
     /// Dials of relays that this behaviour has started. The node drains this list to track them.
+    #[doc(hidden)]
     pub begun: Vec<(ConnectionId, Multiaddr)>,
     actions: VecDeque<Action>,
     /// Fires when a reservation is to be made or renewed.
@@ -129,6 +131,7 @@ impl Behaviour {
     }
 
     /// Returns the shared table in which the DNS transport records the addresses that names resolved to.
+    #[doc(hidden)]
     pub fn resolved_names(&self) -> ResolvedNames {
         self.resolved.clone()
     }
@@ -175,7 +178,8 @@ impl Behaviour {
         }
     }
 
-    /// See [`Reservations::set_for_members`].
+    /// See `Reservations::set_for_members`.
+    #[doc(hidden)]
     pub fn set_for_members(&mut self, relay: &PeerId, is_for_members: bool) {
         self.reservations.set_for_members(relay, is_for_members);
     }

@@ -68,6 +68,7 @@ pub struct Stream {
 }
 
 impl Stream {
+    #[doc(hidden)]
     pub fn new(socket: TcpStream) -> io::Result<Self> {
         Ok(Stream { io: Polled::new(socket)?, peer: None, given_up: None })
     }

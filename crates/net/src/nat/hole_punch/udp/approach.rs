@@ -147,17 +147,20 @@ struct TickActions {
 
 impl Traversal {
     /// Returns this node's IPv4 NAT, if STUN has classified it.
+    #[doc(hidden)]
     pub fn nat(&self) -> Option<Nat> {
         self.hole_punch.udp.nat
     }
 
     /// Starts an approach, or advances it to its next stage. The next [`Self::poll_approaches`] sends the
     /// first packets.
+    #[doc(hidden)]
     pub fn approach(&mut self, approach: Approach, now: Instant) {
         self.approaches.add(approach, now);
     }
 
     /// Runs the ticks that are due, and removes finished approaches.
+    #[doc(hidden)]
     pub fn poll_approaches(
         &mut self,
         now: Instant,

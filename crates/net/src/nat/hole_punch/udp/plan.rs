@@ -63,6 +63,7 @@ pub enum Part {
 impl Nat {
     /// Whether two nodes can punch their NATs without a relay: one NAT has to use the same port for all destinations.
     /// `None`: that depends on a NAT which is not known.
+    #[doc(hidden)]
     pub fn can_punch(own: Option<Nat>, other: Option<Nat>) -> Option<bool> {
         match (own, other) {
             (Some(Nat::EndpointIndependent { .. }), _) | (_, Some(Nat::EndpointIndependent { .. })) => {
