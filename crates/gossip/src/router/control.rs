@@ -280,7 +280,9 @@ impl Router {
         for id in peer.charge_ids(ids, now) {
             useful += id.len();
             let own = <&MessageId>::try_from(id);
-            let key = topic.key(own.map_or_else(|_| hash(id), short_id));
+            // The hash of a foreign ID is inverted. Otherwise a peer could offer the data of a short message as
+            // an ID, and the message itself would count as a duplicate.
+            let key = topic.key(own.map_or_else(|_| !hash(id), short_id));
             peer.on_has(key);
             if self.seen.contains(key) || self.requested.contains(&key) {
                 continue;

@@ -111,6 +111,27 @@ fn a_message_is_sent_once_however_often_a_peer_asks() {
     assert!(sent < TEXT_BYTES, "{sent} bytes more");
 }
 
+/// An ID of another length than ours is hashed, and so is a message's data.
+#[test]
+fn offering_the_data_of_a_message_as_an_id_suppresses_nothing() {
+    use warren_base::protobuf::write_bytes;
+
+    let mut network = Network::full(3, &["den"]);
+    let mut entry = Vec::new();
+    write_bytes(&mut entry, 1, b"den");
+    write_bytes(&mut entry, 2, b"hello");
+    let mut control = Vec::new();
+    write_bytes(&mut control, 1, &entry);
+    let mut offer = Vec::new();
+    wire::write_rpc(&mut offer, &[], &control);
+    let liar = network.nodes[2].id;
+    network.nodes[1].router.on_bytes(&liar, &offer, network.now);
+
+    network.publish(0, "den", "hello").expect("published");
+    network.run(Duration::from_secs(1));
+    assert_eq!(network.texts(1), ["hello"]);
+}
+
 #[test]
 fn invented_offers_keep_no_message_away() {
     let mut network = Network::full(3, &["den"]);
