@@ -29,16 +29,21 @@ pub enum Account {
     Connections,
     /// Kademlia and the mainline DHT.
     Discovery,
+    /// NAT traversal.
     Nat,
+    /// The gossipsub router, with its queues and its message cache.
     Mesh,
     /// Members, keys, and messages that wait to be delivered in order.
     Rooms,
     /// Stored and retained messages, with their indexes.
     History,
-    /// Large payloads.
+    /// The payloads of large messages, which peers fetch separately.
     Bodies,
+    /// Direct messages, which go to one peer outside any room.
     Mail,
+    /// Files that are sent to one peer, or received from one.
     Transfers,
+    /// Forwarded ports.
     Tunnels,
 }
 
@@ -60,6 +65,7 @@ const NAMES: [&str; Account::Tunnels as usize + 1] = [
     "tunnels",
 ];
 
+/// The bytes that each account holds, in the order of `Account`.
 static BYTES: [AtomicUsize; NAMES.len()] = [const { AtomicUsize::new(0) }; _];
 
 thread_local! {

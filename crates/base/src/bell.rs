@@ -51,9 +51,12 @@ pub struct Bell {
     pub waker: Waker,
 }
 
+/// The state that a bell shares with its waker.
 #[derive(Debug)]
 struct Event {
+    /// Whether the bell has rung since a poll last returned `Ready`.
     happened: AtomicBool,
+    /// The task that polled last, which is woken when the bell rings.
     task: AtomicWaker,
 }
 

@@ -12,9 +12,9 @@ use async_io::Timer;
 /// The longest time for which a timer is set. On 32-bit MIPS the reactor cannot wait for more than 68 years.
 const LONGEST_WAIT: Duration = Duration::from_secs(86_400);
 
-/// A timer that is no longer needed is cancelled if it would fire within this time, but at most once in this
-/// time. That saves two wake-ups for each acknowledged packet on an idle connection, and costs little on a
-/// busy one.
+/// A timer that is no longer needed is cancelled if it would fire within this time. At most one timer is
+/// cancelled in each such period. That saves two wake-ups for each acknowledged packet on an idle connection,
+/// and costs little on a busy one.
 const SOON: Duration = Duration::from_secs(1);
 
 /// A future that is ready at a deadline, and at every poll after that.

@@ -110,6 +110,7 @@ impl Errands {
         self.queue.lock().is_behind
     }
 
+    /// The body of the thread: runs the queued errands, and returns when none has come for `ERRAND_LINGER`.
     fn work(&self) {
         loop {
             let is_idle = |queue: &mut Queue| queue.waiting.is_empty();

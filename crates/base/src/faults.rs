@@ -32,17 +32,29 @@ pub use __faults as faults;
 pub enum Kind {
     /// User data exists only in memory. A node that stops with this fault has failed.
     NotStored,
+    /// A configured address cannot be bound, or MQTT's certificate cannot be used.
     NotListening,
+    /// This node cannot use a private room, for example because it was removed or has lost the room's key.
     RoomClosed,
+    /// A private room has no place left for this node, or for the peers that it has invited.
     RoomFull,
+    /// This node cannot verify the key with which the recovery code of a private room reads that room.
     RecoveryKey,
+    /// A state file cannot be read, or was written by a later version.
     Unreadable,
+    /// A state file or a file of the message history is damaged.
     Damaged,
+    /// The node's key is temporary, readable by other users, or also in use by another node.
     Identity,
+    /// The configuration is not in force, for example because a reload has failed or a restart is needed.
     Configuration,
+    /// The system clock is not set, or differs by more than a day from those of all connected members.
     Clock,
+    /// A configured bootstrap peer, relay or STUN server has been down for a minute.
     HostDown,
+    /// A part of the node does not work, such as mDNS, the log or a disk that hangs.
     Unavailable,
+    /// A limit of memory, disk space or a relay is nearly used up, or has caused a loss.
     OverBudget,
     /// A file cannot be written, and the next start can do without it.
     NotCached,
@@ -64,7 +76,7 @@ pub struct ActiveFault {
 pub struct FaultList {
     /// Sorted by kind, and then by age.
     entries: Arc<Mutex<Vec<Entry>>>,
-    /// Runs the probes, which may block on a disk.
+    /// The background thread for the `Probe::While` callbacks, which may block on a disk.
     errands: Arc<Errands>,
     /// Removes secrets from a message before it is listed.
     redact: fn(&str) -> String,
@@ -75,6 +87,7 @@ pub struct FaultList {
 pub struct Reporter {
     list: FaultList,
     kind: Kind,
+    /// The log target of the module that reports the faults.
     target: &'static str,
     level: Level,
 }
@@ -82,7 +95,9 @@ pub struct Reporter {
 /// Decides whether a fault is still active, for faults whose end no event announces.
 #[derive(Clone)]
 enum Probe {
+    /// The fault ends at this time.
     Until(Instant),
+    /// The fault ends when this callback returns `false`.
     While(Arc<dyn Fn() -> bool + Send + Sync>),
 }
 
@@ -286,7 +301,8 @@ impl Reporter {
 
     fn insert(&self, subject: &dyn Display, message: &str, probe: Option<Probe>) {
         let Reporter { kind, target, level, .. } = *self;
-        // A configuration error may quote an invitation, and operators can see the list.
+        // Redact the message: a configuration error may quote an invitation, which is a secret, and the peers
+        // that control this node remotely can see the list.
         let subject = subject.to_string();
         let message = (self.list.redact)(message);
         let mut entries = self.list.entries.lock();

@@ -121,6 +121,7 @@ pub(crate) fn replace(
     make_way: Option<fn(&Path) -> io::Result<()>>,
 ) -> io::Result<()> {
     let mut fill = |file: &mut fs::File, temporary: &Path| {
+        // If root runs this, the new file gets the owner of the old file, or else that of the directory.
         owner::succeed(temporary, fs::symlink_metadata(path).ok());
         file.write_all(bytes)
     };

@@ -1,4 +1,7 @@
 //! Shared limits of state files, background work, faults and typed addresses.
+//!
+//! A *state file* holds a part of the node's state between starts. A *fault* is a current problem that the
+//! node reports until its cause is gone.
 
 use std::time::Duration;
 

@@ -1,9 +1,10 @@
 //! A single budget for the memory of the process and the kernel's buffers for its sockets.
 //!
 //! Each subsystem has its own limit, but together these limits exceed a small machine. So the program
-//! measures its actual usage, including libraries and allocator overhead, and the subsystems adapt: see
-//! [`Usage::window`] and [`Share`]. None of them shrinks below a minimum, so a node that stays over its
-//! budget still works.
+//! measures its actual usage, including libraries and allocator overhead, and the subsystems adapt. Caches
+//! and flow control windows take their size from [`Usage::window`], and each store that can evict data tracks
+//! its allowance with a [`Share`]. None of them shrinks below a minimum, so a node that stays over its budget
+//! still works.
 //!
 //! A node that is embedded in another program has no budget, since the process's memory is not its own.
 
@@ -35,7 +36,9 @@ static METER: Mutex<Meter> = Mutex::new(Meter { socket_bytes: || 0, latest: None
 static WINDOW: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 struct Meter {
+    /// Returns the kernel's memory for all sockets of the process. See `set_socket_meter`.
     socket_bytes: fn() -> usize,
+    /// `None` while the process has no budget.
     latest: Option<Measurement>,
     /// See [`wake_when_full`].
     waker: Option<Waker>,
@@ -56,7 +59,8 @@ pub fn set_socket_meter(socket_bytes: fn() -> usize) {
     }
 }
 
-/// Enables the budget, with a size that suits the machine and `--keep-bytes`.
+/// Enables the budget, with a size that suits the machine and `--keep-bytes`, the option that limits the
+/// stored messages.
 pub fn begin(keep_bytes: usize, now: Instant) {
     if IS_BUILT {
         let usage = Usage { budget: machine::Machine::this().budget(keep_bytes), ..Usage::default() };

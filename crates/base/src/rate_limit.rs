@@ -63,9 +63,10 @@ impl Rate {
     }
 }
 
-/// Whether one network, with the bucket `own`, may take a token from the shared bucket `all`. It may only
-/// while more tokens are left than it has used. So when few are left, the networks that have used least come
-/// first. `shares::has_slot` in `warren-net` applies this rule to slots.
+/// Whether one IP network, with the bucket `own`, may take a token from the bucket `all` that all networks
+/// share. The network may do so only while more tokens are left in `all` than it has used of `own`. So when
+/// few are left, the networks that have used least come first. `shares::has_slot` in `warren-net` applies
+/// this rule to slots.
 pub fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket>), now: Instant) -> bool {
     own.0.used(own.1, now) < all.0.burst.saturating_sub(all.0.used(all.1, now))
 }

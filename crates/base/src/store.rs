@@ -1,4 +1,5 @@
-//! Stores a node's state files. [`StateFile`] applies one policy to all files beside the key:
+//! Stores a node's state files, which lie beside the file with its key. A *fault* is a problem that the node
+//! reports to the user until its cause is gone. [`StateFile`] applies one policy to all state files:
 //!
 //! - A write is atomic, and runs on a thread. Callers can wait for its result. A failed write is reported as a
 //!   fault, and is retried until it succeeds or a later write replaces it.
@@ -55,8 +56,8 @@ const APPEND_PATIENCE: Duration = Duration::from_secs(2);
 /// The error for a lock that another process holds.
 pub struct InUse;
 
-/// Locks a file or directory until the returned file is dropped, waiting up to `patience`. Returns `Ok(None)`
-/// if the path cannot be opened. A file system without locks is not an error.
+/// Locks a file or directory until the returned file is dropped. `patience` is the timeout for getting the
+/// lock. Returns `Ok(None)` if the path cannot be opened. A file system without locks is not an error.
 pub fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
     let Ok(file) = fs::File::open(path) else { return Ok(None) };
     if try_lock(&file, FlockOperation::NonBlockingLockExclusive, patience) {
@@ -97,7 +98,8 @@ pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Returns a file's metadata while no [`append`] is in progress, so that its length does not end inside a
 /// record.
 pub fn between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
-    // A lock that outlasts this wait has another purpose, such as the lock on a key or a cursor file.
+    // A lock that outlasts this wait is not that of an append. It has another purpose, such as the lock on
+    // the node's key, or on a file in which a reader records its position.
     try_lock(file, FlockOperation::NonBlockingLockShared, APPEND_PATIENCE);
     let metadata = file.metadata();
     wait_for_lock(file, FlockOperation::Unlock);

@@ -19,6 +19,7 @@ const MOST_LINKS: usize = 40;
 #[derive(Clone)]
 pub struct Mount {
     id: u32,
+    /// The `id` of the mount in which the mount point lies.
     parent: u32,
     /// Identifies the file system within one table. The number may change when a disk is plugged in again.
     device: String,

@@ -34,6 +34,8 @@ pub fn succeed(path: &Path, former: Option<Metadata>) {
     let _ = super::open_any(&path.with_file_name(".")).and_then(|folder| hand_over(&folder, name, former));
 }
 
+/// Gives the entry `name` in `folder` the owner of `former`, or else the owner of the folder. Does nothing
+/// unless this process runs as root.
 fn hand_over(folder: &File, name: &[u8], former: Option<Metadata>) -> io::Result<()> {
     let parent = folder.metadata()?;
     let owner = former.as_ref().unwrap_or(&parent);

@@ -3,8 +3,8 @@
 
 const CRATE: &str = "warren::";
 
-/// Pairs of a released target and the module that has it. A submodule must follow its parent, since the last
-/// match wins.
+/// Pairs of a log target, as it was released, and the current path of the module that logs under it. A
+/// submodule must follow its parent, since the last match wins.
 const MOVED: &[(&str, &str)] = &[
     ("bodies", "engine::blobs"),
     ("config", "engine::settings"),
@@ -122,7 +122,8 @@ pub fn translate(filter: &str) -> String {
             }
         }
     }
-    // The longest target has to win, and of two rules for one module the later one does.
+    // The rule with the longest target has to win. Of two rules for one module, the logger applies the later
+    // one, so the longest is sorted last.
     added.sort_by_key(|(length, _)| *length);
     added.into_iter().map(|(_, rule)| rule).collect::<String>() + filter
 }

@@ -1,7 +1,8 @@
 //! The size of the memory budget, and the order in which subsystems release memory as it fills.
 //!
 //! A *mark* is a level of usage, in sixteenths of the budget. A constant named `..._PART` is a divisor: 4
-//! means a quarter.
+//! means a quarter. A *window* is the data that a sender may have in flight, and a *store* is a subsystem
+//! that keeps data which it can evict, such as old messages.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ pub const KEEP_TIMES: usize = 3;
 /// flight.
 pub(super) const PARTS: usize = 16;
 
-/// The mark at which the pressure becomes tight.
+/// The mark from which the memory pressure is reported as `Pressure::Tight`.
 pub(super) const TIGHT_MARK: usize = 8;
 
 /// The mark at which windows and caches reach their minimum size. They shrink first, because that loses

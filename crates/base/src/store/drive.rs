@@ -20,6 +20,7 @@ use crate::{errands::Errands, files::durable, memory, timeout::timeout};
 /// A queue of operations for one disk. Clones share the thread.
 #[derive(Clone)]
 pub struct Drive {
+    /// The queue of operations, and the thread that runs them.
     errands: Arc<Errands>,
     /// The timeout of each operation.
     patience: Duration,
@@ -33,6 +34,7 @@ pub struct DriveFile {
     drive: Drive,
     /// `None` only during the drop.
     file: Option<Arc<File>>,
+    /// The position in the file that offset 0 refers to.
     start: u64,
 }
 

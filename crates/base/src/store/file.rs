@@ -1,8 +1,8 @@
 //! [`StateFile`], one file of a node's state, and the background thread that writes it.
 //!
 //! The file's *owner*, the subsystem whose state it holds, reads it once and then queues writes without
-//! blocking. Failures are reported as faults, and failed writes are retried. The parent module lists the
-//! guarantees.
+//! blocking. Failures are reported as *faults*, problems that the user is shown until their cause is gone,
+//! and failed writes are retried. The parent module lists the guarantees.
 
 use std::{
     io,
@@ -31,8 +31,8 @@ type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
 /// A future of the result of all writes that were queued before it was created.
 pub type Written = oneshot::Receiver<io::Result<()>>;
 
-/// A file that only this node writes. The default value has no file and ignores writes, for a temporary
-/// identity.
+/// A file that only this node writes. The default value has no file and ignores writes. It is for a node
+/// whose key is temporary, and which therefore keeps no state.
 #[derive(Default)]
 pub struct StateFile {
     writer: Option<Arc<Writer>>,
@@ -44,7 +44,8 @@ pub struct StateFile {
 struct Blockage {
     /// Why writes are rejected.
     obstacle: Option<String>,
-    /// See [`StateFile::take_recovered`].
+    /// `Some` once the file has become readable: its bytes, or `None` inside if it is now missing. See
+    /// [`StateFile::take_recovered`].
     returned: Option<Option<Vec<u8>>>,
 }
 
@@ -146,7 +147,8 @@ impl StateFile {
         }
     }
 
-    /// Rejects further writes, and reports a fault whose probe tries to read the file again.
+    /// Rejects further writes, and reports a fault. Each check of whether that fault is still active tries to
+    /// read the file again.
     fn block(&self, why: String, most: u64) {
         let Some(writer) = &self.writer else { return };
         self.blockage.lock().obstacle = Some(why.clone());
@@ -157,7 +159,8 @@ impl StateFile {
             let Ok(bytes) = read(&path, most) else { return true };
             let mut blockage = blockage.lock();
             blockage.returned = Some(bytes);
-            // The owner of a cache may have no use for its old contents.
+            // The owner of a cache may have no use for the old contents, and so never call `take_recovered`.
+            // Writes are therefore allowed again at once.
             if is_cache {
                 blockage.obstacle = None;
             }

@@ -8,8 +8,10 @@
 //! note = "warren disks 1\n", (directory, NUL, mount point, NUL, ["disk:", directory, NUL, mount point, NUL])*
 //! ```
 //!
-//! The second pair confirms that a disk was mounted at the point. Version 0.5 also recorded directories that
-//! were only bound onto themselves. It reads the second pair as the entry of a directory that it never uses.
+//! The second pair confirms that a disk was mounted at the point. An entry without it may come from version
+//! 0.5, which also recorded directories that were only bind-mounted onto themselves, without any disk.
+//! Version 0.5 can still read this format: it takes the second pair for the entry of a directory that it
+//! never uses.
 
 use std::{
     ffi::OsStr,
@@ -93,15 +95,15 @@ impl MountNote {
         Ok(())
     }
 
-    /// Returns the recorded mount point of a directory if no disk is mounted there. For a caller that misses
-    /// a file.
+    /// Returns the recorded mount point of a directory if no disk is mounted there. It is for a caller that
+    /// expected a file in the directory and has not found it.
     pub fn missing_disk(&mut self, dir: &Path) -> io::Result<Option<&Path>> {
         let entry = self.entry(dir)?.filter(|entry| entry.lacks_disk(&MountTable::read()));
         Ok(entry.map(|entry| &*entry.point))
     }
 
-    /// Like [`Self::missing_disk`], for a directory that may well be empty. Any mount satisfies an entry of 0.5, which may never
-    /// have had a disk.
+    /// Like [`Self::missing_disk`], for a directory that may well be empty. An unconfirmed entry of version
+    /// 0.5 may never have had a disk, so any mount at its point counts as the disk, even a bind mount.
     pub fn surely_missing_disk(&mut self, dir: &Path) -> io::Result<Option<&Path>> {
         let entry = self.entry(dir)?.filter(|entry| entry.surely_lacks_disk(&MountTable::read()));
         Ok(entry.map(|entry| &*entry.point))
@@ -135,6 +137,7 @@ impl MountNote {
         mount_point(dir).filter(|point| Some(point) != own.as_ref())
     }
 
+    /// Sets the entry of a directory, or removes it if `point` is `None`. Writes the file after a change.
     fn set(&mut self, dir: &Path, point: Option<PathBuf>, faults: &FaultList) {
         if self.check_readable().is_err() {
             return;
@@ -170,10 +173,12 @@ impl MountNote {
 }
 
 impl Entry {
+    /// Whether no disk is mounted at the point. A directory that is bound onto itself is no disk.
     fn lacks_disk(&self, mounts: &MountTable) -> bool {
         self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.disk(&path)))
     }
 
+    /// Like `lacks_disk`, but for an unconfirmed entry any mount at the point counts as its disk.
     fn surely_lacks_disk(&self, mounts: &MountTable) -> bool {
         if self.is_confirmed {
             return self.lacks_disk(mounts);
@@ -222,6 +227,7 @@ fn encode(entries: &FlatMap<String, Entry>) -> Vec<u8> {
     bytes
 }
 
+/// Returns the key of a directory's entry: its absolute path, without resolving links.
 fn name_of(dir: &Path) -> String {
     path::absolute(dir).unwrap_or_default().components().collect::<PathBuf>().display().to_string()
 }

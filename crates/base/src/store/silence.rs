@@ -21,6 +21,7 @@ struct Call {
     /// How long the call has taken. It is counted in watchdog ticks, so time in which the process was stopped
     /// is excluded.
     lasted: Duration,
+    /// Called with a message at each tick of the watchdog that finds the disk silent.
     on_silent: Box<dyn Fn(String) + Send>,
 }
 
@@ -75,6 +76,7 @@ impl Drop for Watch {
     }
 }
 
+/// The body of the watchdog thread, which returns when no operation is left to watch.
 fn keep_watching() {
     loop {
         thread::park_timeout(limits::DISK_LOOK);

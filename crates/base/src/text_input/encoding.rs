@@ -64,8 +64,9 @@ pub fn is_utf16(line: &[u8]) -> bool {
     line.contains(&0) && order(line, true).is_some()
 }
 
-/// Whether two characters are the end of a line in ASCII, which a shell has appended to the UTF-16 of Windows. As UTF-16 they
-/// would be Chinese with a letter of Gurmukhi right behind it.
+/// Whether two decoded characters are really the end of an ASCII line, which a shell has appended to a UTF-16
+/// file. Read as UTF-16, the last four bytes of such a line would be a Chinese character with a Gurmukhi
+/// letter right behind it, which real text is unlikely to contain.
 fn is_appended(before: char, last: char) -> bool {
     let [before, last] = [before, last].map(|c| u32::from(c).to_le_bytes());
     matches!((before, last), ([b' '..=b'~', b' '..=b'~', 0, 0], [b'\r' | b' '..=b'~', b'\n', 0, 0]))
