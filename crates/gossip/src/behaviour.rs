@@ -2,6 +2,9 @@
 //!
 //! It passes the events of the swarm and of each connection's [`Handler`] to the router, turns the router's
 //! actions into commands for the handlers, and supplies the clock and the timer.
+//!
+//! Between two warren nodes, a handler can *abridge*: it replaces RPCs by shorter *records*, which leave out
+//! what the stream has carried before. See `link.rs`.
 
 use std::{
     net::IpAddr,
@@ -44,8 +47,8 @@ pub struct Behaviour {
     /// be closed. Without: the peer has just gone down to one connection, and is expected to have a stream on
     /// that one.
     stream_checks: Vec<(PeerId, Option<ConnectionId>)>,
-    /// This node's peer ID and its abridgers (see `link.rs`). With `None`, connections carry only ordinary
-    /// gossipsub.
+    /// This node's peer ID, and for each topic the code that splits its messages for abridging. With `None`,
+    /// connections carry only ordinary gossipsub.
     abridging: Option<(PeerId, Abridgers)>,
     /// Peers whose handler is yet to be told to ask for a sign of life.
     to_ask: Vec<PeerId>,
@@ -155,6 +158,7 @@ impl NetworkBehaviour for Behaviour {
                 ..
             }) => {
                 self.router.on_connected(peer_id, connection_id, endpoint.is_dialer(), now);
+                // An additional connection may have no gossipsub, so messages wait until its stream is open.
                 self.router.set_on_trial(&peer_id, connection_id, other_established > 0);
                 if let Some(ip) = next_hop(endpoint.get_remote_address()) {
                     self.router.on_address(&peer_id, ip);

@@ -1,7 +1,9 @@
 //! The state that the broadcast trees keep for one peer.
 //!
-//! `router/tree.rs` explains the trees. In short, a peer *chokes* an author to get only announcements of its
-//! messages, and *notes* are the control messages that announce, request, choke and unchoke.
+//! `router/tree.rs` explains the trees. In short, a node gets each author's messages from one peer, its
+//! *parent*, and *chokes* its other peers, which then only announce these messages. *Notes* are the control
+//! messages that announce, request, choke and unchoke. They name a message by its *short ID* and an author by
+//! its *tag*, both of 8 bytes. A *key* combines either with the topic.
 
 use std::time::Instant;
 
@@ -12,7 +14,7 @@ use super::{seen::RecentIds, topics::TopicId, wire::Note};
 pub(super) struct Branch {
     /// Whether the peer has shown that it supports notes.
     pub(super) supports_notes: bool,
-    /// Whether the peer pays for its traffic, and so must not be used as a spare parent.
+    /// Whether the peer pays for its traffic, and so must not be asked for spare copies of messages.
     pub(super) is_metered: bool,
     /// The keys (topic and author) that the peer has choked, because it gets those messages from another
     /// peer.
@@ -20,7 +22,8 @@ pub(super) struct Branch {
     /// Notes that wait to be sent with the next bytes for the peer, each with a short message ID or an
     /// author's tag.
     pub(super) notes: Vec<(Note, TopicId, u64)>,
-    /// The total weight of `notes`, which is usually the size of the messages that they refer to.
+    /// The total weight of `notes`, which is usually the size of the messages that they refer to. Once it is
+    /// large, the notes are sent without further waiting.
     pub(super) note_weight: usize,
     /// The deadline of `notes`, if all of them announce periodic messages. See `router/cadence.rs`.
     pub(super) deferred_until: Option<Instant>,
@@ -30,8 +33,8 @@ pub(super) struct Branch {
     pub(super) last_write: Option<Instant>,
     /// Messages that the peer has announced and that this node lacks, the oldest first.
     pub(super) awaited: Vec<Awaited>,
-    /// The keys of messages that this node has fetched from a history, and that the peer has not sent or
-    /// announced since. See `Router::on_recovered`.
+    /// The keys of messages that this node has fetched outside gossip, from a peer's stored history, and that
+    /// this peer has not sent or announced since. See `Router::on_recovered`.
     pub(super) unconfirmed: Vec<(TopicId, u64)>,
 }
 

@@ -15,7 +15,8 @@ const MESH_HIGH: RangeInclusive<usize> = limits::MESH_SOURCES + limits::MESH_DIA
 /// Maximum size of the message cache. Each lookup is a linear search.
 const MAX_CACHE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Number of messages of the largest size that the cache, and each origin's share of a queue, have room for.
+/// Number of messages of the largest size that the cache has room for. A peer's queue has room for as many
+/// from each origin: this node, each peer whose messages it forwards, and the answers to requests.
 const LARGE_MESSAGES: usize = 4;
 
 const _: () = assert!(LARGE_MESSAGES * limits::GOSSIP_RPC_BYTES <= limits::FORWARD_BYTES);
@@ -60,13 +61,13 @@ pub(crate) struct Bounds {
     pub(crate) peer_topics: usize,
     /// Number of a peer's subscriptions that are remembered for topics that this node has not joined.
     pub(crate) other_topics: usize,
-    /// Replaces [`limits::GOSSIP_RPC_BYTES`].
+    /// Size of the largest RPC that is accepted. Replaces [`limits::GOSSIP_RPC_BYTES`].
     pub(crate) rpc_bytes: usize,
-    /// Replaces [`limits::CONTROL_BYTES`].
+    /// Bytes of control messages that may wait for a peer. Replaces [`limits::CONTROL_BYTES`].
     pub(crate) control_bytes: usize,
-    /// Replaces [`limits::ANSWER_BYTES`].
+    /// Bytes of requested messages that may wait for a peer. Replaces [`limits::ANSWER_BYTES`].
     pub(crate) answer_bytes: usize,
-    /// Replaces [`limits::QUEUE_BYTES`].
+    /// Limit of one peer's whole queue. Replaces [`limits::QUEUE_BYTES`].
     pub(crate) queue_bytes: usize,
 }
 

@@ -1,8 +1,11 @@
 //! The libp2p connection handler, which moves bytes between the router and the streams of one connection.
 //!
 //! Gossipsub uses one stream for each direction. The handler opens the outbound stream when it has bytes to
-//! send, and cuts the inbound stream into whole RPCs. If it has a [`Link`], both directions pass through
-//! that. The `Behaviour` sends it commands and receives its events.
+//! send, and cuts the inbound stream into whole RPCs. The `Behaviour` sends it commands and receives its
+//! events.
+//!
+//! If the handler has a [`Link`], both directions pass through that. The link *abridges*: it replaces RPCs by
+//! shorter *records*, which leave out what the stream has carried before, and restores those of the peer.
 
 use std::{
     collections::VecDeque,
@@ -51,6 +54,7 @@ pub struct Handler {
     /// Whether the inbound stream was reset. The peer then has to open another one before `inbound_deadline`
     /// expires.
     is_reset: bool,
+    /// Whether the inbound stream is read. The router pauses reading to slow the peer down.
     is_reading: bool,
     outbound: Outbound,
     /// Buffers for the outbound stream, each with the number of the router's bytes that it has yet to account
@@ -96,7 +100,7 @@ pub enum HandlerEvent {
     Received(Vec<u8>),
     /// The outbound stream has accepted this many of the router's bytes.
     Sent(usize),
-    /// The outbound stream is open.
+    /// The outbound stream is open. The flag is set if it speaks gossipsub 1.2, which has IDONTWANT.
     Open { knows_idontwant: bool },
     /// The peer has opened a stream.
     Accepted,
@@ -177,8 +181,8 @@ impl Handler {
         self.events.push_back(why);
     }
 
-    /// Writes as much as the stream accepts. Reports the progress if bytes are left, or if it amounts to half
-    /// a write.
+    /// Writes as much as the stream accepts. Reports the progress if bytes are left, or if the unreported
+    /// bytes amount to half of `limits::STREAM_WRITE`.
     fn write(&mut self, cx: &mut Context<'_>) {
         let before = self.sent;
         let mut result = Ok(());

@@ -1,7 +1,11 @@
 //! The limits of the router that several modules share, or that warren needs: mesh sizes, memory and timing.
 //!
-//! [`Config`](crate::Config) overrides a few of them. A *note* is a compact control message of the trees (see
-//! `router/tree.rs`), and a *receipt* tells a peer that its data is being read (see `router/pace.rs`).
+//! [`Config`](crate::Config) overrides a few of them. Some concern our extensions of gossipsub:
+//!
+//! - In the *trees* of `router/tree.rs`, a node gets each author's messages from one peer, its *parent*. Its
+//!   other peers only announce the messages, in compact control messages called *notes*.
+//! - A *receipt* tells a peer that its data is being read. The router waits for a slow peer, but drops the
+//!   queue of one that has *stalled*, which means that it reads too little. See `router/pace.rs`.
 
 use std::time::Duration;
 
@@ -34,8 +38,8 @@ pub const MESH_DIALLED: usize = 2;
 
 const _: () = assert!(MESH_DIALLED < MESH[1]);
 
-/// Minimum and maximum D that a user of warren may choose. A warren node keeps twelve neighbours, so it has
-/// no use for a larger mesh.
+/// Minimum and maximum D that a user of warren may choose. A warren node keeps connections to twelve
+/// subscribers of a topic, its *neighbours*, so it has no use for a larger mesh.
 pub const MESH_DEGREES: [usize; 2] = [2, served(MESH[0]) - (MESH[2] - MESH[0])];
 
 /// Returns D, D_low and D_high for another D, with the same distances as in [`MESH`].
@@ -137,9 +141,9 @@ pub const STALLED: Duration = Duration::from_secs(5);
 
 /// Replaces [`STALLED`] for a peer that showed signs of life after it began to lag.
 ///
-/// It is as long as TCP itself waits. The queue of a slow link can hold seconds of data, and the
-/// acknowledgements of the peer's receipts wait in that queue. It fills up before the peer is classified as
-/// slow.
+/// It is as long as TCP itself waits. The network queue of a slow link can hold seconds of data, and TCP's
+/// acknowledgements of the peer's receipts wait in that queue. The queue fills up before the peer is
+/// classified as slow, so this timeout has to apply earlier.
 pub const STALLED_IF_SLOW: Duration = Duration::from_secs(14);
 
 /// Minimum average rate, in bytes a second, of a peer that is waited for: 32 kbit/s.
@@ -156,9 +160,10 @@ pub const STALLED_BYTES: usize = MIN_RATE * GOSSIP_HEARTBEAT.as_secs() as usize;
 /// 64 s.
 pub(crate) const CREDIT_BYTES: usize = TRANSPORT_WINDOW;
 
-/// Maximum number of receipts for a peer that is not read because of a slower one, and so the number of
-/// forwarders that a receipt can pass. It is small, because forwarders that wait for each other in a cycle do
-/// so until the receipts are used up.
+/// Maximum number of receipts for a peer that is not read because its messages wait for a slower peer. The
+/// slower peer's receipts are passed on to it, so this is also the number of forwarders that a receipt can
+/// pass. It is small, because forwarders that wait for each other in a cycle do so until the receipts are
+/// used up.
 pub(crate) const FORWARDED_RECEIPTS: u8 = 4;
 
 /// Number of heartbeats after which a publisher may add one message to the full queue of a peer that is slow
@@ -265,5 +270,5 @@ pub const STREAM_TRIES: u8 = 5;
 pub const STREAM_EXPECTED: Duration = Duration::from_secs(1);
 
 /// Maximum number of separate ranges in a set of one author's message numbers, at 8 bytes each. Each lost
-/// connection can add a range, until the missing messages are fetched from a history.
+/// connection can add a range, until the missing messages are fetched from a peer's stored history.
 pub const SPANS: usize = 16;

@@ -3,11 +3,13 @@
 //! A [`Link`] sits between the router and the two streams of a connection, and does no I/O. It replaces short
 //! RPCs by *records*, from which the other end restores the RPCs byte for byte. So routers, message IDs and
 //! signatures are unaware of records. Only bytes that have left the router's queues are abridged, and each
-//! stream starts with empty state, so both ends always remember the same. With all slots and offers in use, a
-//! link takes 24 kB of memory.
+//! stream starts with empty state, so both ends always remember the same. That state is a small dictionary,
+//! whose entries are called *slots*. With all slots and offers in use, a link takes 24 kB of memory.
 //!
-//! A peer gets records only in the topics for which it has sent an *offer* with a valid [`Proof`]. The caller
-//! supplies an [`Abridger`] for each topic. warren's `docs/design/gossip.md` specifies the format.
+//! A peer gets records only in the topics for which it has sent an *offer* with a valid [`Proof`], which
+//! shows that it may read the topic. The caller supplies an [`Abridger`] for each topic, which makes the
+//! proofs and splits messages into the parts that repeat and those that do not. warren's
+//! `docs/design/gossip.md` specifies the format.
 
 mod abridger;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -167,8 +169,7 @@ impl Link {
         self.write_record(MESSAGE_RECORD, rpc, topic, &|abridger| abridger.split(data))
     }
 
-    /// Abridges control entries, such as notes or an acknowledgement, by leaving out the topic of the first
-    /// one.
+    /// Abridges the entries of a control message by leaving out the topic of the first one.
     fn abridge_control(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
         let mut rest = rpc;
         let mut length = 0;
@@ -178,6 +179,8 @@ impl Link {
         }
         let head = &rpc[..rpc.len() - rest.len()];
         let (topic, rest) = rest.split_at_checked(length as usize)?;
+        // The bytes before the topic change little, so they are sent like a message's counters: only those
+        // that differ from the previous record.
         let parts = || Parts { names: Vec::new(), counters: head.to_vec(), rest: rest.to_vec() };
         self.write_record(CONTROL_RECORD, rpc, topic, &|_| Some(parts()))
     }
@@ -200,6 +203,7 @@ impl Link {
             return None;
         }
         let proof = abridger.proof(&self.local, &self.peer)?;
+        // The label is the part that repeats. A slot remembers it, so the stream carries it only once.
         let label = [&proof[..], &[topic.len().try_into().ok()?], topic, &parts.names].concat();
         let mut record = vec![kind];
         self.outbound.write(&label, &parts.counters, &mut record)?;

@@ -1,8 +1,15 @@
 //! The router's state for one peer: connections, subscriptions, budgets, and the bytes that wait to be sent.
 //!
 //! Messages wait in a [`Queue`], and subscriptions and control messages in an [`Outbox`]. The submodules of
-//! `router` add further methods to [`Peer`]. To *greet* a peer is to send it all subscriptions and GRAFTs
-//! again. Receipts and stalled peers are explained in `router/pace.rs`, and notes in `router/tree.rs`.
+//! `router` add further methods to [`Peer`]. This file uses the following terms:
+//!
+//! - To *greet* a peer is to send it all subscriptions and GRAFTs again.
+//! - A *receipt* tells a peer that its data is being read. A peer that reads too little has *stalled*, and
+//!   loses its queue. See `router/pace.rs`.
+//! - A node gets each author's messages from one peer, its *parent*, and *chokes* the others, which then only
+//!   announce the messages. *Notes* are the control messages for that. See `router/tree.rs`.
+//! - A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic.
+//! - A *sender* subscribes to a topic only to publish. All other subscribers are *receivers*.
 
 use std::time::Instant;
 
@@ -32,6 +39,7 @@ pub(super) struct Peer {
     pub(super) is_outbound: bool,
     /// The IP network of the newest connection, if known. For a relayed connection, it is the relay's.
     pub(super) network: Option<Prefix>,
+    /// The peer's chokes and announcements, and the notes that wait for it.
     pub(super) branch: Branch,
     /// Whether the peer speaks gossipsub 1.2, and so understands IDONTWANT.
     pub(super) knows_idontwant: bool,

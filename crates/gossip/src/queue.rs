@@ -1,8 +1,8 @@
 //! The queue of messages that wait to be sent to one peer.
 //!
-//! The queue is fair, so that one peer's flood does not delay the messages of others: origins take turns, and
-//! so do the authors within an origin. The messages of one author keep their order. All queues share the
-//! messages' memory.
+//! The queue is fair, so that one peer's flood does not delay the messages of others. Each origin, such as a
+//! peer whose messages are forwarded, has a *lane*. The lanes take turns, and so do the authors within a
+//! lane. The messages of one author keep their order. All queues share the messages' memory.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -110,7 +110,8 @@ impl Queue {
         Some((item.topic, item.message))
     }
 
-    /// Drops a message that the peer already has. `id` is the message's key or its short ID.
+    /// Drops a message that the peer already has. `id` is the message's short ID (the first 8 bytes of its
+    /// ID), or its key, which combines the short ID with the topic.
     pub(super) fn remove(&mut self, id: u64) {
         let is_match = |item: &Item| {
             let short = short_id(item.message.id());

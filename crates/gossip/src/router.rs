@@ -4,17 +4,20 @@
 //! The submodules add the rest to the same type:
 //!
 //! - `connections`, `control` and `heartbeat` implement ordinary gossipsub.
-//! - `pace` tells slow peers, which are waited for, from stalled ones.
+//! - `pace` tells slow peers, which are waited for, from *stalled* ones, which read too little or nothing.
 //! - `tree`, `spares` and `cadence` reduce duplicates with *notes*, an extension of the protocol. A node gets
 //!   each author's messages from one *parent*, and *chokes* its other peers, which then only announce the
 //!   messages.
-//! - `senders` handles subscribers that only send, and acknowledges their messages.
+//! - `senders` handles subscribers that only send, and acknowledges their messages. All other subscribers are
+//!   *receivers*.
 //!
 //! Nothing is dropped because a queue is full. Instead, a publisher has to wait, and a peer whose messages
 //! cannot be forwarded fast enough is no longer read. Only a stalled peer loses its queue.
 //!
 //! Both ends must agree on subscriptions and meshes, whichever connection dies. So the router *greets* a peer
 //! with that state on each new connection, when the connection in use has closed, and periodically.
+//!
+//! A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic.
 
 mod cadence;
 mod connections;
@@ -74,6 +77,7 @@ const FIRST_RANDOM_RANK: u32 = 1 << 31;
 /// 2. Call [`poll`](Self::poll) and carry out its [`Action`]s until it returns `None`.
 /// 3. Poll again after any other call that takes `&mut self`, and at [`next_timeout`](Self::next_timeout).
 pub struct Router {
+    /// The limits that follow from the configuration.
     bounds: Bounds,
     topics: Topics,
     peers: FlatMap<PeerId, Peer>,
@@ -84,8 +88,8 @@ pub struct Router {
     store: MessageCache,
     /// The keys of recently published and received messages, for detecting duplicates.
     seen: Seen,
-    /// The short IDs of valid messages that came from a history before gossip brought them. See
-    /// [`Self::on_overtaken`].
+    /// The short IDs of valid messages that the caller fetched from a peer's stored history before gossip
+    /// brought them. See [`Self::on_overtaken`].
     overtaken: Seen,
     /// Received messages that await validation.
     inbox: VecDeque<Received>,
@@ -93,6 +97,7 @@ pub struct Router {
     requested: Vec<u64>,
     /// This node's parent for each author, ordered by the time at which the parent was chosen.
     routes: Vec<Route>,
+    /// How many more messages this node wants a second copy of, as a guard against lost packets.
     spare_budget: SpareBudget,
     /// When to send the waiting notes.
     notes_due: Option<Instant>,
@@ -337,6 +342,7 @@ impl Router {
     fn targets(&mut self, topic: TopicId, now: Instant) -> Vec<PeerId> {
         let mut targets = Vec::new();
         let mut others = Vec::new();
+        // Whether all mesh peers are slow, which suggests that this node's own uplink is the bottleneck.
         let mut is_narrow = true;
         let mut senders = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
@@ -399,10 +405,12 @@ impl Router {
         let origin = Origin::Peer(number);
         let mut entry =
             StoredMessage { author: tag, from: origin, ..StoredMessage::new(topic, message, now) };
+        // While packets get lost, this sets `entry.wants_copy`, so that a second peer keeps pushing.
         self.plan_spare(&from, &mut entry, now);
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
         // A message that did not come from the parent shows a broken tree. Announcements have to repair that,
         // so they are not deferred.
+        // This is `Some` only if the author sends at regular intervals, so that announcements can wait.
         let previous_burst = self.previous_burst(&entry);
         let previous = if is_parent { previous_burst } else { None };
         if previous.is_some() {
@@ -423,6 +431,7 @@ impl Router {
                 }
                 // The peer defers its announcement of a periodic message, too, so its silence means nothing.
                 if is_target && previous.is_none() {
+                    // A mesh peer that keeps forwarding nothing becomes idle, and a heartbeat may replace it.
                     is_idle |= peer.score.on_silence();
                 }
                 let is_choked = || peer.branch.supports_notes && peer.branch.choked.contains(topic.key(tag));

@@ -26,18 +26,22 @@ pub(super) struct MessageCache {
 
 /// A message in the cache.
 pub(super) struct StoredMessage {
-    /// The message's short ID. It is copied here so that a search need not follow a pointer for each entry.
+    /// The first 8 bytes of the message's ID. They are copied here so that a search need not follow a pointer
+    /// for each entry.
     pub(super) short: u64,
     pub(super) topic: TopicId,
     pub(super) message: Arc<Message>,
     /// When the message was published or accepted.
     pub(super) at: Instant,
-    /// The author's tag, or 0 if the author is this node or unknown.
+    /// The author's tag, which is 8 bytes of its peer ID, or 0 if the author is this node or unknown.
     pub(super) author: u64,
+    /// Whether this node published the message, or which peer delivered it first.
     pub(super) from: Origin,
-    /// Whether a spare copy is wanted and has not arrived yet. See `router/spares.rs`.
+    /// Whether a second copy is wanted as a guard against lost packets, and has not arrived yet. See
+    /// `router/spares.rs`.
     pub(super) wants_copy: bool,
-    /// The parent's number if the spare has delivered the message first, and otherwise 0.
+    /// The number of the *parent*, the peer that normally pushes this author's messages, if the peer that
+    /// sends the second copies has delivered this message first. Otherwise 0.
     pub(super) overdue_parent: u32,
 }
 

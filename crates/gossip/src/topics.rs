@@ -32,7 +32,7 @@ pub(super) struct Topic {
     pub(super) bytes: u64,
     /// Whether this node has joined only to send. See `router/senders.rs`.
     pub(super) sends_only: bool,
-    /// The messages of this node that a receiver has acknowledged.
+    /// If this node only sends: its messages that a subscriber which reads the topic has acknowledged.
     pub(super) acknowledged: Spans,
 }
 
@@ -48,8 +48,8 @@ impl TopicId {
     #[cfg(test)]
     pub(super) const FIRST: Self = TopicId(0);
 
-    /// Combines this topic with a short message ID or an author's tag into a *key* for the router's tables.
-    /// The same message or author has a different key in each topic.
+    /// Combines this topic with 8 bytes of a message's ID or of an author's peer ID into a *key* for the
+    /// router's tables. The same message or author has a different key in each topic.
     pub(super) fn key(self, short: u64) -> u64 {
         short ^ (u64::from(self.0) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }

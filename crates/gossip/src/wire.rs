@@ -4,6 +4,10 @@
 //! stream's buffer into the memory that all queues share. The extensions have large tags, which other
 //! implementations skip.
 //!
+//! There are three extensions. A *receipt* tells a peer that its data is being read. *Notes* let a node get
+//! each author's messages from one peer, and only announcements from the others. An *acknowledgement* tells a
+//! peer that only sends that a *span*, a range of its numbered messages, has arrived.
+//!
 //! ```text
 //!   message RPC {                                  each prefixed with its length as a varint
 //!     message SubOpts { bool subscribe = 1; string topic_id = 2; bool sends_only = 0x777278; }
@@ -50,7 +54,7 @@ const ACKNOWLEDGES: u8 = 2;
 /// The kinds of *notes*, the control messages of the broadcast trees in `router/tree.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Note {
-    /// Announces messages by their short IDs, like IHAVE.
+    /// Announces messages by their short IDs (the first 8 bytes), like IHAVE.
     Have,
     /// Requests messages by their short IDs, like IWANT. It also unchokes their authors.
     Want,

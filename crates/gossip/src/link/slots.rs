@@ -1,8 +1,9 @@
 //! The dictionary that both ends of a stream keep, so that a record need not repeat earlier bytes.
 //!
-//! A record (see `link.rs`) has a *label*, which is the same for all messages of an author in a topic, and
-//! *counters*, which change a little with each message. A *slot* remembers a label and its latest counters.
-//! Later records name the slot, and carry only the counter bytes that have changed.
+//! A *record* is the shortened form in which `link.rs` sends an RPC. It has a *label*, which is the same for
+//! all messages of an author in a topic, and *counters*, which change a little with each message. A *slot*
+//! remembers a label and its latest counters. Later records name the slot, and carry only the counter bytes
+//! that have changed.
 
 use warren_base::protobuf::take;
 
@@ -26,7 +27,8 @@ pub(super) struct Slots {
 }
 
 struct Slot {
-    /// The proof, the topic and the names. A label matches as a whole or not at all.
+    /// The sender's proof that it may read the topic, the topic, and the bytes that all messages of the
+    /// author have in common. A label matches as a whole or not at all.
     label: Vec<u8>,
     /// The counters after the latest record with this label.
     counters: [u8; COUNTER_BYTES],

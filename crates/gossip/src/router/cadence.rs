@@ -68,12 +68,14 @@ impl Router {
 
 impl Peer {
     /// Whether the peer has been connected since `time` without requesting an announced message. A peer that
-    /// is in nobody's mesh depends on announcements, and requests each message.
+    /// is in nobody's mesh depends on announcements and requests each message, so its announcements must not
+    /// be deferred.
     pub(super) fn has_needed_no_request_since(&self, time: Instant) -> bool {
         self.connected_at < time && self.branch.last_request.is_none_or(|asked| asked < time)
     }
 
-    /// Queues a deferred announcement of a message. If notes are already waiting, their deadline stays.
+    /// Queues a deferred announcement of a message. If *notes* (announcements and the trees' other control
+    /// messages) are already waiting for the peer, their deadline stays.
     pub(super) fn defer(&mut self, entry: &StoredMessage, topics: &Topics) {
         let is_first = self.branch.notes.is_empty();
         let due =

@@ -1,8 +1,12 @@
 //! The part of the [`Router`] that tracks connections and their streams.
 //!
 //! A peer can have several connections, and the router sends on the newest one that supports gossipsub. When
-//! that connection or its stream fails, the router greets the peer again, and offers it the messages that may
-//! be lost.
+//! that connection or its stream fails, the router *greets* the peer again, which repeats all subscriptions
+//! and GRAFTs, and offers it the messages that may be lost.
+//!
+//! Peers that support *notes*, the control messages of `tree.rs`, get each author's messages from one
+//! *parent*, and *choke* their other peers, which then only announce the messages. A peer has *stalled* if it
+//! reads too little. It shows that it is reading with *receipts*: see `pace.rs`.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -38,8 +42,8 @@ impl Router {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // In a large topic, connections outside the meshes come and go all the time, and each offer would
         // list all recent messages. So skip the offer for a peer outside the mesh that supports notes. That
-        // peer has a mesh of its own, and with unsigned messages, in which warren sends its envelopes, it
-        // also has histories to compare.
+        // peer has a mesh of its own. With unsigned messages, which warren uses for its own signed format,
+        // the peer also gets missed messages by comparing its stored history with those of others.
         let needs_offer = !peer.branch.supports_notes || !peer.mesh.is_empty() || self.is_signed;
         peer.has_reconnected = needs_offer && (!peer.connections.is_empty() || peer.program.is_some());
         if peer.connections.is_empty() {
@@ -179,8 +183,9 @@ impl Router {
     pub fn on_open(&mut self, id: &PeerId, knows_idontwant: bool) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.knows_idontwant = knows_idontwant;
-            // The peer may have lost its parents, so unchoke it. This is done for a new stream, because a
-            // connection without gossipsub, such as AutoNAT's, is no sign of that.
+            // The peer may have lost its parents, so forget its chokes and push all messages again. This is
+            // done for a new stream and not for a new connection, because a connection without gossipsub,
+            // such as AutoNAT's, is no sign of such a loss.
             peer.branch.choked = RecentIds::default();
         }
     }

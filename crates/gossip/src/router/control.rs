@@ -3,6 +3,10 @@
 //! This part of the [`Router`] joins and leaves topics, answers questions about subscribers and meshes, and
 //! handles the control messages of peers. The handlers return how many bytes were *useful*, which means that
 //! they served a joined topic. `Router::on_bytes` pauses a peer that sends too many other bytes.
+//!
+//! Some functions deal with our extensions of gossipsub. With the *notes* of `tree.rs`, a node chooses one
+//! *parent* that pushes an author's messages to it, while other peers only announce them. A peer that reads
+//! too little has *stalled*, and one that does read says so with *receipts*: see `pace.rs`.
 
 use std::time::{Duration, Instant};
 
@@ -279,6 +283,7 @@ impl Router {
         let mut missing = Vec::new();
         for id in peer.charge_ids(ids, now) {
             useful += id.len();
+            // An ID of another length than ours is foreign, and is known by its hash.
             let own = <&MessageId>::try_from(id);
             let key = topic.key(own.map_or_else(|_| hash(id), short_id));
             peer.on_has(key);
@@ -338,6 +343,8 @@ impl Router {
         if peer.mesh.contains(topic) {
             return;
         }
+        // A full mesh still accepts a peer that this node dialled, or one that it needs as a further source:
+        // a peer that forwards messages from another IP network than the others.
         let is_welcome = peer.is_outbound || (in_mesh == high && sources.would_gain(peer));
         let backoff = peer.backoff_of(topic, now);
         if backoff.is_some() {

@@ -1,7 +1,12 @@
 //! The router's timers and gossipsub's heartbeat.
 //!
 //! A heartbeat fills and prunes the meshes, offers recent messages to peers outside them, and updates the
-//! measurements of `pace.rs`. It is scheduled only while there is work, so an idle node sleeps.
+//! measurements by which `pace.rs` finds peers that read too slowly. It is scheduled only while there is
+//! work, so an idle node sleeps.
+//!
+//! The timers also send *notes*, the control messages of the broadcast trees in `tree.rs`, and *greet* mesh
+//! peers now and then, which repeats all subscriptions and GRAFTs. An *idle* peer is one that forwards
+//! nothing while others do.
 
 use std::time::Instant;
 
@@ -208,6 +213,7 @@ impl Router {
             self.prune(id, topic, now);
         }
         if !to_prune.is_empty() {
+            // A pruned peer may have been the one that pushed an author's messages to this node.
             self.replace_parents();
         }
     }

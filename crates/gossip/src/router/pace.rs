@@ -100,7 +100,8 @@ impl Router {
 
 impl Peer {
     /// Does the peer's part of a heartbeat: sends a receipt if one is due, and charges the peer's credit if
-    /// its stream is full. Returns whether another heartbeat is needed.
+    /// its stream is full. The credit is the bytes by which the peer is ahead of the minimum rate. Returns
+    /// whether another heartbeat is needed.
     pub(super) fn update_pace(&mut self, now: Instant) -> bool {
         if self.receipts > 0 {
             if self.is_congesting {

@@ -79,8 +79,9 @@ impl Router {
         }
     }
 
-    /// Returns the set of this node's messages that a receiver has acknowledged. The caller sets the run that
-    /// the set refers to, and may add messages that were confirmed in other ways.
+    /// Returns the set of this node's messages that a receiver has acknowledged. The caller sets the *run*
+    /// that the set refers to, which is one numbering of its messages from 0. The caller may also add
+    /// messages that were confirmed in other ways.
     #[doc(hidden)]
     pub fn acknowledged(&mut self, topic: TopicId) -> Option<&mut Spans> {
         self.topics.get_mut(topic).map(|topic| &mut topic.acknowledged)

@@ -1,10 +1,12 @@
 //! Spare parents: while messages arrive late, a node leaves a second peer unchoked for each busy author.
 //!
-//! In the trees of `tree.rs`, a lost packet delays a whole subtree until it is retransmitted, which takes TCP
-//! a round trip and 200 ms. A request would save little of that time, so a second copy has to be in flight
-//! already. The *spare* is the peer whose copy arrives second.
+//! In the trees of `tree.rs`, a node gets each author's messages from one peer, its *parent*. It *chokes* the
+//! other peers, which then only announce the messages. A *route* is the node's record of one author's parent.
+//! So a lost packet delays a whole subtree until it is retransmitted, which takes TCP a round trip and
+//! 200 ms. A request would save little of that time, so a second copy has to be in flight already. The
+//! *spare* is the peer whose copy arrives second.
 //!
-//! The receiving node decides alone, using the ordinary choke and unchoke notes. A message is *late* if the
+//! The receiving node decides alone, with the ordinary choke and unchoke messages. A message is *late* if the
 //! parent delivers it well after another peer has announced it, or after the spare has delivered it. Each
 //! late message earns [`SPARES_PER_LATE_MESSAGE`] spare copies, so the cost follows the losses and
 //! ends with them. There is no spare where a copy would do harm: for a large message, during bulk traffic, on
@@ -50,6 +52,7 @@ pub(super) struct SpareBudget {
     messages: u16,
     /// Until this time, a late message earns nothing, because one lost packet delays several messages.
     suspended_until: Instant,
+    /// Whether this node pays for its traffic.
     is_metered: bool,
 }
 
@@ -118,6 +121,7 @@ impl Router {
             let mut delay = Duration::ZERO;
             for awaited in peers.values().flat_map(|peer| &peer.branch.awaited) {
                 if awaited.id == entry.short {
+                    // This is the time since the announcement, which was `REQUEST_DELAY` before `due`.
                     delay = delay.max((now + limits::REQUEST_DELAY).duration_since(awaited.due));
                 }
             }
