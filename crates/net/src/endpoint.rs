@@ -1,4 +1,6 @@
 //! The endpoint: a swarm, and the loop that passes events between it and NAT traversal.
+//!
+//! An endpoint is this crate's public interface, and *the program* is the application that uses it.
 
 mod behaviour;
 mod builder;
@@ -146,8 +148,11 @@ pub enum Error {
 
 /// What the loop waits for.
 enum Input<B: NetworkBehaviour> {
+    /// A peer has opened a stream of one of the program's protocols.
     Stream(PeerId, StreamProtocol, Box<libp2p::Stream>),
+    /// An event of NAT traversal: STUN or hole punching.
     Traversal(Box<crate::nat::Event>),
+    /// The result of a ping that checked whether a connection still works.
     Checked(Checked),
     Swarm(Box<SwarmEvent<BehaviourEvent<B>>>),
     Timer,
@@ -204,6 +209,7 @@ impl<B: NetworkBehaviour> Endpoint<B> {
         protocol: StreamProtocol,
     ) -> impl Future<Output = io::Result<Stream>> + Send + use<B> {
         let best = self.peers.best_connection(peer);
+        // If the stream is relayed, this guard keeps its connection open after the peer has become direct.
         let circuit = self.peers.hold_circuits(peer, |id| Some(id) == best);
         let opening = best.map(|id| self.streams.open_on(peer, id, protocol));
         async move {
@@ -266,8 +272,8 @@ impl<B: NetworkBehaviour> Endpoint<B> {
     fn on_input(&mut self, input: Input<B>) {
         match input {
             Input::Stream(peer, protocol, stream) => {
-                // A stream does not name its connection, but that counts as used until the protocol's next
-                // poll.
+                // A stream does not say which connection it is on. But that connection counts as having an
+                // exchange until the protocol's next poll, which reveals whether the stream may be relayed.
                 let circuit = self.peers.hold_circuits(peer, |id| self.streams.has_exchange_on(id));
                 self.events.push_back(Event::Stream {
                     peer,

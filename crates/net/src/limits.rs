@@ -42,8 +42,8 @@ pub const REDIAL_MOST: Duration = Duration::from_secs(60);
 /// has 72.
 pub const ADDRESS_BYTES: usize = 128;
 
-/// Maximum delay between dials of a leased peer. Each dial may cost a request at a relay, which allows six a
-/// minute.
+/// Maximum delay between dials of a leased peer. A *lease* is a subsystem's request for a connection to one
+/// peer. Each dial may cost a request at a relay, which allows six a minute.
 pub const LEASE_REDIAL_MOST: Duration = Duration::from_secs(120);
 
 /// Number of wakers stored for a leased peer in addition to one per lease. Each waker keeps the memory of a
@@ -81,8 +81,8 @@ pub(crate) const BULK_WINDOW: usize = UNREAD_BYTES / 2;
 /// This is the protocol's initial window, which cannot be negotiated. It allows 5 MB/s at 50 ms.
 pub const YAMUX_WINDOW: u32 = 256 * 1024;
 
-/// Maximum number of dialled names for which the responding address is remembered. Only the operator supplies
-/// names.
+/// Maximum number of dialled DNS names for which the responding address is remembered. Only the user supplies
+/// names; those that peers report are never dialled.
 pub const DNS_RESOLVED: usize = 32;
 
 /// Maximum number of addresses for each of `--bootstrap`, `--listen` and `--external`.

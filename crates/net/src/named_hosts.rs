@@ -1,4 +1,4 @@
-//! Status of the hosts that the operator configured: bootstrap peers, relays and STUN servers.
+//! Status of the hosts that the user configured: bootstrap peers, relays and STUN servers.
 //!
 //! Each subsystem tracks a [`Health`] for each of its hosts, and converts it to a [`NamedHost`] for status
 //! reports.

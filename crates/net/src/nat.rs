@@ -47,7 +47,7 @@ use crate::{
 pub struct Settings<'a> {
     /// The configured listen addresses.
     pub listen: &'a [Multiaddr],
-    /// External addresses that the operator configured. They are trusted without a test.
+    /// External addresses that the user configured. They are trusted without a test.
     pub external: &'a [Multiaddr],
     pub transports: TransportSet,
     /// Whether the node is a relay. A relay also runs a STUN server.
@@ -58,6 +58,7 @@ pub struct Settings<'a> {
     /// The configured relays. An uplink counts as working if it reaches a relay or a bootstrap peer.
     pub relays: &'a [(PeerId, Multiaddr)],
     pub bootstrap: &'a [Multiaddr],
+    /// The node's list of current problems, to which the subsystems add theirs.
     pub faults: &'a FaultList,
 }
 
@@ -66,12 +67,13 @@ pub struct View<'a> {
     pub now: Instant,
     pub local: PeerId,
     pub connections: &'a ConnectionTable,
+    /// The networks of this machine, which decide whether an address may be dialled.
     pub networks: &'a Networks,
     /// Addresses at which the swarm listens.
     pub listeners: Vec<Multiaddr>,
     /// Addresses that the swarm publishes.
     pub external: Vec<Multiaddr>,
-    /// Returns whether the operator configured a peer as a relay or a bootstrap peer.
+    /// Returns whether the user configured a peer as a relay or a bootstrap peer.
     pub is_named: &'a dyn Fn(&PeerId) -> bool,
 }
 
@@ -239,6 +241,7 @@ impl Traversal {
     /// Handles the closing of the last connection to a peer.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
         if let Some(uplinks) = self.uplinks() {
+            // A lost peer may be a sign of a dead uplink, so have the uplinks examined.
             uplinks.suspect();
         }
         self.autonat.on_disconnected(peer);
@@ -297,6 +300,7 @@ impl View<'_> {
         external.sort_by_key(|addr| own_addresses::rank(addr));
         let mut addrs: Vec<Multiaddr> = Vec::new();
         for addr in external.into_iter().chain(public).chain(local) {
+            // A reservation at a relay's private address also yields a circuit address for other networks.
             for addr in [addr.clone()].into_iter().chain(own_addresses::from_outside(addr, &self.listeners)) {
                 if !addrs.contains(&addr) {
                     addrs.push(addr);

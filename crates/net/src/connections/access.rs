@@ -5,7 +5,7 @@ use warren_base::flat::FlatSet;
 
 use crate::{features, scope::peer_of};
 
-/// The operator's allow and deny lists. If both are empty, every peer may connect.
+/// The configured allow and deny lists. If both are empty, every peer may connect.
 #[derive(Clone, Debug, Default)]
 pub struct AccessLists {
     /// If this is not empty, only these peers, the bootstrap peers and the relays may connect.
@@ -18,8 +18,7 @@ pub struct AccessLists {
 }
 
 impl AccessLists {
-    /// Builds the lists. Bootstrap peers and relays are implicitly allowed, since the operator configured
-    /// them.
+    /// Builds the lists. Bootstrap peers and relays are implicitly allowed, since the user configured them.
     #[doc(hidden)]
     pub fn from_lists(
         allow: &[PeerId],

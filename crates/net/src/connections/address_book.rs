@@ -4,6 +4,10 @@
 //! knowledge ranks above a peer's reports about itself, and those rank above third-party reports (*hearsay*).
 //! The rank decides both the dial order and what stays in a full book. Each kind of report has a quota below
 //! the size of the book, so that a flood of one kind cannot evict the others.
+//!
+//! The *operator* is the person who configures this node, and a *run* lasts from one start of the program to
+//! its exit. An *owner* is an IPv4 /24 or IPv6 /48, whose addresses probably belong to one party. That party
+//! can invent any number of peers, so peers are also counted by owner.
 
 mod entry;
 pub mod file;
@@ -57,6 +61,7 @@ pub struct Book {
     networks: Networks,
     /// At most [`limits::BOOK_PEERS`].
     peers: FlatMap<PeerId, KnownPeer>,
+    /// Incremented whenever the data to save changes.
     generation: u32,
     access: AccessLists,
     /// Whether this node's link is metered. All absent peers are then dialled rarely.
@@ -342,11 +347,12 @@ impl Book {
             let generation = self.generation;
             self.learn(peer, addrs, Source::Saved, now);
             if let Some(known) = self.peers.get_mut(&peer) {
+                // `missed` counts this node's starts since the peer was last connected, and this is another.
                 known.missed = missed.saturating_add(1);
                 // This keeps their order when they are saved again.
                 known.latest_news = now + Duration::from_nanos(rank);
             }
-            // Peers from the file need not be saved again.
+            // Peers from the file need not be saved again, so undo the change that `learn` has counted.
             self.generation = generation;
         }
     }
@@ -513,7 +519,8 @@ impl Book {
             (&entry.addr, entry.has_been_reached()).hash(&mut hasher);
             hasher.finish()
         };
-        // Restoring has added one, so up to 1 the file has the same value.
+        // `restore` has added one to `missed`. So a value of up to 1 means that the file has 0, which is also
+        // what a connection resets it to.
         Some(worth.map(hash).fold(u64::from(known.missed > 1), u64::wrapping_add))
     }
 
@@ -546,8 +553,9 @@ fn without_peer(mut addr: Multiaddr, peer: PeerId) -> Multiaddr {
     addr
 }
 
-/// Whether an address without its peer ID may be stored. Reports of names fail [`Networks::may_dial_peer`], so a stored name is
-/// one that the user has given, and at which this node has reached the peer.
+/// Whether an address without its peer ID may be stored. A DNS name that a peer reports is rejected by
+/// [`Networks::may_dial_peer`], so a stored name is one that the user has given, and at which this node has
+/// reached the peer.
 fn is_storable(addr: &Multiaddr) -> bool {
     let is_usable = scope::is_transport_address(addr) || scope::is_named_transport_address(addr);
     addr.len() <= ADDRESS_BYTES && names_no_other_peer(addr) && is_usable

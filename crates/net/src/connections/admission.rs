@@ -2,6 +2,9 @@
 //! handshakes. It exchanges no messages.
 //!
 //! It replaces `libp2p-connection-limits`, which remembers every peer that was ever connected.
+//!
+//! The limits are shared among *networks*: IPv4 /24 or IPv6 /48 ranges, each of which probably has one owner.
+//! A *leaf* is a small device that exchanges its messages with only one node, its *hub*.
 
 use std::{
     collections::HashMap,
@@ -32,11 +35,12 @@ use crate::{
 
 /// Accepts or refuses connections. A refusal is a [`Denied`] within a `Denied` error of the swarm.
 ///
-/// At a limit, a connection is admitted only if another network has more (see `shares::displaced`). A
-/// handshake is evicted here. An established connection is evicted by the connection manager, which knows
-/// each connection's value. A peer with a reservation or a circuit at this relay has one connection that is
-/// exempt from eviction, since the relay has its own limits for such peers.
+/// At a limit, a connection is admitted only if another network has more connections than the newcomer's (see
+/// `shares::displaced`). A handshake is evicted here. An established connection is evicted by the connection
+/// manager, which knows each connection's value. A peer with a reservation or a circuit at this relay has one
+/// connection that is exempt from eviction, since the relay has its own limits for such peers.
 pub struct Admission {
+    /// State that is shared with the transports, through which their handshakes can be aborted.
     handshakes: Handshakes,
     /// The connections in both directions, during their handshake and afterwards, the oldest first.
     connections: FlatMap<ConnectionId, Connection>,
@@ -162,6 +166,7 @@ impl Admission {
     /// Decides whether an inbound handshake may begin, and evicts another one if the limit is reached.
     fn admit(&mut self, ip: IpAddr, origin: Origin) -> Result<(), Denied> {
         let network = Prefix::of_owner(ip);
+        // The new connection counts as one towards the share of its network.
         let newcomer = (origin, 1);
         if self.established().count() >= self.most + self.leaves.len() {
             // The connection manager evicts a connection once the new one is established.
@@ -178,7 +183,7 @@ impl Admission {
         Ok(())
     }
 
-    /// The handshakes, for [`shares::displaced`].
+    /// The handshakes, each with its origin and a size of 1, as [`shares::displaced`] takes them.
     fn pending(&self) -> impl Iterator<Item = (ConnectionId, Origin, usize)> + Clone {
         let pending = self.connections.iter().filter(|(_, it)| matches!(it.stage, Stage::Handshake(_)));
         pending.map(|(id, it)| (*id, it.origin, 1))
@@ -225,6 +230,7 @@ impl NetworkBehaviour for Admission {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
+        // Take the handle that can abort this connection's handshake.
         let abort = self.handshakes.latest();
         // Through a relay, the remote address is only a peer ID, and the local one is the relay's. All relays that are
         // known by name only count as one network.

@@ -21,7 +21,8 @@ pub struct BootstrapPeers {
     targets: Vec<BootstrapPeer>,
     /// Whether the node has found the peers that it needs. Dials are then less frequent.
     is_steady: bool,
-    /// The addresses of members that invited this node. Failing to reach them is not worth a warning.
+    /// The bootstrap addresses that come from invitations to rooms. They lead to ordinary members, which may
+    /// be offline, so failing to reach them is not worth a warning.
     #[doc(hidden)]
     pub friends: Vec<Multiaddr>,
 }
@@ -37,6 +38,7 @@ struct BootstrapPeer {
     state: DialState,
     /// The delay before the next dial, if this one fails.
     delay: Duration,
+    /// Whether the peer is up, since when, and the latest error, for status reports.
     health: Health,
     /// Whether a failed dial was reported since the last connection.
     is_reported: bool,

@@ -31,9 +31,11 @@ pub struct BrowserAddresses {
 }
 
 impl BrowserAddresses {
-    /// Recomputes this node's browser addresses from its `native` ones, and calls `tell` for each change.
+    /// Recomputes this node's browser addresses from its `native` ones, those of plain TCP and QUIC, and
+    /// calls `tell` for each change.
     #[doc(hidden)]
     pub fn update(&mut self, native: &OwnAddresses, tell: &mut dyn FnMut(FromSwarm<'_>)) {
+        // In an identify message, each address takes up to 3 more bytes for its key and length.
         let mut bytes: usize = native.iter().map(|addr| addr.len() + 3).sum();
         let mut own = Vec::new();
         for addr in native.iter().filter_map(|addr| self.derive(addr)) {
@@ -56,6 +58,7 @@ impl BrowserAddresses {
         self.own = own;
     }
 
+    /// Returns the browser address that belongs to an address of this node, if there is one.
     fn derive(&self, addr: &Multiaddr) -> Option<Multiaddr> {
         // A URL cannot name a zone.
         if scope::is_circuit(addr) || matches!(addr.iter().next()?, Protocol::Ip6zone(_)) {

@@ -34,8 +34,10 @@ use crate::{
 pub struct NetworkWatch {
     /// `None` if the kernel does not report changes.
     changes: Option<Changes>,
+    /// The state that was read last.
     known: NetworkState,
-    /// The gateways, and the addresses that are not [inner](crate::outward) ones.
+    /// The gateways, and the addresses that are not [inner](crate::outward) ones. An inner address is a
+    /// private one that does not lead to the Internet, such as that of a container bridge.
     outer: NetworkState,
 }
 
@@ -90,6 +92,7 @@ fn network_state() -> NetworkState {
 
 /// Queues and runs liveness checks of connections.
 pub struct Checks {
+    /// Opens the ping streams, and runs one task for each check.
     protocol: Protocol<Checked>,
     /// The queued checks, each with its timeout.
     queue: VecDeque<(PeerId, ConnectionId, Duration)>,
@@ -107,6 +110,7 @@ pub struct Checked {
 
 impl Checks {
     pub fn new(streams: &Streams) -> Self {
+        // `false`: this accepts no inbound streams, since `upkeep` answers the pings of peers.
         let protocol = Protocol::new(streams, PING, limits::CHECKS_AT_ONCE, false);
         Checks { protocol, queue: VecDeque::new() }
     }

@@ -1,4 +1,8 @@
 //! Limits of connections, of the address book, and of identify and ping.
+//!
+//! The *address book* holds the known addresses of peers, each with the *source* that reported it. The
+//! *operator* is the person who configures this node. A *neighbour* is a connected peer that shares a topic,
+//! or *room*, with this node. To *prune* is to close the least useful connections.
 
 use std::time::Duration;
 
@@ -183,8 +187,8 @@ pub const CONNECTION_YOUNG: Duration = Duration::from_secs(10);
 
 /// Number of neighbours in a topic above which outbound connections are pruned, except those to mesh peers.
 ///
-/// A mesh, and as many again for gossip. Lookups dial the peers near a key, and in a room of 67 these were all: 66
-/// connections on each node, which cost more than all messages.
+/// That is enough for a mesh, and as many again for gossip. DHT lookups dial the peers near a key, and in a
+/// room of 67 nodes these were all of them: 66 connections on each node, which cost more than all messages.
 pub const ROOM_LINKS: usize = 12;
 
 const _: () = assert!(

@@ -3,6 +3,9 @@
 //! Peer IDs are free to create and IP addresses are not, so connections are counted per address range that
 //! probably has one owner ([`Prefix::of_owner`]). Many honest nodes can share one CGNAT, so the count matters
 //! only when there are too many connections in total. Peers in the networks of this machine are not counted.
+//!
+//! Each *room* (chat group) is one gossipsub topic, and its connected subscribers are this node's
+//! *neighbours* there.
 
 use std::{cmp::Reverse, net::IpAddr, time::Instant};
 
@@ -41,7 +44,7 @@ pub enum PeerValue {
     /// The peer is in a topic's mesh. Since anybody can join a mesh, it can still be evicted, but only for a
     /// new connection and only if its network has the most connections.
     Mesh,
-    /// The peer is never evicted: a bootstrap peer, a peer that the operator named, or a relay in use.
+    /// The peer is never evicted: a bootstrap peer, a peer that the user asked for, or a relay in use.
     Protected,
 }
 

@@ -1,4 +1,7 @@
 //! The connection table: each connected peer, with its connections and what it reports about itself.
+//!
+//! A *frontend* is an interface through which the user controls the node, such as the terminal or a web page.
+//! A *boot ID* is a number in warren's agent version that changes with each start of the program.
 
 use std::{
     cmp::Reverse,
@@ -36,6 +39,7 @@ pub struct ConnectionTable {
     /// Dials that a frontend requested: it receives an error if they fail.
     #[doc(hidden)]
     pub asked: LinearMap<ConnectionId, Multiaddr, { PENDING_OUTBOUND as usize }>,
+    /// The next check for redundant connections, if one is scheduled.
     #[doc(hidden)]
     pub surplus: Option<Surplus>,
 }
@@ -44,7 +48,8 @@ pub struct ConnectionTable {
 pub struct Surplus {
     /// When to check whether they can be closed.
     pub due: Instant,
-    /// The numbers of messages sent and shown at the latest check.
+    /// The numbers of messages sent and shown at the latest check. If the next check finds the same numbers,
+    /// the node has been quiet in between.
     pub messages: Option<(u32, u32)>,
 }
 
@@ -65,7 +70,7 @@ pub struct ConnectedPeer {
     /// The address of the latest successful dial. A direct address with a DNS name is not replaced, since IP
     /// addresses may change.
     pub dialled: Option<Multiaddr>,
-    /// The port of a QUIC address that the peer has reported by name.
+    /// The port of a QUIC address with a DNS name that the peer has reported.
     pub named_quic_port: Option<u16>,
     /// Whether a frontend requested this connection.
     pub is_wanted: bool,
@@ -102,7 +107,8 @@ pub struct PendingPeer {
     pub peer: PeerId,
     /// Whether the peer has answered, so that waiting longer is likely to succeed.
     pub is_online: bool,
-    /// When the dial began, if it was made for the wait that is under way.
+    /// When the dial began, if the peer's back-off was cut short for it because this node waits for the key
+    /// of a private room.
     pub hurried: Option<Instant>,
 }
 
@@ -210,8 +216,9 @@ impl ConnectionTable {
         addr
     }
 
-    /// The QUIC addresses of selected peers that follow from names, and need no lookup: the port that a peer reports with a
-    /// name, at the IP address of its connection; and the other IP family of a name that this node has dialled.
+    /// Returns QUIC addresses of selected peers that follow from DNS names without a lookup. One kind is the
+    /// port that a peer reports with a name, at the IP address of its connection. The other kind is the
+    /// address in the other IP family of a name that this node has dialled.
     #[doc(hidden)]
     pub fn quic_by_name(&self, is_selected: impl Fn(&PeerId) -> bool) -> Vec<Multiaddr> {
         let mut addrs = Vec::new();

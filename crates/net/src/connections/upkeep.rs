@@ -53,16 +53,23 @@ use crate::{
 
 /// Runs identify and ping, and reports their results as [`Event`]s.
 pub struct Behaviour {
+    /// The best addresses of this node, as many as fit into an identify message.
     own: OwnAddresses,
+    /// The *outer* listen addresses: those that matter to other networks. Only their changes are pushed at
+    /// once.
     outer: OuterAddresses,
+    /// The WebSocket and WebTransport addresses of this node and of its relays.
     pub browsers: BrowserAddresses,
+    /// Resolves the DNS names in `--external`, whose IP addresses are then published.
     pub external_names: ExternalNames,
     /// Used to report the IP address at which a peer is seen when it was dialled by name.
     resolved: ResolvedNames,
     /// The encoded fields of this node's identify message that never change.
     name: Vec<u8>,
     shared: Shared,
+    /// The connections of each peer, and the preferred one, on which a push is sent.
     connections: Preferred,
+    /// State that is shared with the transports. It tells whether the link is metered, or a peer a browser.
     handshakes: Handshakes,
     events: VecDeque<Event>,
     /// Candidates for this node's external address, waiting to be reported to the swarm.
@@ -106,6 +113,7 @@ struct SharedState {
 impl Behaviour {
     pub fn new(key: &PublicKey, agent: &str, handshakes: Handshakes) -> Self {
         let mut name = info::name(key, agent);
+        // Add warren's extension field, which tells peers whether this node's link is metered.
         info::add_line(&mut name, handshakes.is_metered());
         let mut behaviour = Behaviour {
             own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),

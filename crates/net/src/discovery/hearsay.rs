@@ -1,9 +1,9 @@
 //! Rate-limits dials to *hearsay*: addresses that only other peers have reported.
 //!
 //! Anybody can announce peers at a third party's address, and every node that learns of them would dial it.
-//! So dials to a network are rate-limited until a peer there has answered or has dialled this node. The limit
-//! does not apply to addresses that the operator named, that have worked before, or that are in the networks
-//! of this machine.
+//! So dials to a network (an IPv4 /24 or IPv6 /48) are rate-limited until a peer there has answered or has
+//! dialled this node. The limit does not apply to addresses that the user configured, that have worked
+//! before, or that are in the networks of this machine.
 
 use std::{net::IpAddr, sync::Arc, time::Instant};
 
@@ -20,7 +20,8 @@ use crate::scope::{self, Networks, Prefix};
 /// Rate of dials to one network that has never answered.
 const DIALS: Rate = Rate { burst: limits::HEARSAY_BURST, interval: limits::HEARSAY_PACE };
 
-/// Rate of hole punches to such a network, for members and contacts.
+/// Rate of hole punches to such a network, for members of this node's rooms and for *contacts*, the peers
+/// that the user has paired with.
 const PUNCHES: Rate = Rate { burst: limits::HEARSAY_PUNCH_BURST, interval: limits::HEARSAY_PUNCH_PACE };
 
 /// Tracks which networks have answered, and how often the others were dialled. All subsystems that dial

@@ -1,6 +1,7 @@
 //! The DHT in which the members of a room find each other: libp2p's Kademlia protocol, with stricter rules
 //! for peers. A member announces itself with a provider record under the room's key. [`Kademlia`] does no
 //! I/O; it acts through the [`Network`] trait.
+//! A *room* is a named group of nodes, and this node's *neighbours* are the members that it is connected to.
 //!
 //! - A **private** DHT (`/warren/kad/1.0.0`) by default: its nodes run warren. The **public** one of IPFS
 //!   (`/ipfs/kad/1.0.0`) is joined as a client only.
@@ -102,7 +103,9 @@ pub struct Ticket {
     pub peer: PeerId,
     /// Whether the request is an announcement, whose only response is the end of the stream.
     pub is_record: bool,
+    /// The ID of the query that sent the request.
     query: u32,
+    /// What the query is for, or `None` if it refreshes the routing table.
     purpose: Option<DhtQuery>,
 }
 
@@ -130,7 +133,8 @@ pub struct Kademlia {
     pub dht: DhtNetwork,
     /// The networks in which addresses from other nodes may be dialled.
     pub networks: Networks,
-    /// Counts dials together with those of other subsystems.
+    /// Limits the dials to networks that have never answered, counted together with those of other
+    /// subsystems.
     pub hearsay: Hearsay,
     /// Events for the caller to take, the oldest first.
     pub events: Vec<Event>,
@@ -147,6 +151,7 @@ pub struct Kademlia {
     refresh: Option<Instant>,
     /// The token buckets for [`DIALS`].
     dials: [Option<Bucket>; 2],
+    /// The peers that could not be reached recently, and are not dialled for now.
     backed_off: BackedOff,
     /// The token buckets for [`PACE`], of peers that sent requests recently.
     paces: FlatMap<PeerId, Bucket>,
@@ -226,6 +231,8 @@ impl Kademlia {
         let owner = scope::ip_of(first).filter(|ip| !self.networks.is_neighbour(*ip)).map(Prefix::of_owner);
         let before = self.table.len();
         let is_alive = |peer: &PeerId| network.is_connected(peer) || network.is_fellow(peer, None);
+        // If the table has no room, this returns an entry that may be dead. A failed dial of that peer frees
+        // its place for the new one.
         let doubted = self.table.add((peer, addrs), owner, &is_alive);
         if let Some(contact) = doubted.and_then(|peer| self.table.get(&peer)).cloned() {
             if self.backed_off.contains(&contact.0, now) {
@@ -337,6 +344,7 @@ impl Kademlia {
             self.refresh = Some(now + limits::DHT_REFRESH);
             // Look up this node's own neighbourhood, and a random part of the DHT.
             self.search(None, self.me.to_bytes(), now);
+            // The key has the form of a SHA-256 multihash: the code 0x12, the length, and 32 bytes.
             let key = [0x12, 32].into_iter().chain((0..32).map(|_| fastrand::u8(..))).collect();
             self.search(None, key, now);
         }
@@ -353,6 +361,7 @@ impl Kademlia {
         }
     }
 
+    /// Starts a query for `key` from the closest peers in the table. Without a `purpose`, it is a refresh.
     fn search(&mut self, purpose: Option<DhtQuery>, key: Vec<u8>, now: Instant) {
         let known = self.table.closest(table::hash(&key), &self.me);
         self.id = self.id.wrapping_add(1);

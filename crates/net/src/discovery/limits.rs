@@ -1,4 +1,7 @@
 //! Limits of peer discovery.
+//!
+//! *Hearsay* is an address that only other peers have reported, and that may belong to an uninvolved party.
+//! In mDNS, a *source* is the IP address from which a datagram came.
 
 use std::time::Duration;
 
@@ -12,8 +15,8 @@ pub const HEARSAY_BURST: u32 = 7;
 /// Interval between such dials once [`HEARSAY_BURST`] is spent, which makes ten in the first hour.
 pub const HEARSAY_PACE: Duration = Duration::from_secs(20 * 60);
 
-/// Maximum burst of hole punches for members and contacts to a network that has never answered. A home behind
-/// a NAT answers nothing else, and several nodes there may restart at once.
+/// Maximum burst of hole punches, for room members and paired peers, to a network that has never answered. A
+/// home behind a NAT answers nothing else, and several nodes there may restart at once.
 pub const HEARSAY_PUNCH_BURST: u32 = 30;
 
 /// Interval between hole punches once [`HEARSAY_PUNCH_BURST`] is spent, so that a member cannot direct

@@ -52,7 +52,7 @@ pub enum Event {
     Value(Slot, Vec<u8>),
     /// The gets and puts of one slot have ended.
     Done(Outcome),
-    /// [`Mainline::seen`] has changed.
+    /// This node's external address, which [`Mainline::seen`] returns, has changed.
     Seen,
 }
 
@@ -69,7 +69,7 @@ pub struct Outcome {
 }
 
 /// The priority of a lookup. Each lookup creates dozens of NAT entries, so all but [`Urgency::Now`] wait
-/// until the NAT has room.
+/// until the NAT has room. Waiting lookups start in the order of the variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// Somebody is waiting for the result.
@@ -102,6 +102,7 @@ pub struct Mainline {
     resolving: Vec<BoxFuture<'static, Vec<SocketAddr>>>,
     /// When the latest resolution began.
     resolved: Option<Instant>,
+    /// The cache file with the nodes that have answered.
     saved: Saved,
     timer: Delay,
     /// Whether something has happened since the client's last step.
@@ -109,8 +110,8 @@ pub struct Mainline {
 }
 
 impl Mainline {
-    /// Creates a client that enters the DHT through `hosts`. `peers` is the path of the address book, beside
-    /// which responsive nodes are saved.
+    /// Creates a client that enters the DHT through `hosts`. `side` gives access to the sockets of QUIC.
+    /// `peers` is the path of the address book, beside which responsive nodes are saved.
     pub fn new(side: Option<&Side>, hosts: &[ServerName], peers: Option<&Path>, faults: &FaultList) -> Self {
         // Without random numbers QUIC has not started either, and nothing is sent.
         let secret = random::bytes().unwrap_or_default();

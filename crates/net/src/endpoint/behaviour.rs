@@ -24,7 +24,7 @@ pub(super) struct Behaviour<B> {
 }
 
 impl<B> Behaviour<B> {
-    /// Whether the program has named a peer as a relay.
+    /// Whether the program has configured a peer as a relay.
     pub(super) fn is_relay(&self, peer: &PeerId) -> bool {
         self.relay_client.reservations().is_named(peer)
     }

@@ -153,6 +153,7 @@ fn parse_relays(addresses: Vec<Multiaddr>) -> Result<Vec<(PeerId, Multiaddr)>, E
     addresses.into_iter().map(parse).collect()
 }
 
+/// Starts to accept inbound streams of one of the program's protocols.
 fn offer(streams: &Streams, name: StreamProtocol) -> Protocol<()> {
     // The program runs the tasks of its streams, so the limit on tasks is the least possible.
     let mut protocol = Protocol::new(streams, name, 1, false).with_share(WAITING_STREAMS);

@@ -34,6 +34,7 @@ pub(super) struct Nat {
 }
 
 impl Nat {
+    /// `side` gives STUN and hole punching access to the sockets of QUIC, and is `None` without QUIC.
     pub(super) fn new(key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
         // With these settings, no ports are mapped and the kernel chooses the uplink.
         let settings = Settings {

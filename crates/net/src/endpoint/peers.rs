@@ -1,4 +1,7 @@
 //! The connections of an endpoint: which one a new stream uses, and which ones are closed.
+//!
+//! Once a peer has a direct connection, a periodic *sweep* closes its relayed connections (*circuits*) when
+//! no stream uses them. A *check* is a ping that tests whether a connection still works.
 
 use std::{
     collections::HashMap,
@@ -41,6 +44,7 @@ pub(super) type CircuitHold = Arc<()>;
 
 pub(super) struct Peers {
     table: ConnectionTable,
+    /// The IP addresses that answered when DNS names were dialled.
     resolved: ResolvedNames,
     checks: Checks,
     /// An entry for each peer that has a relayed connection.

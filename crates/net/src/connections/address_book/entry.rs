@@ -1,4 +1,7 @@
 //! One address of a peer: its sources, and the results of dials.
+//!
+//! A *source* is whoever reported the address: a third party, whose reports are *hearsay*, the peer itself,
+//! this node, or the *operator*, the person who configures this node.
 
 use std::{cmp::Reverse, net::IpAddr, time::Instant};
 
@@ -22,7 +25,8 @@ pub(super) struct AddressEntry {
     /// Number of failed dials since the last successful one.
     pub(super) failures: u32,
     learnt: Instant,
-    /// The IP address and the network of its owner; `None` behind a relay. Stored because it is often needed.
+    /// The IP address, and its IPv4 /24 or IPv6 /48; `None` behind a relay. Stored because it is often
+    /// needed.
     pub(super) location: Option<(IpAddr, Prefix)>,
 }
 

@@ -45,7 +45,7 @@ pub struct Contents {
 /// Decides when to save the book: rarely, and only after a change.
 #[derive(Debug, Default)]
 pub struct SaveSchedule {
-    /// The [`super::Book::generation`] of the saved book.
+    /// The [`super::Book::generation`] of the saved book. That counter changes with the data to save.
     saved: u32,
     /// The latest generation of the book.
     latest: u32,
@@ -149,6 +149,7 @@ pub fn save(path: &Path, peers: &[SavedPeer]) -> io::Result<()> {
 }
 
 impl Contents {
+    /// Adds an address of a peer. Returns `false` if it is a duplicate or exceeds a limit.
     fn add(&mut self, peer: PeerId, addr: Multiaddr, missed: u32) -> bool {
         let is_full = self.peers.len() >= limits::SAVED_PEERS;
         match self.peers.iter_mut().find(|saved| saved.peer == peer) {

@@ -1,4 +1,7 @@
 //! The address book's record of one peer: its addresses and the back-off of its dials.
+//!
+//! *Hearsay* is an address that only third parties report. The *operator* is the person who configures this
+//! node.
 
 use std::time::{Duration, Instant};
 
@@ -244,6 +247,7 @@ impl KnownPeer {
         self.ranked(&|entry| entry.may_dial(networks))
     }
 
+    /// Returns the addresses for which `is_wanted` is true, in the order in which they are dialled.
     fn ranked(&self, is_wanted: &dyn Fn(&AddressEntry) -> bool) -> Vec<&AddressEntry> {
         let mut entries: Vec<_> = self.entries.iter().filter(|entry| is_wanted(entry)).collect();
         entries.sort_by_key(|entry| entry.order());
@@ -255,8 +259,9 @@ impl KnownPeer {
         self.entries.iter().filter_map(|entry| entry.sources.best()).max()
     }
 
-    /// The network that contains all its addresses, unless it is one of this machine: the owner of that network may
-    /// have invented the peer. `None` if they are in several networks, or behind a relay.
+    /// Returns the IPv4 /24 or IPv6 /48 that contains all addresses of the peer. The owner of that network
+    /// may have invented the peer. Returns `None` if the addresses are in several networks, in a network of
+    /// this machine, or behind a relay.
     pub(super) fn owner(&self, networks: &Networks) -> Option<Prefix> {
         let (ip, owner) = self.entries.first()?.location?;
         let is_same = |entry: &AddressEntry| entry.location.is_some_and(|(_, other)| other == owner);

@@ -66,7 +66,7 @@ impl Store {
         }
     }
 
-    /// Waits until the book is written.
+    /// Waits for the result of the latest write. Never completes if that write was waited for already.
     pub async fn saved(&mut self) -> io::Result<()> {
         if !std::mem::take(&mut self.is_unwatched) {
             return std::future::pending().await;
@@ -74,7 +74,7 @@ impl Store {
         self.file.written().await.unwrap_or(Ok(()))
     }
 
-    /// Does nothing: the store logs a failure, and tries again.
+    /// Does nothing: `StateFile` itself reports a failed write, and tries again.
     pub fn on_saved(&mut self, _: io::Result<()>) {}
 
     /// Writes the book if it has changed, and waits until it is written.

@@ -1,5 +1,8 @@
 //! The connection handler for identify and ping. It keeps a list of tasks, one for each open stream and each
 //! timer, and reports their results to the [`Behaviour`](super::Behaviour).
+//!
+//! A *push* is an identify message that a node sends unasked, after a change. warren 0.4 and later also say
+//! in their message whether their link is *metered*, which means that traffic costs money.
 
 use std::{
     array,
@@ -72,6 +75,7 @@ pub struct Push;
 
 /// Runs identify and ping on one connection.
 pub struct Handler {
+    /// State that is shared with the behaviour, including this node's current identify message.
     shared: Shared,
     peer: PeerId,
     /// Where this node sees the peer.
@@ -94,6 +98,7 @@ pub struct Handler {
     wanted: Vec<Kind>,
     /// Whether a stream for a push is queued or being opened.
     is_pushing: bool,
+    /// The events that wait to be reported to the behaviour.
     news: Vec<EventKind>,
     /// The running tasks, the oldest first. A task has a kind if the peer controls how many such tasks there
     /// are.
@@ -109,7 +114,9 @@ enum Outcome {
     SendFailed,
     /// A timer expired: a stream of this kind is due.
     Due(Kind),
+    /// A ping on this stream has ended, with its round-trip time or an error.
     Pinged(Stream, io::Result<Duration>),
+    /// The next identify message of the peer was read, or could not be.
     Read(Box<Reading>, io::Result<Vec<u8>>),
 }
 
@@ -242,7 +249,8 @@ impl Handler {
                 self.ping_interval = self.ping_interval.max(limits::RARE_PING_INTERVAL);
             }
             if features::QUIC {
-                // The next dial of a relayed peer is a hole punch.
+                // Decide whether QUIC dials of the peer offer rare keep-alives. They do if the peer is
+                // metered, or if it supports them and is relayed, since the next dial is then a hole punch.
                 let is_patient = is_metered || self.is_relayed && known.is_metered.is_some();
                 self.shared.lock().handshakes.set_offers_rare_keep_alives(self.peer, is_patient);
             }
@@ -309,6 +317,8 @@ impl Handler {
         match outcome {
             Outcome::Done => {}
             Outcome::SendFailed => self.sent_version = None,
+            // A peer that sends the metered flag pushes its changes, so it is not asked again. This node
+            // pushes its own message instead, if the peer lacks the current version.
             Outcome::Due(Kind::Identify)
                 if self.known.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
             {

@@ -30,8 +30,10 @@ impl BestAddresses {
         }
         let hop = scope::next_hop(&addr);
         let family = u8::from(hop.is_some_and(|ip| ip.is_ipv6()));
+        // From 0 to 3: QUIC over IPv4, TCP over IPv4, QUIC over IPv6, TCP over IPv6.
         let way = 2 * family + u8::from(!scope::is_quic(&addr));
         // Circuits first, since they work if any address does; local ones late, since every home has the same.
+        // `first_turn` is the round of the first address of a kind. Other transports come last.
         let (kind, first_turn) = match hop {
             _ if !scope::is_transport_address(&addr) => (10, limits::DHT_ADDRESSES),
             _ if scope::is_circuit(&addr) => (family, 0),

@@ -1,4 +1,7 @@
 //! Limits of the table, the queries and the messages of Kademlia.
+//!
+//! The members of a *room*, a named group of nodes, find each other by storing provider records under the
+//! room's key. A query follows several disjoint *paths*, so that a malicious node can mislead only one.
 
 use std::time::Duration;
 
@@ -29,7 +32,8 @@ pub const DHT_RECORDS: usize = 2048;
 
 /// Maximum number of providers stored for one key, and accepted from one response.
 ///
-/// A room needs some `ROOM_NEIGHBOURS`; the others replace those that have left by then.
+/// A node needs only a few connections in a room (`ROOM_NEIGHBOURS`). The other providers stand in for those
+/// that have left by then.
 pub const DHT_PROVIDERS_PER_KEY: usize = 32;
 
 /// Maximum number of keys for which records of one provider are stored: as many as the provider may have

@@ -32,7 +32,7 @@ pub(super) const DHT_PATIENCE: Duration = Duration::from_secs(3);
 const ALL_PATHS: u8 = (1 << limits::DHT_PATHS) - 1;
 
 pub(super) struct Query {
-    /// Identifies the query in the tickets of its requests.
+    /// Identifies the query, so that the results of its requests can be matched to it.
     pub(super) id: u32,
     /// `None` if the query refreshes the routing table.
     pub(super) purpose: Option<DhtQuery>,
@@ -40,6 +40,7 @@ pub(super) struct Query {
     /// [`wire::ADD_PROVIDER`].
     pub(super) request: Message,
     pub(super) deadline: Instant,
+    /// The position of the key in the DHT.
     target: Hash,
     /// The closest first.
     pub(super) nodes: Vec<Candidate>,
@@ -60,9 +61,11 @@ pub(super) struct Candidate {
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum State {
+    /// Not selected yet.
     Known,
     /// Selected to be asked.
     Chosen,
+    /// The request waits for a connection to the node.
     Dialled,
     Asked,
     Answered,
@@ -190,6 +193,7 @@ impl Query {
             let mut wanted = k;
             for node in self.nodes.iter_mut().filter(|node| node.paths & (1 << path) != 0) {
                 if wanted > 0 && node.state == State::Answered {
+                    // No single path has this value, so it marks the nodes that are kept below.
                     node.asker = ALL_PATHS;
                     wanted -= 1;
                 }

@@ -124,10 +124,15 @@ pub async fn exchange(
 /// The element of the encoding that the next byte belongs to.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
+    /// The length prefix of the message.
     Length,
+    /// The key of a field: its number and wire type.
     Tag,
+    /// The value of a varint field.
     Number,
+    /// The length of a length-delimited field.
     Size,
+    /// The contents of a length-delimited or fixed-size field.
     Bytes,
 }
 
@@ -150,7 +155,9 @@ struct Reader {
     within: Option<(usize, usize)>,
     /// The index at which the current peer is stored among the kept peers.
     index: usize,
+    /// The ID of the `Peer` that is being read.
     id: Option<PeerId>,
+    /// The best addresses of that peer so far.
     addrs: BestAddresses,
     /// Numbers of closer peers and of providers seen so far.
     seen: [usize; 2],
@@ -201,6 +208,7 @@ impl Reader {
         Ok(())
     }
 
+    /// Adds a byte to the current varint. After its last byte, acts on the value and selects the next part.
     fn on_varint_byte(&mut self, byte: u8) -> io::Result<()> {
         match (self.shift, usize::from(byte & 0x7f)) {
             (0..28, bits) => self.number |= bits << self.shift,
@@ -252,6 +260,7 @@ impl Reader {
         Ok(())
     }
 
+    /// Handles a field whose contents are complete.
     fn on_bytes(&mut self) {
         self.part = Part::Tag;
         let bytes = mem::take(&mut self.bytes);
@@ -288,6 +297,7 @@ impl Reader {
         self.index < most
     }
 
+    /// Stores the `Peer` that has just ended in the list with the field number `tag`.
     fn on_peer(&mut self, tag: usize) {
         self.within = None;
         let addrs = mem::take(&mut self.addrs).finish();

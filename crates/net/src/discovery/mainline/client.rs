@@ -1,5 +1,10 @@
 //! The state machine of the mainline DHT client. It routes requests and answers to the [`Search`] of their
 //! slot, and decides when lookups start. It does no I/O and takes the time as an argument.
+//!
+//! A *slot* is a location in the DHT that holds one signed value, and a *host* is a bootstrap node. A
+//! *lookup* searches for the nodes closest to a slot. Those that can store the value are its *holders*, and a
+//! *poll* is a cheap read that asks only a few known holders. Each queried IPv4 node takes an entry in the
+//! home's NAT, called a *flow*, so lookups that are not urgent wait while there are many.
 
 use std::{
     collections::VecDeque,
@@ -28,7 +33,8 @@ const MAINLINE_LOOKUPS: usize = 6;
 /// Number of NAT entries reserved for each lookup.
 const MAINLINE_LOOKUP_FLOWS: usize = 60;
 
-/// How long NAT entries stay reserved after an urgent lookup, for the call and the answer that may follow it.
+/// How long NAT entries stay reserved after an urgent lookup, for further lookups that may follow it: those
+/// of a call to a peer, and of the peer's answer.
 const MAINLINE_RESERVE: Duration = Duration::from_secs(20);
 
 /// Interval between checks of lookups that wait for NAT entries to expire.
@@ -47,6 +53,7 @@ const MAINLINE_TICK: Duration = Duration::from_millis(50);
 const MAINLINE_SILENCE: Duration = Duration::from_secs(6);
 
 pub(super) struct Client {
+    /// The nodes that were queried, and the pending queries.
     pub(super) contacts: Contacts,
     /// Events for the caller to take after each step.
     pub(super) events: VecDeque<Event>,
@@ -94,6 +101,7 @@ impl Client {
         self.read(slot, urgency, 2, now);
     }
 
+    /// Like an urgent `get`, but a poll asks one holder instead of two.
     pub(super) fn glance(&mut self, slot: &Slot, now: Instant) {
         self.read(slot, Urgency::Now, 1, now);
     }
@@ -137,6 +145,7 @@ impl Client {
             if answer.item.is_some_and(|item| !search.on_item(item, &mut self.events)) {
                 return false;
             }
+            // A crawler claims an ID next to whatever slot it is asked for, and stores nothing.
             is_crawler = answer.id.is_some_and(|id| search.drop_crawler(from, id));
             search.on_answer(from, &answer, &self.contacts);
         }
@@ -152,6 +161,7 @@ impl Client {
         // The nodes that a host names seed all running lookups.
         let is_host = self.contacts.hosts.contains(&from);
         for (id, addr) in answer.nodes {
+            // An ID that `marked` leaves unchanged is that of a warren node, which answers no queries.
             if self.contacts.is_usable(addr) && node_id::marked(id) != id {
                 for search in
                     self.searches.iter_mut().filter(|search| is_host || search.target == query.target)
@@ -200,6 +210,7 @@ impl Client {
         let lookups = self.searches.iter().filter(|search| search.stage == Stage::Lookup).count();
         let queued = self.searches.iter_mut().filter(|search| search.stage == Stage::Queued);
         let Some(search) = queued.min_by_key(|search| search.urgency) else { return false };
+        // The number of lookups for which room is left in the NAT, shortly after an urgent one.
         let reserved = match search.urgency {
             _ if self.last_urgent.is_none_or(|at| now >= at + MAINLINE_RESERVE) => 0,
             Urgency::Now | Urgency::Soon => 1,

@@ -73,7 +73,7 @@ pub(super) type SendDatagram<'a> = &'a mut dyn FnMut(&[u8], SocketAddr) -> bool;
 pub(super) struct Contacts {
     /// Random seed for this node's ID and for transaction IDs.
     secret: Id,
-    /// The external addresses of IPv4 and IPv6, to which the ID is bound.
+    /// This node's external addresses in IPv4 and IPv6, from which its node ID is derived (BEP 42).
     pub(super) own: [Option<IpAddr>; 2],
     pub(super) hosts: Vec<SocketAddr>,
     known: FlatMap<SocketAddr, Contact>,
@@ -83,7 +83,9 @@ pub(super) struct Contacts {
     buckets: FlatMap<Prefix, Bucket>,
     /// The token bucket for [`TO_ALL`].
     bucket: Option<Bucket>,
+    /// Limits the queries to IP networks that have never answered.
     hearsay: Hearsay,
+    /// Estimates the entries that the queries occupy in the home's NAT.
     pub(super) flows: Flows,
     /// Moving average of the round-trip time.
     round_trip: Duration,
@@ -94,8 +96,8 @@ pub(super) struct Contacts {
 struct Contact {
     /// `None` if the node has never responded.
     id: Option<Id>,
-    /// Number of lost queries since its latest answer. `None` if it was restored from the file or pardoned
-    /// without ever answering, and has had no result since.
+    /// Number of lost queries since its latest answer. `None` if the node has had no result since it was
+    /// restored from the cache file, or since its back-off was cleared without it ever having answered.
     misses: Option<u8>,
     /// Time of the latest answer or lost query.
     at: Instant,
@@ -184,7 +186,8 @@ impl Contacts {
             && (scope::is_public(ip) || self.hosts.iter().any(is_alike))
     }
 
-    /// The addresses that one machine may have: an IPv4 address or an IPv6 /64, unless the operator named a host in it.
+    /// Returns the addresses that one machine may have: an IPv4 address or an IPv6 /64. If a configured host
+    /// is in that range, each address counts as a machine of its own.
     pub(super) fn machine(&self, ip: IpAddr) -> Prefix {
         let machine = Prefix::of_host(ip);
         if self.hosts.iter().any(|host| machine.contains(host.ip())) { Prefix::of(ip, 128) } else { machine }
@@ -197,7 +200,9 @@ impl Contacts {
             return Prospect::None;
         }
         if contact.is_none_or(|contact| contact.id.is_none()) {
-            // One query shows whether the node is there; and one answer lifts the budget of its network.
+            // The node has never answered, so wait for a pending query instead of sending another. A query
+            // to the node shows whether it is there. If the rate limit of its network is used up, an answer
+            // from any node in that network lifts the limit.
             let is_spent = !self.hosts.contains(&addr) && !self.hearsay.allows(addr.ip(), now);
             let network = Prefix::of_owner(addr.ip());
             let decides =
@@ -243,6 +248,7 @@ impl Contacts {
     ) -> Option<Transaction> {
         let (of_one, of_all) = self.take_tokens(to, now)?;
         let transaction = *node_id::hash(&self.secret, &self.counts.queries.to_be_bytes()).first_chunk()?;
+        // The mark tells other warren nodes not to query this one, which answers no queries.
         let random = node_id::marked(node_id::hash(&self.secret, &[]));
         let own = self.own[usize::from(to.is_ipv6())].map_or(random, |ip| node_id::bound_to(ip, random));
         let bytes = query.encode(&own, &target, transaction);

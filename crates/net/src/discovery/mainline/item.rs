@@ -14,12 +14,14 @@ use super::{
 pub struct Slot {
     /// An Ed25519 public key.
     pub key: [u8; 32],
+    /// Distinguishes the slots of one key. It may be empty.
     pub salt: Vec<u8>,
 }
 
 /// One version of a slot's value.
 #[derive(Clone, Copy)]
 pub(super) struct Item<'a> {
+    /// The sequence number, which grows with each version.
     pub(super) seq: i64,
     /// Bencoded.
     pub(super) value: &'a [u8],
@@ -32,6 +34,7 @@ impl Slot {
         Slot { key: public_ed25519(signer).unwrap_or_default(), salt: salt.to_vec() }
     }
 
+    /// Returns the slot's position in the DHT: the SHA-1 of its key and salt.
     pub(super) fn target(&self) -> Id {
         node_id::hash(&self.key, &self.salt)
     }
@@ -41,6 +44,7 @@ impl Slot {
         ed25519::PublicKey::try_from_bytes(&self.key).is_ok_and(|key| key.verify(&signed, item.signature))
     }
 
+    /// Returns the bytes that the signature of a version covers (BEP 44).
     pub(super) fn signed_bytes(&self, seq: i64, value: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.put_version(&mut bytes, seq);

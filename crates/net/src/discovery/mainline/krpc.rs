@@ -22,6 +22,7 @@ pub(super) enum Query<'a> {
     FindNode(Id),
     /// Asks for the value. With a sequence number, only a newer value is wanted.
     Get(Option<i64>),
+    /// Stores a signed value at `slot`, its location in the DHT. `token` is from the node's answer to a get.
     Put {
         slot: &'a Slot,
         item: Item<'a>,
@@ -36,6 +37,7 @@ pub(super) struct Answer<'a> {
     pub(super) id: Option<Id>,
     /// Where the query came from, BEP 42.
     pub(super) seen: Option<SocketAddr>,
+    /// The write token, which a put to this node has to repeat.
     pub(super) token: Option<&'a [u8]>,
     /// The sequence number of the node's value, even if the value is not included.
     pub(super) seq: Option<i64>,
@@ -109,6 +111,7 @@ impl<'a> Answer<'a> {
             _ => Some(Item { seq: seq?, value, signature: body.get("sig").string()? }),
         };
         let mut nodes = Vec::new();
+        // Each node takes 20 bytes of ID, 4 or 16 of IP address, and 2 of port.
         for (key, each) in [("nodes", 26), ("nodes6", 38)] {
             for node in
                 body.get(key).string().unwrap_or_default().chunks_exact(each).take(limits::MAINLINE_CLOSEST)

@@ -1,4 +1,7 @@
 //! Limits that several modules of the mainline DHT client share.
+//!
+//! A *slot* is a location in the DHT that holds one signed value, and a *lookup* searches for the nodes
+//! closest to a slot.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The IDs of nodes and slots, and how an ID is bound to an IP address (BEP 42).
+//! The IDs of nodes and of *slots*, the locations of values in the DHT, and how an ID is bound to an IP
+//! address (BEP 42).
 
 use std::net::IpAddr;
 
@@ -28,9 +29,9 @@ pub(super) fn shared_bits(&[a, b, c, d, ..]: &Id) -> u32 {
 /// Marks an ID as that of a warren node: four bytes that BEP 42 leaves free are set to a hash of the
 /// preceding ones.
 ///
-/// Marked nodes are not queried. libtorrent names a client that has put a value to others, even though it is
-/// read-only. One home would then query the other, and a plain Linux gateway gives its port away to a packet
-/// that arrives before the hole punch.
+/// Marked nodes are not queried. libtorrent tells other nodes about a client that has put a value, even
+/// though the client is read-only. A warren node in one home would then query the one in another home. A
+/// plain Linux gateway gives its port away to such a packet if it arrives before the hole punch.
 pub(super) fn marked(mut id: Id) -> Id {
     let mark = hash(&id[3..15], b"warren");
     id[15..19].copy_from_slice(&mark[..4]);

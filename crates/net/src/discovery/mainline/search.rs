@@ -1,8 +1,9 @@
 //! The state machine for one slot of the mainline DHT: the nodes closest to it, and the get or put in
 //! progress.
 //!
-//! A *holder* is a node that has returned a write token, and so can store values (BEP 44). A *host* is a
-//! bootstrap node. `seq` is the sequence number of a slot's value.
+//! A *slot* is a location in the DHT that holds one signed value. A *holder* is a node that has returned a
+//! write token, and so can store values (BEP 44). A *host* is a bootstrap node. `seq` is the sequence number
+//! of a slot's value. A lookup is *near* if it has reached the nodes closest to the slot, or else *far*.
 //!
 //! A get is a [`Stage::Lookup`] or a [`Stage::Poll`]. A put is a lookup, [`Stage::Store`] and [`Stage::ReadBack`]. No stage
 //! waits for late nodes if enough others have answered.
@@ -70,6 +71,7 @@ const FARTHEST: Id = [0xff; 20];
 
 pub(super) struct Search {
     slot: Slot,
+    /// The slot's position in the DHT.
     pub(super) target: Id,
     pub(super) stage: Stage,
     pub(super) urgency: Urgency,
@@ -87,6 +89,7 @@ pub(super) struct Search {
     seq: Option<i64>,
     /// The greatest verified `seq` since the latest lookup began.
     found: Option<i64>,
+    /// The put in progress, or `None` during a get.
     put: Option<Box<Put>>,
     /// Number of lookups for the current get or put.
     tries: u8,
@@ -129,6 +132,7 @@ struct Put {
     signature: Vec<u8>,
     /// Number of nodes that acknowledged the value.
     stored: u8,
+    /// Whether a holder has answered the put with an error.
     is_refused: bool,
     /// Whether reading back found another writer's value instead.
     is_beaten: bool,
@@ -288,6 +292,7 @@ impl Search {
                 near.state = State::Due;
                 near.is_guide = false;
             }
+            // The node has refused a get, so it stores no values. Ask it again, only for other nodes.
             (_, None) if !near.is_guide && near.token.is_none() => {
                 near.state = State::Due;
                 near.is_guide = true;
@@ -356,6 +361,7 @@ impl Search {
             }
         }
         if is_lookup {
+            // Send `find_node` to close nodes that are late, since some ignore a get.
             self.probe(contacts, now, send);
         }
         let is_far = is_lookup && !self.is_near();
@@ -401,7 +407,8 @@ impl Search {
     /// Moves from a finished stage to the next one.
     pub(super) fn advance(&mut self, events: &mut VecDeque<Event>, now: Instant) {
         let may_retry = self.tries < limits::MAINLINE_TRIES;
-        // A slot that stays out of reach gets one lookup at a time.
+        // A far lookup is repeated only a few times. If the slot stays out of reach, each further get or put
+        // makes a single lookup.
         let is_far = (1..limits::MAINLINE_TRIES).contains(&self.far_lookups);
         if self.stage == Stage::Poll && self.answers == 0 && !std::mem::replace(&mut self.is_repeated, true) {
             return self.poll(2, now);
@@ -431,7 +438,8 @@ impl Search {
             (Stage::Store, Some(put)) => {
                 put.stored = self.answers;
                 self.found = self.found.max(Some(put.seq));
-                // Each writer asks the same nodes, so that one of two sees the other.
+                // Each writer reads back from the two closest holders, so that of two concurrent writers at
+                // least one sees the other's value.
                 return self.begin(Stage::ReadBack, now, &|rank, _, _| rank < 2);
             }
             (Stage::ReadBack, Some(put)) if put.is_beaten => 0,
@@ -484,6 +492,7 @@ impl Search {
         }
     }
 
+    /// Sends the node at index `at` the query that the current stage needs.
     fn ask(&mut self, at: usize, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let near = &mut self.near[at];
         let query = match (self.stage, &self.put, &near.token) {
@@ -545,6 +554,7 @@ impl Search {
 }
 
 impl Candidate {
+    /// Whether the node's answer names a node that is further from `target` than the node itself.
     fn names_further(&self, answer: &Answer<'_>, target: &Id) -> bool {
         answer.nodes.iter().any(|(id, _)| node_id::distance(*id, target) > self.distance)
     }

@@ -33,6 +33,7 @@ pub(super) struct Votes {
 }
 
 struct Vote {
+    /// The address range of the machine that voted. Each has only one vote.
     voter: Prefix,
     addr: SocketAddr,
     at: Instant,

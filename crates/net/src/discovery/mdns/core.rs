@@ -3,6 +3,9 @@
 //!
 //! On each segment a node sends a query at once, then less and less often, and answers every query, its own included.
 //! Its cost is limited twice: by the [rate limits](rate) of each source, and by the [size](known) of the peer table.
+//!
+//! A *segment* is one interface with one IP family, and a *source* is the IP address from which a datagram
+//! came. A *goodbye* is an announcement with a lifetime of 0.
 
 mod known;
 mod rate;
@@ -70,12 +73,15 @@ pub(super) struct Core {
     listen: Vec<Multiaddr>,
     /// Each with the number of its interface.
     subnets: Vec<(u32, Subnet)>,
+    /// Decides which segments mDNS runs on, if there are more than the limit.
     queue: SegmentQueue,
     /// How each interface is used, by index. This is needed only to prioritise segments when there are too
     /// many.
     uses: Vec<(u32, LinkUse)>,
     segments: Vec<SegmentState>,
+    /// The peers whose announcements have not expired.
     known: Known,
+    /// The rate limits of each source.
     sources: Sources,
     transmits: VecDeque<Transmit>,
     events: VecDeque<Event>,
@@ -302,6 +308,8 @@ impl Core {
     fn on_query(&mut self, segment: Segment, from: SocketAddr, query: &Query, now: Instant) {
         let delay = self.delay();
         let jitter = self.random.f64();
+        // No answer is needed if the query lists this node with at least half of its lifetime left (RFC 6762,
+        // section 7.1).
         let still = |ttl: u32| u64::from(ttl) * 2 >= limits::MDNS_TTL.as_secs();
         let is_known = query.known.iter().any(|(name, ttl)| *name == self.name && still(*ttl));
         let Some(state) = self.state(segment) else { return };
@@ -388,6 +396,7 @@ impl Core {
         }
     }
 
+    /// Returns a random delay for a query or an answer, so that nodes do not all send at once.
     fn delay(&mut self) -> Duration {
         let [least, most] = limits::MDNS_DELAY;
         least + (most - least).mul_f64(self.random.f64())

@@ -5,6 +5,9 @@
 //! /24 or IPv6 /48 networks) agree, or no server is left. A single round with the opposite result does not
 //! change an earlier result: a second round must confirm it shortly afterwards. The interval between rounds
 //! grows while the result stays the same.
+//!
+//! *Dial data* is padding that a server demands before it dials another IP address than the one that the
+//! request came from, so that the client cannot cheaply direct dials at a third party.
 
 use std::{
     net::IpAddr,
@@ -41,6 +44,7 @@ pub struct Client {
     candidates: heapless::Vec<Candidate, { limits::AUTONAT_CANDIDATES }>,
     /// Boxed, since a full table has 5 kB.
     servers: Box<Servers>,
+    /// The conclusion from all addresses: whether peers can dial this node.
     verdict: Reachability,
     /// Whether a round has ended or the addresses have changed since the last [`Self::take_change`].
     has_changed: bool,
@@ -61,7 +65,7 @@ type Servers = LinearMap<PeerId, KnownServer, { limits::AUTONAT_SERVERS }>;
 #[derive(Debug)]
 struct Candidate {
     addr: Multiaddr,
-    /// The result of the rounds so far.
+    /// Whether peers can dial the address, according to the rounds so far. `None` before the first result.
     reachable: Option<bool>,
     /// The highest number of owners that confirmed this result in one round.
     confirmations: usize,
@@ -77,7 +81,7 @@ struct Candidate {
     pending: Option<u32>,
     /// The servers that were tried in this round.
     tried: Vec<PeerId>,
-    /// The results of this round, by owner of the server.
+    /// The results of this round: the owner of each server, and whether that server reached the address.
     votes: Vec<(Prefix, bool)>,
 }
 

@@ -1,7 +1,8 @@
 //! The lookup stage of a [`Search`], which iteratively finds the nodes closest to a slot.
 //!
 //! It decides which nodes to trust, what to do about silent ones, and whether the lookup got near the slot. A
-//! *holder* is a node that can store values, and a *host* is a bootstrap node.
+//! *slot* is a location in the DHT that holds one signed value. A *holder* is a node that can store values,
+//! and a *host* is a bootstrap node. A node is *named* when another node's answer lists it.
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -179,6 +180,7 @@ impl Search {
     pub(super) fn is_near(&self) -> bool {
         [false, true].into_iter().all(|is_ipv6| {
             let mut named = 0;
+            // The number of bits that the last of the eight closest nodes shares with the slot.
             let mut edge = 0;
             let mut holders = 0;
             let mut has_arrived = false;

@@ -1,4 +1,7 @@
 //! The cache of peers learnt from mDNS announcements. It is limited in size, and its records expire.
+//!
+//! The *source* of an announcement is the IP address from which it came, and its *segment* is the interface
+//! and IP family on which it arrived.
 
 use std::{
     net::IpAddr,
@@ -42,6 +45,7 @@ struct CachedAddress {
 pub(super) struct Update {
     pub(super) peer: PeerId,
     pub(super) addrs: Vec<Multiaddr>,
+    /// The lifetime in seconds. 0 is a goodbye.
     pub(super) ttl: u32,
     pub(super) segment: Segment,
     pub(super) source: IpAddr,
@@ -79,7 +83,8 @@ impl Known {
         self.peers.iter().position(|peer| peer.id == id)
     }
 
-    /// The peer may be restarting, so it is not removed at once (RFC 6762, section 10.1).
+    /// Lets the addresses in a goodbye expire soon. The peer may be restarting, so it is not removed at once
+    /// (RFC 6762, section 10.1).
     fn goodbye(&mut self, update: &Update, now: Instant) {
         let Some(at) = self.position(update.peer) else { return };
         for record in self.peers[at].addrs.iter_mut().filter(|record| update.addrs.contains(&record.addr)) {
