@@ -1,5 +1,5 @@
-//! The data types that all layers share: names of rooms and peers, message contents, invitations, cursors and
-//! timestamps. These modules do no I/O.
+//! The data types that all layers share: names of rooms and peers, message contents, invitations, timestamps,
+//! and cursors, which record how far a program has read a room. These modules do no I/O.
 
 pub(crate) mod code;
 mod content;
@@ -54,10 +54,12 @@ pub struct Room(Arc<str>);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Nick {
     word: Arc<str>,
+    /// Whether another member of the room used this nickname, or a similar-looking one, first.
     is_taken: bool,
 }
 
-/// Why a string is not a valid room name or nickname.
+/// Why a string is not a valid room name, nickname, subject or subject pattern. `what` is the kind of name,
+/// such as "nickname", and `word` is the rejected string.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NameError {
     /// The name is empty.
@@ -66,7 +68,8 @@ pub enum NameError {
     Long { what: &'static str, word: String, most: usize },
     /// The name contains `bad`, which would garble lists and logs.
     Character { what: &'static str, word: String, bad: char },
-    /// `+` or `#` is not a whole level, or `#` is not the last one.
+    /// In an MQTT-style subject pattern, the wildcard `+` or `#` is not a whole level between slashes, or `#`
+    /// is not the last level.
     Pattern(String),
 }
 

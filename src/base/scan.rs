@@ -4,6 +4,7 @@
 /// Returns the number of bytes before the first special byte. A byte is special if it is below 0x20 or equals
 /// `a`, `b` or `c`. If `is_word` is set, spaces and non-ASCII bytes are special too.
 pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> usize {
+    // 0x0101…01: multiplying a byte by it repeats that byte in all eight positions.
     const EACH: u64 = u64::MAX / 255;
     let a = EACH * u64::from(a);
     let b = EACH * u64::from(b);

@@ -1,5 +1,9 @@
 //! The counters in a build with the feature `metrics`. They are plain 64-bit numbers, since only the node's
 //! event loop writes them.
+//!
+//! A *punch* is an attempt at NAT hole punching. A *recall* is an event in the exchange of earlier messages
+//! with peers: this node asked a peer, answered one, or recovered a message that gossip had missed. The
+//! getters `dials`, `punches`, `recalls` and `queries` return each count with its Prometheus label values.
 
 use std::time::Duration;
 
@@ -13,19 +17,23 @@ use crate::base::model::{Room, limits};
 pub struct Metrics {
     /// Boxed, since a full table has 5 kB.
     rooms: Box<LinearMap<Room, RoomSnapshot, { limits::ROOMS }>>,
+    /// Dials, indexed by their outcome.
     dials: [u64; DialOutcome::WORDS.len()],
     rtt: Histogram,
+    /// Hole punches, indexed by `[method][outcome]`.
     punches: [[u64; OUTCOMES.len()]; METHODS.len()],
     recalls: [u64; RECALLS.len()],
     /// Finished DHT queries, indexed by `[is_lookup][succeeded]`.
     queries: [[u64; 2]; 2],
 }
 
+/// The counters that are stored for one room. `RoomCounts` describes most of them.
 #[derive(Default)]
 struct RoomSnapshot {
     published: u64,
     published_bytes: u64,
     validations: [u64; VALIDATIONS.len()],
+    /// Number of messages that were reported as lost.
     lost: u64,
 }
 

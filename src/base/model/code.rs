@@ -1,4 +1,5 @@
 //! Pairing codes such as `K7QD-M2XW-9HTF-4BNR`: 75 random bits and a check character, in Crockford's base32.
+//! One user gives such a code to another, and their two nodes use it once to become each other's contacts.
 //!
 //! The characters are the coefficients of a polynomial over GF(32), whose value at a generator is [`SUM`].
 //! Each position is weighted with a different power of the generator, so one wrong character or two swapped
@@ -24,6 +25,7 @@ const SUM: u8 = 26;
 pub(crate) struct Code([u8; LENGTH]);
 
 impl Code {
+    /// Creates a code from random bytes. The last character is adjusted so that the checksum is `SUM`.
     pub(crate) fn new(random: [u8; LENGTH]) -> Self {
         let mut values = random.map(|byte| byte % 32);
         values[LENGTH - 1] ^= sum(&values) ^ SUM;
@@ -95,6 +97,8 @@ impl FromStr for Code {
 }
 
 impl Code {
+    /// Parses all letters and digits of a text as one code. The letters that the alphabet lacks are read as
+    /// the characters that they resemble.
     fn from_letters(text: &str) -> Result<Self, String> {
         let mut values = Vec::new();
         for c in text.chars().filter(|c| c.is_alphanumeric()) {

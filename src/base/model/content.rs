@@ -1,5 +1,8 @@
 //! The content of a message: chat text for people, or data for programs. Data is published under a
 //! [`Subject`], and subscribers select subjects with a [`Pattern`].
+//!
+//! Data from the MQTT server belongs to a *series*: its messages are numbered, so that a receiver can restore
+//! their order. `engine::rooms::series` defines the encoding.
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -22,10 +25,11 @@ pub enum Content {
 pub struct Data {
     pub subject: Subject,
     pub bytes: Vec<u8>,
-    /// Whether members keep this as the subject's last payload, however old it gets. An empty payload deletes
-    /// it.
+    /// Whether members keep this as the subject's last payload, however old it gets. An empty retained
+    /// payload deletes the one that they have kept.
     pub is_retained: bool,
-    /// The encoded position of the payload in a `series`, or empty if it belongs to none.
+    /// The encoded position of the payload in a series, or empty if it belongs to none. A single byte is no
+    /// position: it marks a batch of several messages outside a series.
     pub series: Vec<u8>,
 }
 
@@ -62,7 +66,7 @@ impl Content {
         if let Content::Data(data) = self { Some(data) } else { None }
     }
 
-    /// Whether this is data that belongs to a `series`. Always `false` in a build without MQTT.
+    /// Whether this is data that belongs to a series. Always `false` in a build without MQTT.
     pub fn is_of_series(&self) -> bool {
         features::MQTT.is_built && self.data().is_some_and(|data| data.series.len() > 1)
     }

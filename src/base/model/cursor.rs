@@ -1,15 +1,21 @@
 //! Cursors, which record how far a reader has read a room, so that it can resume without losses or repeats.
 //!
-//! Each author numbers its messages from 0 within a *run*, which begins when the author starts. A cursor
-//! records progress in two ways. Its *marks* count the messages that a node has delivered, which works for
-//! any number of authors. Its *positions* name the latest message read of each author, which also works at
-//! another member, and at a node that has restarted without a disk. The text form is:
+//! Each author numbers its messages from 0 within a *run*, which begins when the author starts. A node
+//! delivers a room's messages in an order of its own, its *log*. A reader *follows* a node to get them, and
+//! is told of a *gap* where messages are missing and could not be fetched.
+//!
+//! A cursor records progress in two ways. Its *marks* count the messages that a node has delivered from its
+//! log, which works for any number of authors. Its *positions* name the latest message read of each author,
+//! which also works at another member, and at a node that has restarted without a disk.
+//!
+//! The text form is a list of *words*. Each word after the start has the four numbers of a position, and the
+//! lowest two bits of the first number tag marks, beginnings and ranges:
 //!
 //! ```text
 //! cursor    = start (position | floor | mark | beginning | range)*   separated by white space; all numbers are hexadecimal
 //! position  = author.time.run.next                     of two positions in one run the later one counts
 //! floor     = author.0.run+2^63.next                   the reader has read at least this far in a run without a position
-//! mark      = log+1.0.offset.0                         0.3 takes these two for positions of authors that never speak
+//! mark      = log+1.0.offset.0                         warren 0.3 reads marks and beginnings as positions of authors that never speak
 //! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
 //! range     = author+3.2*first+gap.run.end             skipped lines; a position ends the earlier ranges of its author
 //! ```
@@ -26,8 +32,8 @@ use self::floors::Floors;
 pub(crate) use self::skipped::{Skipped, SkippedRange};
 use super::{Timestamp, dating::Steady, limits};
 
-/// While a cursor has fewer positions than this, an author may have more than [`limits::CURSOR_RUNS`]. The
-/// remaining positions stay free for other authors.
+/// While a cursor has fewer positions than this in total, one author may have more than
+/// [`limits::CURSOR_RUNS`] positions. The remaining positions stay free for other authors.
 const CURSOR_SPARE: usize = limits::CURSOR_AUTHORS / 4;
 
 /// A short ID of an author: 62 bits of its peer ID, too many to find a second key that matches. The lowest
@@ -38,10 +44,11 @@ pub(crate) type Author = u64;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) author: Author,
-    /// The timestamp of the message's envelope.
+    /// The timestamp of the message's envelope: the signed unit in which one or more messages travel.
     pub(crate) time: Timestamp,
     /// The sequence number of the author's next message.
     pub(crate) next: SequenceNumber,
+    /// The same point in the log of the node that delivered the message.
     pub(crate) mark: Mark,
 }
 
@@ -60,15 +67,18 @@ pub(crate) struct Step {
 pub(crate) struct Mark {
     /// Identifies a room's history during one start of one node. 0 means that there is no mark.
     pub(crate) log: u64,
+    /// The place in the log, counted in messages from its start.
     pub(crate) offset: u64,
 }
 
 /// The moment at which a reader first followed a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Beginning {
+    /// The log of that node, as in `Mark::log`.
     pub(crate) log: u64,
     /// The cursor's `start` at that moment.
     pub(crate) start: Timestamp,
+    /// The reading of that node's monotonic clock at that moment, in milliseconds.
     pub(crate) steady: Steady,
 }
 
@@ -79,11 +89,13 @@ pub(crate) struct Cursor {
     pub(crate) start: Timestamp,
     /// At most one position for each run, in the order in which they were reached.
     positions: Vec<Position>,
-    /// Former positions, which the client may have passed without reporting it.
+    /// Lower bounds of the progress in runs without an exact position. They are former positions, which the
+    /// client may have passed without reporting it.
     floors: Floors,
     /// Runs in which messages beyond the mark were read or reported as a gap. Their positions must not be
     /// evicted, since nothing else prevents a repeat of those messages.
     pinned: Vec<(Author, u64)>,
+    /// At most one mark for each log, the most recently added first.
     pub(crate) marks: Vec<Mark>,
     pub(crate) beginning: Option<Beginning>,
     /// Whether a position has been evicted because the cursor was full.
@@ -93,6 +105,7 @@ pub(crate) struct Cursor {
     /// Whether the reader gets messages that arrive after it has passed them. The client requests this each
     /// time that it follows.
     pub(crate) wants_late: bool,
+    /// The messages that the reader has passed without reading them.
     pub(crate) skipped: Skipped,
 }
 
@@ -161,8 +174,10 @@ impl Cursor {
         let mut words = Vec::new();
         let mut cursor = Self::read(text, &mut |word| words.push(word))?;
         // Only a position that came with an event is followed by a mark.
+        // `appended` yields these positions: the words whose next word has the tag 1 of a mark.
         let appended = || words.windows(2).filter(|pair| pair[1].author & 0b11 == 1).map(|pair| pair[0]);
         for last in cursor.positions.clone() {
+            // Whether `last` is the only position of its author that the client has appended.
             let is_alone = appended().filter(|word| word.author == last.author).eq([last]);
             let mut before = words.iter().rev().filter(|word| word.author == last.author);
             if is_alone && before.nth(1).is_none_or(|word| word.next.run < last.next.run) {
@@ -180,7 +195,8 @@ impl Cursor {
         self.of_author(author).find(|read| read.next.run == run)
     }
 
-    /// Returns how many messages the reader has at least read in a run for which the cursor has lost its position.
+    /// Returns how many messages the reader has at least read in the run of `in_run`, for the case that the
+    /// cursor has lost its position in that run.
     pub(crate) fn floor(&self, in_run: Position) -> u32 {
         self.floors.in_run_of(in_run)
     }
@@ -204,7 +220,8 @@ impl Cursor {
         limits::CURSOR_RUNS.max(self.of_author(author).count() + spare)
     }
 
-    /// Protects the position in a run from eviction until [`Self::unpin`] is called.
+    /// Protects the position in a run, given as its author and ID, from eviction until [`Self::unpin`] is
+    /// called.
     pub(crate) fn pin(&mut self, run: (Author, u64)) {
         if !self.pinned.contains(&run) {
             self.pinned.truncate(CURSOR_SPARE - 1);
@@ -240,8 +257,8 @@ impl Cursor {
     /// Records that a message was read.
     ///
     /// If the cursor is full, the earliest position is evicted, and `start` moves up to its time. Positions
-    /// dated after `now` are evicted first and leave `start` alone, since it would otherwise pass messages
-    /// that are yet to be written.
+    /// dated after `now` are evicted first and leave `start` alone, since `start` would otherwise pass
+    /// messages that are yet to be written.
     pub(crate) fn advance(&mut self, position: Position, now: Timestamp) {
         self.reach(position.mark);
         let author = position.author;

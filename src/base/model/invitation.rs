@@ -4,7 +4,8 @@
 //! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without padding. Unknown
 //! parameters are ignored. What follows a `#` is a secret, and never part of an error.
 //!
-//! A node that can be found in the mainline DHT puts its *mark* first: `m=ADDR`, whose address is the peer ID alone.
+//! A node that can be found in the mainline DHT (BitTorrent's public DHT) puts its *mark* first: `m=ADDR`,
+//! whose address is the peer ID alone.
 //!
 //! A private invitation with a chosen lifetime has `t=SECONDS` after its `p`. This only tells the holder when
 //! to give up. Members enforce the expiry from the room's notice, the state that an owner has signed.
@@ -148,8 +149,8 @@ fn split_secret(line: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Strips the quotes, brackets or web page URL around an invitation. If an invitation has no parameters,
-/// nothing else shows where it begins and ends.
+/// Strips the quotes, brackets or web page URL around an invitation. This is needed for an invitation without
+/// parameters, since nothing else shows where such an invitation begins and ends.
 fn unframed(text: &str) -> String {
     if Invitation::begins(text) {
         return text.into();
@@ -214,6 +215,7 @@ impl FromStr for Invitation {
         if let Some(exact) = Self::from_line(text).ok().filter(|read| read.to_string() == text.trim()) {
             return Ok(exact);
         }
+        // `find` cuts an invitation with parameters out of the text, and joins its wrapped lines.
         let Some((mut line, is_public)) = wrapped::find(text) else {
             return Self::from_line(&url::decoded(unframed(text)));
         };
@@ -229,6 +231,7 @@ impl FromStr for Invitation {
 }
 
 impl Invitation {
+    /// Parses a line that consists of exactly one invitation.
     fn from_line(line: &str) -> Result<Self, InvitationError> {
         let rest = after_scheme(line).ok_or(InvitationError::Scheme)?;
         let (public, secret) = split_secret(rest);
@@ -263,6 +266,7 @@ impl Invitation {
     }
 }
 
+/// Decodes the value of an `a=` or `m=` parameter.
 fn address(word: &str) -> Result<Multiaddr, InvitationError> {
     let bytes = decode_url(word);
     let addr = bytes.and_then(|bytes| Multiaddr::try_from(bytes).ok());

@@ -1,8 +1,12 @@
 //! The retention settings for the histories of rooms, and a summary of what one history holds.
+//!
+//! A room's *history* is the earlier messages that a node keeps, and passes to members that missed them. A
+//! *retained* message is kept as the current value of its subject, however old it gets, as in MQTT.
 
 use std::time::Duration;
 
-/// Maximum part of `--keep-bytes` that retained messages cannot use. Below this cap, that part is a quarter.
+/// Maximum part of `--keep-bytes`, the memory for histories, that retained messages cannot use. Below this
+/// cap, that part is a quarter.
 ///
 /// A router then has 3 MB for retained messages, of which an MQTT server holds a copy. A machine with 512 MB
 /// has 12 MB or more: 2,800 messages that a private room pads to 4 kB.
@@ -20,18 +24,19 @@ pub struct Keep {
 /// The settings for a history on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DiskKeep {
-    /// `--keep`, or `None` to reuse the value of the previous start.
+    /// The maximum age of a message (`--keep`), or `None` to reuse the value of the previous start.
     pub(crate) age: Option<Duration>,
-    /// `--keep-disk`, or `None` to reuse the value of the previous start.
+    /// The maximum size on disk (`--keep-disk`), or `None` to reuse the value of the previous start.
     pub(crate) bytes: Option<u64>,
-    /// `--keep-bytes`, which also limited the history files in 0.2 and 0.3.
+    /// The maximum size in memory (`--keep-bytes`), which also limited the history files in 0.2 and 0.3.
     pub(crate) memory_bytes: u64,
     /// Messages are acknowledged before they are stored, to spare flash memory.
     pub(crate) is_lazy: bool,
-    /// Whether the node is a leaf. A leaf commits one small message at a time, so a new database gets small
-    /// pages.
+    /// Whether the node is a leaf: a device that takes part in a room only through one member. A leaf commits
+    /// one small message at a time, so a new database gets small pages.
     pub(crate) is_of_leaf: bool,
-    /// A private room that this node founds or enters keeps its conversation.
+    /// Whether the chat messages of a private room that this node newly creates or joins never expire. This
+    /// applies only while `age` is `None`.
     pub(crate) keeps_conversations: bool,
 }
 

@@ -4,8 +4,9 @@ use std::fmt::Display;
 
 use super::{is_invisible, limits::PEER_ID_END};
 
-/// Formats a device of a private room, such as `ada/phone (…RzfL4S)`. Without a name from the room's roster,
-/// the nickname is shown in quotes, since no owner has assigned it.
+/// Formats a device of a private room, such as `ada/phone (…RzfL4S)`. `roster_name` is the name that an owner
+/// of the room has given the device. Without one, the nickname is shown in quotes, since the device has
+/// chosen it itself.
 pub(crate) fn device(peer: &dyn Display, roster_name: &str, nick: &str) -> String {
     match roster_name {
         "" if !nick.is_empty() => format!("\"{}\" ({})", name(nick), short(peer)),

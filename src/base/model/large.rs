@@ -20,13 +20,13 @@ use crate::base::features;
 /// The subject of the files that people send in a conversation.
 pub(crate) const ATTACHMENT: &str = "attachment";
 
-/// Identifies a body, and allows each of its pieces to be verified.
+/// Identifies a body, and allows each of the pieces in which it is transferred to be verified.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BodyId {
     /// Size of the payload in bytes, never 0. A peer may claim more than
     /// [`crate::engine::limits::LARGE_BYTES`].
     pub(crate) size: usize,
-    /// SHA-256 of the hashes of its pieces, which are encrypted in a private room.
+    /// SHA-256 of the hashes of the body's pieces. In a private room, the pieces are encrypted.
     pub(crate) hash: [u8; 32],
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A *leaf* is a small device that reaches a room only through one member, its *hub*. A leaf publishes under
 //! its own name, and receives the *downward* subjects, under `all/` and `to/NAME/`.
+//! A *subject* is the topic of a message: levels separated by slashes, as in MQTT.
 
 use std::time::Duration;
 
@@ -18,14 +19,15 @@ pub(crate) const TO: &str = "to";
 /// unknown.
 pub(crate) const GAP: &str = "$gap";
 
-/// The name under which a leaf has its hub as a contact.
+/// The name under which a leaf has its hub among its contacts, the peers that it knows by a name.
 pub(crate) const HUB: &str = "hub";
 
-/// The group of leaves whose invitation names none.
+/// The default name of a group of leaves. A hub's invitation puts its holders in a group, which is this one
+/// if the invitation was given no name.
 pub(crate) const GROUP: &str = "leaf";
 
-/// The age at which an unretained message with QoS 0 is dropped on its way to a leaf. Members' brokers allow as much, which
-/// is long enough to replace a connection.
+/// The age at which an unretained message with QoS 0 is dropped on its way to a leaf. The MQTT brokers of
+/// members allow the same time, which is long enough to replace a connection.
 pub(crate) const COMMAND_LIFETIME: Duration = Duration::from_secs(15);
 
 /// Returns the leading levels of a subject that determine which leaves it concerns: `all`, `to/NAME` or
@@ -89,14 +91,15 @@ pub(crate) struct LinkState {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct LeafRoom {
     pub(crate) room: Room,
+    /// This node's name as a leaf, which is the first level of the subjects that it publishes.
     pub(crate) name: Nick,
     /// Whether the hub currently accepts messages.
     pub(crate) is_linked: bool,
 }
 
 impl LeafRoom {
-    /// Checks that the leaf may publish a message. The payloads of a series were already checked by the MQTT
-    /// server.
+    /// Checks that the leaf may publish a message. The payloads of a series (the numbered messages that this
+    /// node's MQTT server sends) were already checked by that server.
     pub(crate) fn check(&self, content: &Content) -> Result<(), String> {
         match content.data() {
             _ if content.is_of_series() => Ok(()),
@@ -122,8 +125,10 @@ impl LeafRoom {
 }
 
 impl Message {
-    /// Returns the name of the leaf that published this single message, if a leaf did.
+    /// Returns the name of the leaf that published this message, if a leaf did. The message must not be a
+    /// batch of several.
     pub(crate) fn device(&self) -> Option<&str> {
+        // Only a message that has crossed between a hub and a leaf has `taken_ms`.
         let subject = self.taken_ms.as_ref().and(self.content.data())?.subject.as_str();
         (!is_downward(subject)).then(|| scope(subject))
     }

@@ -1,4 +1,8 @@
 //! Limits of names, messages, invitations and cursors.
+//!
+//! A *cursor* records how far a program has read a room. It holds *positions* (the latest message read of an
+//! author), *marks* (how far it has got in one node's order of delivery), and ranges of skipped messages. The
+//! module `cursor` describes its text form, in which each of these is one word.
 
 use std::time::Duration;
 
@@ -54,7 +58,7 @@ pub const NAMES_HELD: usize = 4;
 
 const _: () = assert!(NICK_BYTES < 46, "a nickname is no peer ID");
 
-/// Maximum number of positions in a cursor, at 40 bytes each: one for each member of a full room.
+/// Maximum number of positions in a cursor, at 48 bytes each: one for each member of a full room.
 pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
 
 /// Maximum length of a position as text, including the leading space.
@@ -68,20 +72,21 @@ pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// messages of an earlier run may arrive after a later run has begun.
 pub(crate) const CURSOR_RUNS: usize = 8;
 
-/// Maximum number of skipped ranges that a cursor lists for one author. A node requests as many missing
-/// ranges of a run from its neighbours.
+/// Maximum number of skipped ranges that a cursor lists for one author. It equals the number of missing
+/// ranges of one run that a node requests from the members to which it is connected.
 pub(crate) const CURSOR_AUTHOR_RANGES: usize = SPANS;
 
 /// Maximum number of skipped ranges for all authors together. With this many, a cursor's text still fits the
 /// 64 KiB of a string in the MQTT broker's journal.
 pub(crate) const CURSOR_RANGES: usize = 512;
 
-/// Maximum length of a cursor as text. The start and the beginning add two words.
+/// Maximum length of a cursor as text. Besides positions, ranges and marks, the text has two more words: the
+/// time from which the reader wants messages, and the moment at which it first read from a node.
 pub(crate) const CURSOR_CHARS: usize =
     (CURSOR_AUTHORS + CURSOR_RANGES + CURSOR_MARKS + 2) * CURSOR_WORD_CHARS;
 
 /// Maximum number of marks in a cursor, one for each start of a node. A client that keeps a position for each
-/// author supplies the marks in any order.
+/// author supplies the marks in any order, so the latest mark need not be the last.
 pub(crate) const CURSOR_MARKS: usize = 64;
 
 /// Two clocks are considered to agree if they differ by less than this.

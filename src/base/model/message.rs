@@ -1,4 +1,7 @@
 //! A room's message in the decoded form that readers and frontends receive.
+//!
+//! A *plain room* is a public room in a simpler format, which other libp2p programs can join. A *leaf* is a
+//! device that takes part in a room only through one member, its *hub*.
 
 pub(crate) mod links;
 
@@ -25,9 +28,9 @@ pub(crate) struct Message {
     /// SHA-256 of the gossip data. Readers get an edited or deleted message under the ID of its first
     /// version.
     pub(crate) id: MessageId,
-    /// `None` for a message that refers to no other one.
+    /// The references to other messages, for replies, edits and deletions. `None` if there are none.
     pub(crate) links: Option<Box<Links>>,
     /// If the message has crossed between a hub and a leaf: when each of its payloads was first published, in
-    /// milliseconds since 1970.
+    /// milliseconds since 1970. A message has several payloads if it is a batch.
     pub(crate) taken_ms: Option<std::sync::Arc<[u64]>>,
 }

@@ -112,8 +112,8 @@ impl PeerName {
     }
 }
 
-/// A member's recent nicknames, each with the sequence number of its first use. A name thus stays taken after
-/// the member has changed it.
+/// A member's recent nicknames, each as its `Look` and the number that `add` got as `order` at its first use.
+/// A name thus stays *taken* after the member has changed it: others who adopt it are shown as not the first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UsedNames(Vec<(Look, u32)>);
 

@@ -1,7 +1,8 @@
 //! The value of `--offline-after`, and the timers of failure detection that are derived from it.
 //!
-//! A member sends heartbeats to the members that watch it. The time is divided between waiting for a
-//! heartbeat, and then asking for the silent member.
+//! A member sends heartbeats to the members that watch it. A watcher that misses a heartbeat asks the room
+//! for the silent member, and gives that member time to answer. The watcher also pings the other members to
+//! which it is connected. Each timer is a fixed percentage of the `--offline-after` time.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ impl OfflineAfter {
         self.0
     }
 
-    /// Returns the interval between heartbeats. The rest of [`Self::silence`] and the slack allow for
-    /// retransmissions.
+    /// Returns the interval between heartbeats. It is shorter than [`Self::silence`]: the difference and
+    /// [`Self::slack`] allow for retransmissions.
     pub(crate) fn beat(self) -> Duration {
         self.percent(36)
     }
@@ -39,12 +40,13 @@ impl OfflineAfter {
         self.percent(5)
     }
 
-    /// How long a ping may take without being late, and the least time between two answers to the room.
+    /// How long a ping may take without being late. This is also the least time between two answers of this
+    /// node when the room is asked about it.
     pub(crate) fn ping(self) -> Duration {
         self.percent(15)
     }
 
-    /// How long a member has to answer the room.
+    /// How long a silent member has to answer after the room was asked about it.
     pub(crate) fn answer(self) -> Duration {
         self.percent(40)
     }

@@ -2,7 +2,9 @@
 //!
 //! One post comes from one signed envelope, which can carry a batch of messages, called *lines* here. An
 //! author numbers its lines from 0 within a *run*, which begins when the author starts. Posts are put in
-//! order, and then appended to the room's log as [`Appended`].
+//! order, and then appended as [`Appended`] to the room's *log*: its lines in the order in which this node
+//! delivers them. An *offset* is a position in the log. A *history* is the earlier messages that a node keeps
+//! and passes to its *neighbours*, the members to which it is connected.
 
 use libp2p::PeerId;
 
@@ -17,6 +19,7 @@ use super::{
 pub(crate) struct Post {
     pub(crate) author: PeerId,
     pub(crate) nick: Option<Nick>,
+    /// The envelope's timestamp, by the author's clock.
     pub(crate) time: Timestamp,
     /// Run and number of the post's first line, or of the author's next line if the post has none.
     pub(crate) place: SequenceNumber,
@@ -33,14 +36,15 @@ pub(crate) struct Post {
     pub(crate) said: Dating,
     /// Seconds by which `time` is ahead of the time to display.
     pub(crate) lead: u32,
-    /// Time from the beginning of the run to this post.
+    /// Milliseconds from the beginning of the run to this post.
     pub(crate) run_age: Steady,
-    /// Time from the run's previous line to this post, if the author has reported it.
+    /// Milliseconds from the run's previous line to this post, if the author has reported them.
     pub(crate) pause: Option<Steady>,
     pub(crate) standing: Standing,
 }
 
-/// How a retained message ranks against the others of its subject, of which one wins, when a reader gets it.
+/// How a retained message ranks against the others of its subject at the time when a reader gets it. As in
+/// MQTT, one retained message *wins*, and is kept as the subject's current value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing {
     /// Increases with each message that wins the subject at this node. A message that has lost ranks just
@@ -65,7 +69,7 @@ pub(crate) enum Origin {
     Recovered,
     /// From a history, and written before this node joined, or long ago.
     Earlier,
-    /// A client of this node has sent it.
+    /// The client of this node with the given number has sent it.
     Client(u32),
     /// The node has sent it, for `--publish`.
     Configuration,
@@ -110,6 +114,7 @@ impl Post {
             lead: 0,
             pause: None,
             standing: Standing::default(),
+            // A run's ID is the timestamp of its beginning, whose upper 48 bits are milliseconds.
             run_age: time.ms().saturating_sub(place.run >> 16).cast_signed(),
         }
     }
@@ -134,6 +139,7 @@ impl Post {
         self.standing.winner_offset.is_some_and(|winner| winner <= offset)
     }
 
+    /// Whether the post is one of the numbered messages that an MQTT server sends, which form a *series*.
     pub(crate) fn is_of_series(&self) -> bool {
         self.message.as_ref().is_some_and(|message| message.content.is_of_series())
     }

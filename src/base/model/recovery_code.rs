@@ -39,7 +39,9 @@ const GROUP_LENGTHS: u32 = 3;
 /// The secret with which any machine can become the owner of a private room.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RecoveryCode {
+    /// The ID of the room.
     pub(crate) room: [u8; 16],
+    /// The secret from which the code's keys are derived.
     pub(crate) seed: Zeroizing<[u8; 16]>,
 }
 
@@ -99,6 +101,7 @@ impl RecoveryCode {
         text
     }
 
+    /// Returns the 35 bytes of the code, including the checksum.
     fn bytes(&self) -> Zeroizing<Vec<u8>> {
         let secret = Zeroizing::new([self.room, *self.seed].concat());
         Zeroizing::new([&secret, &sha256_of_secret(&secret)[..CHECK_BYTES]].concat())

@@ -1,9 +1,12 @@
 //! Relations: secrets that two sides share, and with which they find each other when no peer connects them.
+//!
+//! One side writes a record to BitTorrent's mainline DHT, in a *slot* whose key is derived from the secret,
+//! and the other side reads it there.
 
 use libp2p::PeerId;
 
 /// A shared secret, and with whom it is shared. It comes from an invitation's seed, a pairing code, or the
-/// secret of two members, two contacts or a room.
+/// secret of two members, two contacts (peers that have paired) or a room.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Relation {
     pub(crate) secret: [u8; 32],
@@ -17,6 +20,7 @@ pub(crate) enum With {
     Guests,
     /// The peer that gave the secret to this node.
     Host,
+    /// One particular peer.
     Peer(PeerId),
     /// Whichever member of a private room is online. All members write to one DHT slot.
     Members,

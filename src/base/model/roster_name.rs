@@ -1,5 +1,5 @@
-//! The names that owners assign to the members of a private room, in its roster. Unlike nicknames, members do
-//! not choose these themselves. Names that look alike count as equal.
+//! The names that owners assign to the members of a private room, in its *roster*, the list of all members.
+//! Unlike nicknames, members do not choose these themselves. Names that look alike count as equal.
 
 use std::{fmt, str::FromStr};
 
@@ -12,7 +12,9 @@ use crate::base::features;
 /// nickname.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RosterName {
+    /// The full name, such as `ada/phone`.
     whole: Nick,
+    /// The part before the slash, or the full name if it has no slash.
     person: Nick,
 }
 

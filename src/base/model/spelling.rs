@@ -1,7 +1,10 @@
 //! Lenient parsers for values that people type and paste: sizes, durations, peer IDs and socket addresses.
 //!
-//! Options, configuration files, UCI, the terminal and JSON all use these parsers. The wire format and state
-//! files have one exact form, and do not.
+//! Options, configuration files, OpenWrt's UCI, the terminal and JSON all use these parsers. The wire format
+//! and state files have one exact form, and do not.
+//!
+//! Two helpers come from `warren_base::spelling`: `bare` strips white space, quotes, brackets and final
+//! punctuation around a value, and `keyword` also converts it to lower case.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -80,6 +83,7 @@ pub(crate) fn ambiguity_of_time(text: &str) -> &'static str {
     if may_be_months(text) { "; M may be minutes or months, so write min or d" } else { ambiguity(text) }
 }
 
+/// Whether a duration is a number from 1 to 12 with a capital `M`.
 fn may_be_months(text: &str) -> bool {
     matches!(text.trim().strip_suffix('M').map(|number| number.trim().parse::<u64>()), Some(Ok(1..=12)))
 }
@@ -151,10 +155,10 @@ pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
 }
 
 /// Returns a warning if a name looks like a mistyped or badly pasted form of another name. The name is not
-/// corrected, since a room of either name may be in use.
+/// corrected, since a room of either name may be in use. `what` is the kind of name, for the warning's text.
 pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
     let mut meant = String::new();
-    // An emoji has a selector, which is invisible.
+    // An emoji may contain the invisible variation selector U+FE0F, which `bare` would remove.
     let plain = if name.contains('\u{fe0f}') { name.into() } else { bare(name) };
     for c in plain.trim_start_matches('#').chars() {
         let letter = meant.chars().next_back().and_then(|letter| composed(letter, c));

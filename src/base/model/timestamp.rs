@@ -18,7 +18,8 @@ const PLAUSIBLE_MS: u64 = 1_793_491_200_000;
 pub(crate) const LAST_PLAUSIBLE_MS: u64 = 4_102_444_800_000;
 
 impl Timestamp {
-    /// Returns a time just before the first message of a run, whose ID is the timestamp at which it began.
+    /// Returns a time just before the first message of a run: the messages that an author has numbered since
+    /// one start. `run` is the run's ID, which is the timestamp at which it began.
     pub(crate) fn before_run(run: u64) -> Self {
         Timestamp::from_ms(run >> 16).previous()
     }

@@ -1,5 +1,8 @@
 //! Tracks the messages that a cursor has passed without reading them, as ranges of sequence numbers. A reader
 //! that wants late messages still receives them if they arrive.
+//!
+//! A *cursor* records how far a reader has read a room. A `Position` is the point just after one message of
+//! an author, and a *gap* is a report to the reader that messages are missing and could not be fetched.
 
 use std::{fmt, ops::Range};
 
@@ -35,6 +38,7 @@ impl Skipped {
         Skipped(self.0.iter().filter(|range| range.author == author).cloned().collect())
     }
 
+    /// Returns the memory that the ranges occupy.
     pub(crate) fn bytes(&self) -> usize {
         size_of_val(&self.0[..])
     }
@@ -90,12 +94,14 @@ impl Skipped {
 }
 
 impl SkippedRange {
-    /// Decodes a range from a cursor's text, where it has the form of a position.
+    /// Decodes a range from a cursor's text, where it has the form of a position. The `time` field holds
+    /// twice the first number, plus 1 for a gap.
     pub(super) fn from_word(Position { author, time, next, .. }: Position) -> Self {
         let numbers = (time.bits() >> 1) as u32..next.number;
         SkippedRange { author: author & !0b11, run: next.run, numbers, is_gap: time.bits() & 1 == 1 }
     }
 
+    /// The inverse of `from_word`. The lowest two bits of the author are set to tag the word as a range.
     fn to_word(&self) -> Position {
         let first = Timestamp::from_bits(u64::from(self.numbers.start) << 1 | u64::from(self.is_gap));
         Position::new(self.author | 0b11, first, SequenceNumber { run: self.run, number: self.numbers.end })

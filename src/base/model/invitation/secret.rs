@@ -8,6 +8,9 @@
 //!   14  the beginning of the SHA-256 of the owners' public key, or for a leaf of the hub's peer ID
 //!   3   the beginning of the SHA-256 of all before it
 //! ```
+//!
+//! An *owner* is a member that may invite and remove others. A *keeper* stores the room's messages but cannot
+//! read them. A *leaf* is no member: it takes part in the room only through one member, its *hub*.
 
 use std::{fmt, str::FromStr};
 
@@ -32,8 +35,10 @@ pub struct Secret {
     pub(crate) issued: u32,
     pub(crate) room: RoomId,
     pub(crate) seed: Seed,
+    /// The fingerprint of the owners' public key, or for a leaf of the hub's peer ID.
     owner: [u8; OWNER_BYTES],
-    /// Carried in a parameter of the invitation, since older nodes reject a longer secret.
+    /// How long the invitation is valid, or `None` for the default. It is carried in a parameter of the
+    /// invitation, since older nodes reject a longer secret.
     pub(crate) lifetime: Option<Lifetime>,
 }
 
@@ -74,6 +79,7 @@ impl Secret {
     }
 }
 
+/// Returns the first `LENGTH` bytes of the SHA-256 of `bytes`.
 fn fingerprint<const LENGTH: usize>(bytes: &[u8]) -> [u8; LENGTH] {
     let mut first = [0; LENGTH];
     first.copy_from_slice(&sha256_of_secret(bytes)[..LENGTH]);

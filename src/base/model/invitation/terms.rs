@@ -5,8 +5,9 @@ use std::{fmt, str::FromStr};
 
 use crate::base::model::{limits, spelling};
 
-/// Maximum lifetime of an invitation, in years of 365 days. It outlasts a device's image, and keeps the
-/// expiry within the 32 bits of seconds that a room's signed notice has for it.
+/// Maximum lifetime of an invitation, in years of 365 days. It outlasts a device's system image, and keeps
+/// the expiry within the 32 bits of seconds that the room's notice (its state, signed by an owner) has for
+/// it.
 const INVITATION_YEARS: u64 = 20;
 
 /// The options of an invitation. By default, it admits any number of devices for [`limits::INVITATION_AGE`].
@@ -14,10 +15,13 @@ const INVITATION_YEARS: u64 = 20;
 pub(crate) struct Terms {
     /// The invitation closes when it has admitted one device.
     pub(crate) is_once: bool,
-    /// Whether the holders become leaves of this node instead of members.
+    /// Whether the holders become leaves of this node instead of members. A leaf takes part in the room only
+    /// through this node.
     pub(crate) is_leaf: bool,
-    /// Whether the holders stay unlisted. They are members only while they run and the invitation is open.
+    /// Whether the holders stay off the room's list of members. They are members only while they run and the
+    /// invitation is open.
     pub(crate) is_ephemeral: bool,
+    /// How long the invitation is valid, or `None` for the default.
     pub(crate) lifetime: Option<Lifetime>,
 }
 

@@ -1,5 +1,9 @@
 //! Repairs invitations that another program has treated as URLs, by percent-encoding them or by putting
 //! slashes around the room's name.
+//!
+//! An invitation has the form `warren:ROOM?a=ADDR&a=ADDR`, or `warren:ROOM?p&a=ADDR#SECRET` for a private
+//! room. It may also have an address in a parameter `m=`. In percent-encoding, `%3a` is `:`, `%3f` is `?`,
+//! `%3d` is `=`, `%26` is `&`, and `%25` is the `%` of a text that was encoded again.
 
 use super::{SCHEME, decode_percent};
 
@@ -46,6 +50,7 @@ fn is_encoded(link: &str) -> bool {
         && (word.ends_with("%3fp") || ENCODED_PARAMETERS.iter().any(|start| word.contains(start)))
 }
 
+/// Removes one layer of percent-encoding from the invitation at the start of `link`.
 fn decode_once(link: &str) -> Option<String> {
     let (word, behind) = split_word(link);
     if behind.starts_with('?') {

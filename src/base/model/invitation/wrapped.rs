@@ -2,6 +2,9 @@
 //! other text. This serves both to join with such an invitation, and to keep its secret out of messages and
 //! logs.
 //!
+//! An invitation has the form `warren:ROOM?a=ADDR&a=ADDR`, or `warren:ROOM?p&a=ADDR#SECRET` for a private
+//! room. The secret is in base64url. Its first byte is a role from 0 to 3, so it always begins with `A`.
+//!
 //! An invitation contains neither white space nor `>`, so a text is first *squeezed* by removing those. A
 //! secret has exactly [`LETTERS`] characters and a checksum, so the text that follows is never mistaken for a
 //! part of it.
@@ -22,7 +25,7 @@ const LETTERS: usize = 72;
 /// Minimum number of consecutive characters after a `#` that are hidden as possibly being most of a secret.
 const MIN_HIDDEN_LETTERS: usize = 40;
 
-/// Minimum length of a wrapped line other than the last: 20 columns less `> > `.
+/// Minimum length of a wrapped line other than the last: 20 columns, less the four of the quote marks `> > `.
 const LINE_LETTERS: usize = 16;
 
 /// Reassembles an invitation whose lines arrive as separate texts.
@@ -132,6 +135,7 @@ pub(super) fn has_secret(text: &str) -> bool {
 pub(super) fn hide(text: &str) -> String {
     let mut hidden = String::new();
     let mut rest = text;
+    // Whether only fillers have come since the last `#`.
     let mut is_behind_mark = false;
     while let Some(first) = rest.chars().next() {
         let mut end =
@@ -154,6 +158,7 @@ pub(super) fn hide(text: &str) -> String {
 /// Whether a text looks like further lines of an invitation, rather than an ordinary chat message.
 pub(crate) fn is_fragment(text: &str) -> bool {
     let line = text.trim_start_matches(is_filler);
+    // Whether the text is indented, quoted, or as long as a wrapped line.
     let is_marked = line.len() < text.len() || text.len() >= LINE_LETTERS;
     letters(line) >= LINE_LETTERS || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
 }
@@ -235,6 +240,7 @@ fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
     for at in from..bytes.len() {
         // Few positions pass this test, so a long base64 text costs few hashes.
         let is_likely =
+        // The `3` is the end of `%23`, an encoded `#`.
             bytes[at] == b'A' && (has_head(&bytes[at..]) || matches!(bytes[..at], [.., b'#' | b'3']));
         if is_likely && squeezed.get(at..at + LETTERS).is_some_and(is_secret) {
             return Some(at + LETTERS);
@@ -249,8 +255,8 @@ fn has_head(letters: &[u8]) -> bool {
     matches!(letters, [b'A', b'G'..=b'I' | b'W'..=b'Y' | b'm'..=b'o' | b'2'..=b'4', ..])
 }
 
-/// Verifies the checksum of a secret. It avoids `Secret`, since a build without private rooms must not
-/// publish a secret either.
+/// Verifies the checksum of a secret. This does not parse a `Secret`, which always fails in a build without
+/// private rooms, because such a build must not publish a secret either.
 fn is_secret(word: &str) -> bool {
     let bytes = if word.len() == LETTERS { decode_url(word) } else { None };
     let parts = bytes.as_ref().and_then(|bytes| bytes.split_last_chunk::<3>());

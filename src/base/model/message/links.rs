@@ -66,7 +66,7 @@ impl Message {
     }
 
     /// If this message is a correction, returns the message that it changes. Builds without editing return
-    /// `None`, and show a correction like any other action.
+    /// `None`, and show a correction like any other action (a message such as IRC's `/me` sends).
     pub(crate) fn corrects(&self) -> Option<LineRef> {
         if features::HAS_EDITING { self.links.as_ref()?.corrects } else { None }
     }

@@ -2,6 +2,9 @@
 //!
 //! [`CodeGuard`] checks outgoing messages for a code, including one that is wrapped over several messages. It
 //! uses a [`Scanner`] for each channel, does no I/O, and takes the time as an argument.
+//!
+//! A recovery code is a secret that makes any node an owner of the room. It has 56 base32 *digits*, written
+//! in groups of four. Its first digits, the *head*, are the same for all codes of one room.
 
 use std::time::Instant;
 
@@ -20,7 +23,9 @@ const NOTE_BYTES: usize = 512;
 #[derive(PartialEq)]
 pub(crate) enum Channel {
     Chat(Room),
+    /// The data that programs publish in a room.
     Values(Room),
+    /// Messages to single peers, outside any room.
     Direct,
 }
 
@@ -36,7 +41,7 @@ pub(crate) struct CodeGuard {
 struct Stream {
     channel: Channel,
     scanner: Scanner,
-    /// Number of digits of a rejected code that are still expected.
+    /// Number of digits of a rejected code that are still expected in the following lines.
     rest: u64,
     /// When those digits are no longer expected.
     until: Instant,
@@ -87,7 +92,10 @@ impl CodeGuard {
 }
 
 impl Stream {
+    /// Implements `CodeGuard::refused` for this channel.
     fn refused(&mut self, lines: &[&[u8]], heads: &[Head], stops: bool, now: Instant) -> Vec<usize> {
+        // Both lists count the digits of the stream: `spans` has the range that each line covers, and `ends`
+        // the position at which each detected code ends or will end.
         let mut spans = Vec::with_capacity(lines.len());
         let mut ends = Vec::new();
         let mut refused = Vec::new();
@@ -104,6 +112,7 @@ impl Stream {
             return refused;
         }
         for (at, span) in spans.into_iter().enumerate().filter(|(_, span)| !span.is_empty()) {
+            // Refuse a line that overlaps a detected code, or that may continue a code refused earlier.
             if let Some(end) =
                 ends.iter().rfind(|end| (span.start + 1..span.end + DIGITS as u64).contains(end))
             {

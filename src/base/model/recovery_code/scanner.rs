@@ -1,5 +1,9 @@
 //! Finds the recovery codes of private rooms in a stream of text, however it is split into lines and chunks.
 //!
+//! A recovery code is a secret that makes any node an owner of the room, through `warren recover`. It has 56
+//! *digits* of Crockford's base32, which may be numerals or letters, in groups of four. A *passage* is any 56
+//! consecutive digits of the stream.
+//!
 //! A code begins with the ID of its room. So the code of a known room is found by its [`Head`], in any
 //! spelling and before its secret part begins. Other data matches a given head at one position in 2^60.
 //!
@@ -45,7 +49,8 @@ const BARRIER: u8 = 33;
 /// The entry for a newline.
 const LINE_END: u8 = 34;
 
-/// Maps each byte to its value as a digit, or to its class. NUL is a separator, since `recover` reads UTF-16.
+/// Maps each byte to its value as a digit, or to its class. NUL is a separator, since `warren recover` also
+/// accepts a code in UTF-16, which has a NUL next to each digit.
 static VALUES: [u8; 256] = {
     let mut values = [SEPARATOR; 256];
     let mut at = 0;
@@ -85,11 +90,14 @@ pub(crate) struct Scanner {
     line_starts: u64,
     /// Mask of the digits that are letters after F.
     late_letters: u64,
+    /// Whether the latest byte was a digit or the letter U, so that the next digit does not begin a word.
     is_in_word: bool,
+    /// Whether the current line already has a digit or the letter U.
     is_in_line: bool,
 }
 
 impl Head {
+    /// Returns the head of the codes of the room with this ID.
     pub(crate) fn of(room: &[u8; 16]) -> Self {
         Head((u128::from_be_bytes(*room) >> (128 - 5 * HEAD_DIGITS)) as u64)
     }
@@ -183,13 +191,14 @@ impl Scanner {
     }
 
     /// Whether the latest digits, which are whole words, are grouped like a code and look as random as one.
-    /// `fills_lines` means that their lines contain nothing else, in which case `recover` accepts any
+    /// `fills_lines` means that their lines contain nothing else, in which case `warren recover` accepts any
     /// grouping.
     fn is_candidate(&self, fills_lines: bool) -> bool {
         if (self.late_letters % (2 * FIRST)).count_ones() < LATE_LETTERS {
             return false;
         }
         let mut starts = self.word_starts % (2 * FIRST);
+        // A bit set of the lengths of the passage's words.
         let mut lengths = 0u64;
         while starts != 0 {
             let length = starts.trailing_zeros() + 1;
@@ -201,6 +210,8 @@ impl Scanner {
             return false;
         }
         let passage = self.passage();
+        // `seen` is a bit set of the digits' values. `pairs` counts adjacent digits within words, `mixed`
+        // the pairs of a letter and a numeral, and `capitals` those of a small letter and then a capital.
         let mut seen = 0u32;
         let mut pairs = 0;
         let mut mixed = 0;
