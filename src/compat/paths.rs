@@ -3,6 +3,9 @@
 //! Each module has exactly the items that it had when it was released, wherever they are defined today. Update a line
 //! when its item moves, and add nothing. Items from `compat::v0_2` are marked `#[cfg(not(test))]`, because the unit tests
 //! are built without that module.
+//!
+//! The names are those of the release: `face`, for example, holds the frontends, and `mail` the direct
+//! messages.
 
 pub mod api {
     #[cfg(not(test))]

@@ -2,6 +2,10 @@
 //!
 //! They are frozen copies of the types in `engine::api`, which is imported as `live`. The `twins!` calls at the end
 //! generate the conversions in both directions; the parent module explains their syntax.
+//!
+//! A *frontend* or *client* is whatever sends commands to the node, such as the terminal or a program on the
+//! control socket. A *private room* is encrypted and needs an invitation from one of its *owners*. A *plain
+//! room* is a public room in a simpler format, which other libp2p programs can join.
 
 use std::{fmt, sync::Arc};
 
@@ -69,7 +73,8 @@ pub enum Command {
     Peers,
     /// List the joined rooms and their members.
     Rooms,
-    /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
+    /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds
+    /// since 1970. `wanted` selects chat, data or retained data.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier },
     /// Return the node's peer ID, nickname, addresses and rooms.
     WhoAmI,
@@ -115,13 +120,14 @@ pub enum Answer {
     Joined { room: Room, is_private: bool },
     /// Answers [`Command::Remove`] with the removed peer, and the other peers that used the same invitation.
     Removed(PeerId, Vec<PeerId>),
-    /// Answers [`Command::Mute`] and [`Command::Unmute`] with the peer that the name referred to.
+    /// Answers [`Command::Mute`] and [`Command::Unmute`] with the peer that the name referred to, and its
+    /// nickname.
     Peer(PeerId, Option<Nick>),
-    /// Answers [`MailCommand::Send`].
+    /// Answers [`MailCommand::Send`] with the direct message that was sent.
     Direct(Box<Direct>),
     /// Answers [`MailCommand::Inbox`], with the oldest message first.
     Inbox(Vec<Direct>),
-    /// Answers [`TunnelCommand::Fleet`].
+    /// Answers [`TunnelCommand::Fleet`] with the nodes that this node controls remotely.
     Fleet(Vec<(PeerId, Option<Nick>)>),
     /// Answers [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
@@ -132,36 +138,58 @@ pub enum Answer {
 /// The reason why a command failed. Each variant displays the text of the live variant of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
+    /// Nobody else is in the room, so the message was not sent.
     NoPeers(Room),
     NotInRoom(Room),
+    /// The command names no room, and the node is in none.
     NoRoom,
     TooManyRooms,
+    /// The message has this many bytes, which is more than fit.
     TooLong(usize),
     EmptyText,
+    /// A plain room takes neither actions nor data.
     TextOnly,
     Dial { addr: Multiaddr, why: String },
     NotConnected(PeerId),
+    /// A name does not refer to exactly one peer.
     PeerName(PeerNameError),
+    /// The command names this node itself, but needs another peer.
     Itself(PeerId),
+    /// A command about the services of peers has failed, for the given reason.
     Tunnel(String),
     Mute(#[from] MuteError),
+    /// A command about direct messages has failed, for the given reason.
     Mail(String),
+    /// A command about file transfers has failed, for the given reason.
     File(String),
+    /// The message could not be published, for the given reason.
     Publish(String),
+    /// The configuration was not reloaded, for the given reason.
     Reload(String),
+    /// Another room has this name at this node already.
     NameTaken(Room),
     NotPrivate(Room),
+    /// The private room cannot be read yet, usually because no member was reached.
     Closed(Room),
+    /// The node is not admitted, for the given reason. This also carries the text of any refusal that 0.2
+    /// lacks.
     NotAdmitted(String),
     NotOwner(Room),
+    /// The members of the room have permissions on the node's machine, so the command must be given there.
     GrantsRights(Room),
+    /// The invitation to the room has expired.
     Expired(Room),
     TooManyInvitations,
     NotAMember(PeerId),
+    /// The peer is an owner, and cannot be removed because too many owners were removed already.
     IsOwner(PeerId),
+    /// This build lacks the named feature.
     NotBuilt(&'static str),
+    /// The node runs with `--plain`, and so has no private rooms.
     PlainOnly,
+    /// The private room cannot be changed, for the given reason.
     Private(String),
+    /// The node is shutting down.
     Ended,
 }
 
@@ -197,7 +225,8 @@ pub enum Event {
     /// Messages of one room, either chat or data, from before this node joined it, or from while it had no connection; the
     /// oldest first. A reader that is too slow for them does not get them, and can ask for them ([`Command::History`]).
     History(Vec<Message>),
-    /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
+    /// A chat message was sent by another client of this node, or by the receiving client if that has asked
+    /// for its own messages.
     Said(Message),
     /// An event about direct messages.
     Mail(Box<MailEvent>),
@@ -228,9 +257,10 @@ pub struct Request {
     pub command: Command,
     /// The channel for the answer. Its receiver may have been dropped.
     pub answer: Sender<Result<Answer, Refusal>>,
+    /// The number of the client that sent the command.
     pub client: u32,
-    /// Whether the request comes from the web page or a remote operator, which may neither name a local path nor grant a
-    /// permission.
+    /// Whether the request comes from the web page, or from a peer that controls this node remotely. These
+    /// may neither name a local path nor grant a permission.
     pub is_remote: bool,
 }
 
@@ -303,7 +333,8 @@ twins! {
     else later => Answer: removal(&later).unwrap_or(Answer::Done)
 }
 
-/// Converts a roster answer that reports a removal to the `Removed` answer of 0.2, which names only the first device.
+/// Converts an answer about a private room's roster (its list of members) that reports a removal to the
+/// `Removed` answer of 0.2, which names only the first removed device.
 fn removal(answer: &live::Answer) -> Option<Answer> {
     let live::Answer::Roster(answer) = answer else { return None };
     let live::roster::RosterChange::Removed { devices, companions, .. } = &answer.get()?.change else {

@@ -2,6 +2,8 @@
 //!
 //! 0.2 published its argh types, so they are frozen here and in the submodules. The program parses its arguments with
 //! `app::cli`, which is imported as `live`. argh turns the doc comments of these types into help text.
+//! The `twins!` call at the end generates the conversions between frozen and live options; `compat/v0_2.rs`
+//! explains its syntax.
 
 mod client;
 mod ctl;
@@ -188,6 +190,7 @@ impl NodeOptions {
 }
 
 impl<const IS_RELAY: bool> NodeCommand<IS_RELAY> {
+    /// The live parser's description of `warren run` or `warren relay`.
     const GRAMMAR: live::Grammar = live::node_grammar(if IS_RELAY { Mode::Relay } else { Mode::Run });
 }
 

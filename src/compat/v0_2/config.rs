@@ -1,7 +1,8 @@
 //! The frozen `Config` of release 0.2, and the released functions that create or return one.
 //!
-//! The live configuration is in `engine::settings`. The `twins!` call converts between the two, and gives the values of
-//! the settings that were added after 0.2.
+//! The current (*live*) configuration is in `engine::settings`. The `twins!` call converts between the two,
+//! and gives after its `;` the values of the settings that were added after 0.2. `compat/v0_2.rs` defines
+//! that macro.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -32,7 +33,8 @@ use crate::{
 pub struct Config {
     /// Addresses to listen on.
     pub listen: Vec<Multiaddr>,
-    /// Whether the operator chose `listen`. Otherwise it covers all interfaces, and a machine without IPv6 is no error.
+    /// Whether the user set `listen` explicitly. Otherwise it covers all interfaces, and a machine without
+    /// IPv6 is no error.
     pub is_listen_named: bool,
     /// The transports to use.
     pub transports: TransportSet,
@@ -42,7 +44,7 @@ pub struct Config {
     pub stun_servers: Vec<ServerName>,
     /// Relays at which to reserve a slot, with their addresses.
     pub relays: Vec<(PeerId, Multiaddr)>,
-    /// External addresses that the operator named.
+    /// External addresses that the user set explicitly.
     pub external: Vec<Multiaddr>,
     /// Rooms to join. A message without a room goes to the first.
     pub rooms: Vec<Room>,
@@ -56,9 +58,9 @@ pub struct Config {
     pub dht: Option<DhtNetwork>,
     /// Request port mappings from the router.
     pub portmap: bool,
-    /// Dial only the peers that the operator named.
+    /// Dial only the peers that the user configured.
     pub no_discovery: bool,
-    /// If not empty, only these peers and those that the operator named may connect.
+    /// If not empty, only these peers and the others that the user configured may connect.
     pub allow: Vec<PeerId>,
     /// Peers that may not connect, and whose messages are ignored.
     pub deny: Vec<PeerId>,
@@ -68,7 +70,7 @@ pub struct Config {
     pub mail: MailConfig,
     /// The peers that may send files.
     pub file_rules: Vec<FileRule>,
-    /// The services that peers may use through tunnels, and the fleet of nodes that this node manages.
+    /// The services that peers may use through tunnels, and the other nodes that this node controls remotely.
     pub tunnels: TunnelConfig,
     /// Run as a relay.
     pub is_relay: bool,
@@ -80,7 +82,8 @@ pub struct Config {
     pub private_rooms: Option<PathBuf>,
     /// Where the key comes from.
     pub identity: IdentitySource,
-    /// Whether the node refuses to start without a key file, because peers know its address or its directory was named.
+    /// Whether the node refuses to start without a key file, instead of using a temporary identity. This
+    /// holds for a relay, whose address peers know, and if the state directory was set explicitly.
     pub needs_key_file: bool,
     /// Where to write a copy of the key.
     pub identity_out: Option<PathBuf>,
@@ -90,9 +93,9 @@ pub struct Config {
     pub stdin: bool,
     /// Use JSON lines instead of the chat.
     pub json: bool,
-    /// Send bare text in StrictSign messages instead of envelopes.
+    /// Send bare text in gossipsub's StrictSign messages, instead of warren's own signed format.
     pub plain: bool,
-    /// The limits of the history in memory.
+    /// The limits of the history in memory: the earlier messages that the node keeps for its rooms.
     pub keep: Keep,
     /// The directory in which the history is also stored, if any.
     pub history: Option<PathBuf>,

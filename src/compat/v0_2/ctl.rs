@@ -1,7 +1,8 @@
 //! The released functions of `face::ctl`: the subcommands that talk to a node through its control socket.
 //!
-//! They take the frozen option structs of [`super::cli`], and call the live client. `warren ctl` has no such structs any
-//! more, so [`run`] turns its command back into command-line words, and parses those with the live grammar.
+//! They take the option structs of [`super::cli`], which are frozen as in release 0.2, and call the current
+//! (*live*) client. `warren ctl` has no such structs any more, so [`run`] turns its command back into
+//! command-line words, and parses those with the command's live *grammar*: the description of its arguments.
 
 use std::os::unix::net::UnixStream;
 

@@ -1,7 +1,9 @@
 //! The released methods of the queues between a node and its frontends, which use the frozen types of [`super::api`].
 //!
-//! Each method converts to or from the live types. Events that 0.2 lacks are skipped, and commands that it lacks are
-//! refused. Large payloads, which 0.2 cannot represent, are left out or reported as missed messages.
+//! The frozen types are those of release 0.2, and the *live* types are their current counterparts. Each
+//! method converts between the two. Events that 0.2 lacks are skipped, and commands that it lacks are
+//! refused. Large payloads (over 16 KiB, fetched separately from their message), which 0.2 cannot represent,
+//! are left out or reported as missed messages.
 
 use std::sync::Arc;
 
@@ -20,6 +22,7 @@ impl Handle {
     pub async fn ask(&self, command: Command) -> Result<Answer, Refusal> {
         convert_answer(match command.into() {
             Some(command) => self.request(command).await,
+            // Only `Command::Disconnected` has no live command. It is an internal request now.
             None => self.ask_internal(InternalRequest::Disconnected).await,
         })
     }
@@ -117,6 +120,7 @@ fn is_large(message: &Message) -> bool {
 fn convert_item(item: live::Item) -> Option<Item> {
     match item {
         live::Item::Event(event) => match Arc::unwrap_or_clone(event) {
+            // A gap reports lost messages. Its count is 0 if their number is unknown.
             live::Event::Gap { count, .. } => Some(Item::Missed(count.max(1) as usize)),
             live::Event::Data(message) if is_large(&message) => Some(Item::Missed(1)),
             live::Event::History(mut messages) if messages.iter().any(is_large) => {

@@ -1,5 +1,6 @@
 //! The writer of the history files of 0.2 and 0.3. A node stores its history in a database, so only programs
 //! that use the released type [`Disk`] write such files. [`disk`] describes the format and reads it.
+//! A *history* is the earlier messages of the rooms that a node keeps.
 //!
 //! A write appends to the latest file of this process while that file is small. Otherwise it creates a new
 //! file atomically, so that the file is either complete or missing after a power cut. When there are many
@@ -43,10 +44,10 @@ const FILE_BYTES: usize = 3 * limits::HISTORY_SAVE_BYTES;
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A check compacts the files if their expired bytes exceed the size of the history divided by this. So
-/// retained values are not rewritten daily for the sake of a few lines.
+/// retained values, which never expire, are not rewritten daily for the sake of a few expired messages.
 const EXPIRED_PART: usize = 8;
 
-/// A room, and the envelope of one of its messages.
+/// A room, and the envelope of one of its messages: the signed bytes as they travel.
 pub type Stored = (Room, Arc<[u8]>);
 
 /// A directory of history files, and the messages that wait to be written there.
@@ -78,7 +79,7 @@ pub struct Disk {
     is_compacting: bool,
     /// The backoff, if the latest write has failed.
     retry: Option<Retry>,
-    /// No node reads this list, so the faults reach only the log.
+    /// The current problems with the files. No node reads this list, so they reach only the log.
     faults: FaultList,
 }
 
@@ -210,6 +211,7 @@ impl Disk {
         self.finish().await;
     }
 
+    /// Waits for the write that is under way, if any, and handles its result.
     async fn finish(&mut self) {
         if self.saving.is_some() {
             let saved = self.saved().await;
@@ -217,6 +219,8 @@ impl Disk {
         }
     }
 
+    /// Begins an append, a new file or a compaction on another thread, unless a write is under way or nothing
+    /// is waiting to be written.
     fn save(&mut self, history: &History) {
         if self.saving.is_some() || self.due.take().is_none() {
             return;

@@ -28,8 +28,11 @@ use crate::{
 /// libp2p's identify behaviour, with a bounded list of own addresses.
 pub struct Behaviour {
     inner: identify::Behaviour,
+    /// This node's addresses, of which only the best are passed on to `inner`.
     own: OwnAddresses,
+    /// The addresses that this node announces for browsers.
     pub browsers: BrowserAddresses,
+    /// The connections to each peer, and which of them is preferred.
     connections: Preferred,
 }
 

@@ -1,6 +1,9 @@
 //! The released functions of `face::json`, which parse and encode JSON lines with the frozen types of [`super::api`].
 //!
-//! Most convert and call the JSON frontend. Only [`command`] has an encoder of its own.
+//! The frozen types are those of release 0.2. Most functions convert them, and call the JSON frontend. Only
+//! [`command`] has an encoder of its own. It uses the builder `Object` of `app/frontend/json/object.rs`,
+//! whose methods each add one field: `show` adds the string form of a value, and `maybe` does so unless it is
+//! `None`.
 
 use std::io;
 
@@ -38,6 +41,7 @@ pub struct ParsedCommand {
 /// Parses one line. A command that was added after 0.2 is an error.
 pub fn parse(line: &str) -> Result<ParsedCommand, BadLine> {
     let Parsed { command, name, id, .. } = parse_line(line)?;
+    // `take_mode` splits off the options for sending, which 0.2 lacks.
     match command.take_mode().0.into() {
         Some(command) => Ok(ParsedCommand { command, name, id }),
         None => Err(BadLine { id, ..BadLine::new("bad_command", LATER_COMMAND.into()) }),

@@ -63,8 +63,10 @@ pub enum Event {
 /// libp2p's Kademlia behaviour, with limits on its routing table, its dials and its records.
 pub struct Behaviour {
     inner: kad::Behaviour<Store>,
+    /// Which DHT this is: the public one, or the private one that warren nodes form among themselves.
     dht: DhtNetwork,
     protocol: StreamProtocol,
+    /// Decides which addresses from other nodes may be dialled.
     networks: Networks,
     /// Limits the dials to addresses that third parties have reported.
     hearsay: Hearsay,
@@ -77,6 +79,7 @@ pub struct Behaviour {
     events: VecDeque<Event>,
     /// The state of the two budgets in [`DIALS`]: for refreshes, and for room queries.
     dials: [Option<Bucket>; 2],
+    /// Peers that queries do not dial for now, because a dial to them has failed.
     backed_off: BackedOff,
     /// Reported providers of the keys that are being looked up. Kademlia would query them as if they were DHT nodes, and
     /// wait for them. The connection manager decides instead whether to dial them.
@@ -86,6 +89,7 @@ pub struct Behaviour {
     circuits: FlatMap<(PeerId, bool), Multiaddr>,
     /// The other announced addresses.
     own: OwnAddresses,
+    /// The connections to each peer, and which of them is preferred.
     connections: Preferred,
     /// Rate limit for requests and responses on each connection, since one stream can carry any number of them.
     rate_limits: FlatMap<ConnectionId, Bucket>,
@@ -375,7 +379,7 @@ fn config(protocol: StreamProtocol, dht: DhtNetwork) -> kad::Config {
         .set_record_ttl(None)
         .set_replication_interval(None)
         .set_publication_interval(None)
-        // The rendezvous repeats announcements when it is useful.
+        // The caller (`engine::rendezvous` in a node) repeats announcements when that is useful.
         .set_provider_publication_interval(None)
         .set_provider_record_ttl(Some(DHT_RECORD_TTL))
         .set_kbucket_inserts(kad::BucketInserts::Manual)
@@ -416,6 +420,7 @@ fn without_peer(addr: &Multiaddr) -> Multiaddr {
 struct Store {
     /// This node's own records. Kademlia adds and removes only these.
     own: Vec<ProviderRecord>,
+    /// The records that other nodes have stored here.
     others: Records,
 }
 

@@ -15,7 +15,8 @@ use crate::{
 /// Maximum number of authors in a room whose messages are put in order.
 pub const MQTT_SERIES: usize = ORDER_AUTHORS;
 
-/// Maximum number of message series tracked for one author. A new series replaces the previous one.
+/// Maximum number of message series (numbered sequences of MQTT messages) tracked for one author. A new
+/// series replaces the previous one.
 pub const MQTT_SERIES_PER_AUTHOR: usize = 1;
 
 /// How long messages wait for an earlier one.
@@ -33,5 +34,5 @@ pub const MQTT_LINGER: Duration = Duration::ZERO;
 /// Maximum number of providers that `discovery::kad::Behaviour` remembers while lookups run, at 39 bytes each.
 pub const DHT_FOUND: usize = DHT_QUERIES * DHT_PROVIDERS_PER_KEY;
 
-/// The longest `--keep` of 0.2 and 0.3.
+/// The longest `--keep` of 0.2 and 0.3, which is the time for which a node keeps messages.
 pub const HISTORY_AGE_MOST: Duration = Duration::from_secs(30 * 24 * 60 * 60);

@@ -39,6 +39,8 @@ impl Node {
     }
 }
 
+// Generates the conversions between `StartError` and its current counterpart; `compat/v0_2.rs` defines the
+// macro. An error that release 0.2 lacks becomes `Transport`.
 twins! {
     enum StartError, StartFault {
         Listen { addr, why }, Transport(a), Room { room, why },

@@ -1,7 +1,7 @@
 //! The released `connections::ping::Behaviour`, which the node itself no longer uses.
 //!
-//! It wraps libp2p's ping, and pings a browser only when it connects. A hidden page does not answer, and libp2p would then
-//! open a new stream every ten seconds.
+//! It wraps libp2p's ping, and pings a browser only when it connects. A page in a hidden tab does not answer,
+//! and libp2p would then open a new stream every ten seconds.
 
 use std::task::{Context, Poll};
 
@@ -23,6 +23,7 @@ use crate::{
 /// libp2p's ping behaviour, with a separate interval for browsers.
 pub struct Behaviour {
     inner: ping::Behaviour,
+    /// The state of the transports, which knows whether a connection comes from a browser.
     handshakes: Handshakes,
 }
 

@@ -44,7 +44,7 @@ pub enum Failure {
     Threads(io::Error),
     #[error("cannot receive signals: {0}")]
     Signals(io::Error),
-    /// There is no control socket, although the operator named one.
+    /// There is no control socket, although the user set one explicitly.
     #[error("{0}")]
     Control(String),
     /// `warren ctl` failed.
@@ -128,7 +128,8 @@ pub fn ask(args: Ask) -> Result<(), Failure> {
     Ok(clients::ask(args.into())?)
 }
 
-// A fault that 0.2 lacks becomes `Ctl`, because that variant can carry any text and exit code.
+// Generates the conversions between `Failure` and its current counterpart; `compat/v0_2.rs` defines the
+// macro. A fault that 0.2 lacks becomes `Ctl`, because that variant can carry any text and exit code.
 twins! {
     enum Failure, Fault {
         Usage(a), Completions(a), Identity(a), InUse(a), Start(a), Bind { option, addr, why }, Stdio(a),

@@ -33,7 +33,8 @@ impl Rooms {
         self.membership().meeting_point(room)
     }
 
-    /// Returns the name under which a keeper lists a room. It does not reveal what the members call the room.
+    /// Returns the name under which a keeper, a node that stores a private room's messages without being able
+    /// to read them, lists a room. It does not reveal what the members call the room.
     pub fn kept_name(&self, room: &Room) -> Room {
         self.membership().kept_name(room)
     }
@@ -48,7 +49,7 @@ impl Rooms {
         self.membership().muted_peers()
     }
 
-    /// Whether a permission that was granted to `grantee` applies to `peer`.
+    /// Whether a permission that was granted to `grantee`, such as a peer or a room, applies to `peer`.
     pub fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
         self.membership().includes(grantee, peer)
     }
@@ -79,12 +80,14 @@ impl Rooms {
         self.membership().is_silenced(peer)
     }
 
-    /// Returns the name of a peer's person, or else its nickname, marked if another member of any room used it first.
+    /// Returns the name that a private room's owner has given to a peer's user, or else the peer's nickname.
+    /// The nickname is flagged as taken if it belongs to another member of any room.
     pub fn marked(&self, peer: &PeerId, nick: Nick) -> Nick {
         self.membership().marked(peer, nick)
     }
 
-    /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
+    /// Announces again in all rooms that this node is online, as soon as the interval between announcements
+    /// allows it.
     pub fn announce_soon(&mut self, now: Instant) {
         self.membership_mut().announce_soon(now);
     }
@@ -99,6 +102,7 @@ impl Rooms {
         self.iter().any(|(_, members)| members.is_neighbour(peer))
     }
 
+    /// Describes each joined room and its online members, for frontends.
     pub fn infos(&self, mesh: &Router) -> Vec<RoomInfo> {
         self.membership().infos(mesh)
     }
@@ -132,7 +136,8 @@ impl Rooms {
         self.membership().iter()
     }
 
-    /// Returns the gossip topic of a room, or `None` if the node is not in the room, or the room is private and not open yet.
+    /// Returns the gossip topic of a room, or `None` if the node is not in the room, or the room is private
+    /// and cannot be read yet.
     pub fn subscription(&self, room: &Room) -> Option<TopicId> {
         self.membership().subscription(room)
     }

@@ -1,7 +1,11 @@
 //! Released methods of a node's subsystems whose signatures have changed since 0.2.
 //!
-//! Most of them take the frozen [`Config`], or return the frozen [`Answer`] or [`Refusal`]. Each converts its arguments,
-//! calls the live method, and converts the result. The engine itself calls only the live methods.
+//! Most of them take the [`Config`], or return the [`Answer`] or [`Refusal`], that is frozen as in 0.2. Each
+//! converts its arguments, calls the current (*live*) method, and converts the result. The engine itself
+//! calls only the live methods.
+//!
+//! A `Directory` resolves a name that a user has typed to a peer ID. Here it is built without leaves (devices
+//! that reach a room through this node) and without remembered peers, so it knows only the peers of `Rooms`.
 
 use std::{collections::BTreeSet, path::PathBuf, time::Instant};
 
@@ -77,7 +81,8 @@ impl Connections {
     }
 }
 
-/// Returns the connections to close even when no limit is exceeded. `rooms` has the neighbours in each room.
+/// Returns the connections to close even when no limit is exceeded. `rooms` has the connected members of each
+/// room.
 pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneVerdict {
     let rooms: Vec<_> = rooms.iter().map(|room| room.iter().copied().collect()).collect();
     pruning::surplus(links, &rooms, now)
@@ -142,6 +147,7 @@ impl Rooms {
 
     /// Joins a room.
     pub fn join(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        // The lobby is the default room. Record that the node is in it by choice, and not by default.
         if crate::engine::settings::is_lobby(&room) {
             self.membership_mut().set_lobby_named(true);
         }

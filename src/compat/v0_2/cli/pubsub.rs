@@ -1,6 +1,8 @@
 //! The options of `warren pub`, `warren sub`, `warren invite` and `warren page`, frozen as in release 0.2.
 //!
-//! argh turns the doc comments into help text. The `twins!` calls convert to and from the live options in `app::cli`.
+//! argh turns the doc comments into help text. The `twins!` calls generate conversions to and from the
+//! current (*live*) options in `app::cli`; `compat/v0_2.rs` defines that macro. The fields after a `;` were
+//! added since 0.2, and get the given values.
 
 use argh::{ArgsInfo, FromArgs};
 
