@@ -205,6 +205,7 @@ impl Builder {
                     // If the caller has dropped its future, no handle is left, and the node stops at once.
                     drop(started.try_send(Ok(warren)));
                     drop(started);
+                    // `run` returns when the node has stopped. `finish` lets its tasks close their sockets.
                     host.run(Box::pin(node.run()));
                     host.finish();
                     was_orderly.get_or_init(|| ());
@@ -223,6 +224,7 @@ impl Builder {
         if let Some(dir) = &self.history_dir {
             // An unusable directory is an error here. The program only warns, since it has a terminal or a log.
             let owned = dir.clone();
+            // `within` runs the call on another thread, and returns `None` after the timeout.
             let made = errands::within(DISK_SILENCE, move || files::make_private_dir(&owned));
             // A timeout is no error: if the disk hangs, the node starts without it and reports a fault.
             made.unwrap_or(Ok(())).map_err(|why| {
@@ -240,6 +242,7 @@ impl Builder {
         };
         let started = host.start(&config).and_then(|(node, handle)| {
             let mut node = Box::new(node);
+            // Learns the listeners' addresses. If they were set explicitly, each of them has to work.
             node.settle(config.is_listen_named).map(|()| (node, handle))
         });
         match started {
@@ -274,6 +277,7 @@ impl Builder {
         self.settings.check_built().map_err(|error| setting_error(error.into()))?;
         let state_dir = checked_path("state_dir", self.state_dir.as_ref())?;
         let history = checked_path("history_dir", self.history_dir.as_ref())?;
+        // The default listen addresses: all interfaces, at free ports.
         let everywhere = everywhere(0, None, true, TransportSet::All);
         let common = self
             .settings
@@ -294,6 +298,7 @@ impl Builder {
         };
         let mut config = Config { history, disk, is_sync_named: self.history_sync.is_some(), ..common };
         if let Some(dir) = state_dir {
+            // The paths of the state files.
             let kept = Kept::in_dir(&dir);
             // Unlike the program, an embedded node does not fall back to a temporary identity if the key is in use.
             config.identity = IdentitySource::File(dir.join("identity.key"));

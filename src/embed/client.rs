@@ -54,18 +54,20 @@ impl RoomClient {
     }
 
     /// Starts delivering the room's messages from `start` to the reader that [`Self::envelopes`] returned.
+    /// The reply is the cursor (the record of how far the room has been read) from which delivery continues.
     pub(crate) fn follow(&self, start: Start) -> Reply<Cursor> {
         let RoomClient { node, room } = self.clone();
         Box::pin(async move { node.follow(room, start, false).await })
     }
 
-    /// See [`Handle::retained`].
+    /// Returns the next retained messages of `walk`, an iteration over all of them. Without a walk, returns
+    /// the hashes of all their subjects. See [`Handle::retained`].
     pub(crate) fn retained(&self, walk: Option<Box<Walk>>) -> Reply<Retained> {
         let RoomClient { node, room } = self.clone();
         Box::pin(async move { node.retained(room, walk).await })
     }
 
-    /// See [`Handle::payloads`].
+    /// Returns the retained payload for each hash of a subject. See [`Handle::payloads`].
     pub(crate) fn payloads(&self, subjects: Vec<u64>) -> Reply<Vec<Vec<u8>>> {
         let RoomClient { node, room } = self.clone();
         Box::pin(async move { node.payloads(room, subjects).await })
@@ -76,12 +78,14 @@ impl RoomClient {
         matches!(self.node.room(Some(&self.room)), Some((_, false)))
     }
 
-    /// See [`Handle::leaf`].
+    /// Returns this node's state as a leaf, if it is one in this room. A *leaf* is no member, and takes part
+    /// only through one member, its *hub*. See [`Handle::leaf`].
     pub(crate) fn leaf(&self) -> Option<LeafRoom> {
         self.node.leaf(&self.room)
     }
 
-    /// See [`Handle::take_links`].
+    /// Returns whether the links to this node's leaves or hub are up, if that may have changed since the
+    /// previous call. See [`Handle::take_links`].
     pub(crate) fn take_links(&self) -> Option<Vec<LinkState>> {
         self.node.take_links()
     }

@@ -1,6 +1,7 @@
 //! Direct messages: texts for one peer, which wait in an outbox until that peer is reachable.
 //!
 //! The engine stores and delivers them, and calls them "mail". This module wraps its commands and events.
+//! A peer's *mailbox* is another node that stores messages for that peer while it is offline.
 
 use std::{
     fmt,
@@ -73,6 +74,7 @@ impl Warren {
         self.handle().subscribe_to(|event| matches!(event, Event::Mail(_))).1
     }
 
+    /// Returns a query that fetches the next unread message, and marks it as read.
     fn take_unread(&self) -> Boxed<Result<Option<Direct>, Refusal>> {
         let client = self.new_client();
         Box::pin(async move { client.take_unread().await })
@@ -131,8 +133,10 @@ impl Receipt {
     pub async fn delivered(&self) -> Result<()> {
         let changes = self.node.mail_events();
         loop {
+            // `true` only peeks, so that no message is marked as read.
             let all = self.node.new_client().inbox(Some(self.peer), true).await?;
             match all.iter().find(|direct| direct.id == self.id).map(|direct| direct.state) {
+                // `Held` means that the peer's mailbox has the message, and `Sent` that it is in the outbox.
                 Some(MailState::Held | MailState::Delivered) => return Ok(()),
                 Some(MailState::Sent) => {}
                 _ => {

@@ -48,7 +48,8 @@ pub enum ErrorKind {
     NotInRoom,
     /// No other member was reached in time, so the message was not sent.
     NoMembers,
-    /// The node lacks permission: it is not an owner, was removed, has an expired invitation, or may not use a service.
+    /// The node lacks permission: it is not an owner of the private room, was removed from it, has an expired
+    /// invitation, or may not use a service.
     Denied,
     /// A peer does not answer.
     Unreachable,
@@ -132,6 +133,7 @@ impl From<Error> for io::Error {
     }
 }
 
+// A `Refusal` is the engine's reason for failing a command.
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         let kind = match &refusal {
@@ -165,6 +167,7 @@ impl From<Refusal> for Error {
     }
 }
 
+// `NoKey` is the reason why the node's identity file cannot be used.
 impl From<NoKey> for Error {
     fn from(why: NoKey) -> Self {
         match why {

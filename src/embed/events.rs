@@ -52,7 +52,8 @@ pub enum Event {
         /// The name of the room.
         room: String,
     },
-    /// A private room has gained or lost an owner, or its recovery code was used.
+    /// A private room has gained or lost an owner (a member that may invite and remove others), or its
+    /// recovery code, a secret that makes any node an owner, was used.
     #[non_exhaustive]
     OwnersChanged {
         /// The name of the room.
@@ -84,7 +85,7 @@ pub enum Event {
         /// The member that has left.
         member: Peer,
     },
-    /// There is a problem that the operator should know, such as that this node was removed from a room.
+    /// There is a problem that the user should know of, such as that this node was removed from a room.
     #[non_exhaustive]
     Warning {
         /// A human-readable description of the problem.

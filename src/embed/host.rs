@@ -65,6 +65,7 @@ impl Host {
 
     /// Creates the node and its first handle. The caller then drives the node with [`Self::run`].
     pub(crate) fn start(&self, config: &Config) -> Result<(Node, Handle), StartFault> {
+        // Charges the allocations of this function to the node in the memory metrics.
         let _entered = Account::Node.enter();
         seed_this_thread();
         Node::from_config(config, self.key.clone(), self.executor.clone())
@@ -120,6 +121,7 @@ fn seed_this_thread() {
 /// Polls two futures until one completes. While both have work, they get equal time. On a router, one poll of the node or
 /// of a task can take a hundred times as long as the next, so simply alternating would let one starve the other.
 fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
+    // `WhenWoken` records whether a future's own waker was woken, and so whether that future has work.
     let mut spent = [Duration::ZERO; 2];
     future::poll_fn(move |cx| {
         // When the previous poll ended. Reusing it saves one reading of the clock per poll.

@@ -1,7 +1,8 @@
 //! Fetches large payloads for subscriptions and for `Room::retained`.
 //!
 //! A message with more than 16 KiB of data carries only a reference to its payload. The library replaces that reference
-//! with the bytes before it returns the message.
+//! with the bytes before it returns the message. The engine calls such a payload a *body*. If it cannot be
+//! fetched, the application gets a *gap*: the report of a lost message.
 
 use std::fmt;
 

@@ -32,7 +32,7 @@ impl Message {
         self.inner.room.as_str()
     }
 
-    /// Returns the subject of a data message, or an empty string for chat.
+    /// Returns the subject (the topic, such as `cellar/temp`) of a data message, or an empty string for chat.
     pub fn subject(&self) -> &str {
         self.inner.content.data().map_or("", |data| data.subject.as_str())
     }

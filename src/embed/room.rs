@@ -3,6 +3,9 @@
 //!
 //! The methods send commands to the node through a [`RoomClient`]. If the node refuses a message because no member is
 //! reachable, this module retries it.
+//!
+//! A private room is encrypted, and its *owners* are the members that may invite and remove others. A
+//! *neighbour* is a member to which this node has a connection.
 
 use std::{
     fmt,
@@ -49,6 +52,7 @@ pub struct Room {
     pub(super) is_new: bool,
     /// How long sending waits for another member.
     patience: Duration,
+    /// The options with which this handle sends, such as the one that `with_queue` sets.
     mode: SendMode,
     /// Number of messages that this handle and its clones have sent since the last flush.
     unconfirmed: Arc<AtomicU32>,
@@ -134,8 +138,8 @@ impl Room {
     /// Sends data like [`publish`](Self::publish), and has members retain it as the latest message of its subject, for
     /// [`Start::Retained`]. An empty payload deletes the retained message.
     ///
-    /// Once the room is open, this does not wait for a member, since this node passes the message on to members that
-    /// come later.
+    /// This does not wait for a member, since this node passes the message on to members that come later. It
+    /// waits only while the node cannot read a private room yet, because it has reached no member so far.
     pub async fn publish_retained(
         &self,
         subject: impl AsRef<str>,
@@ -204,7 +208,7 @@ impl Room {
     }
 
     /// Returns the other members that are online, as far as this node knows. A private room also has a
-    /// [`roster`](Self::roster).
+    /// [`roster`](Self::roster), which lists offline members as well.
     pub async fn members(&self) -> Result<Vec<Peer>> {
         let rooms = self.node.new_client().rooms().await?;
         let room = rooms.into_iter().find(|info| info.room == self.client.room);
@@ -296,7 +300,8 @@ impl Room {
     /// Sends messages in order, and batches the small ones.
     async fn send_all(&self, all: impl Iterator<Item = Content>) -> Result<()> {
         let mut all = all.peekable();
-        // The first message of each round is sent alone, because it has to wait for a member and may be large.
+        // The first message of each iteration is sent alone, because it has to wait for a member and may be
+        // large.
         while let Some(first) = all.next() {
             self.send(first).await?;
             let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
@@ -318,8 +323,9 @@ impl Room {
         Ok(())
     }
 
-    /// Returns the send mode for a message that has already waited for `waited`. The node must not hold the message
-    /// beyond this handle's patience.
+    /// Returns the send mode for a message that has already waited for `waited`. The node itself may hold a
+    /// message for up to `PUBLISH_PATIENCE`. If less than that is left of this handle's timeout, the mode
+    /// tells the node not to wait for a peer that has just disconnected.
     fn mode_after(&self, waited: Duration) -> SendMode {
         SendMode { is_impatient: self.patience.saturating_sub(waited) < PUBLISH_PATIENCE, ..self.mode }
     }
@@ -329,7 +335,7 @@ impl Room {
         let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
     }
 
-    /// Sends one message. While no member is reachable, retries until this handle's patience has run out.
+    /// Sends one message. While no member is reachable, retries until this handle's timeout has passed.
     async fn send(&self, content: Content) -> Result<()> {
         let began = Instant::now();
         loop {
@@ -339,7 +345,8 @@ impl Room {
             match self.client.ask(self.mode_after(began.elapsed()).apply(command)).await {
                 Ok(_) => break,
                 Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
-                    // Each attempt with a large payload keeps the node busy, so the pause grows with its duration.
+                    // Each attempt with a large payload keeps the node busy, so the pause grows with the
+                    // duration of the attempt.
                     let pause = limits::PUBLISH_RETRY + 2 * tried.elapsed();
                     Delay::new(pause.min(self.patience.saturating_sub(began.elapsed()))).await;
                 }
@@ -350,6 +357,8 @@ impl Room {
         Ok(())
     }
 
+    /// Creates an invitation. In a private room, `role` is what its holder becomes, and `name` is the name
+    /// under which the holder is listed.
     pub(super) async fn invitation(
         &self,
         role: Option<Role>,

@@ -1,6 +1,8 @@
 //! The roster of a private room, which lists its devices and open invitations.
 //!
 //! This module also has the methods of [`Room`] with which owners invite, name and remove devices by name.
+//! A *device* is one node. An owner names it as `person/device`, such as `ada/phone`. A *keeper* is a node
+//! that stores the room's messages but cannot read them.
 
 use std::time::{Duration, SystemTime};
 

@@ -65,6 +65,8 @@ pub struct Stream {
 #[must_use = "dropping a listener ends the service"]
 pub struct Listener {
     node: Warren,
+    /// The incoming streams that wait to be accepted, each with the cell in which the engine records a
+    /// failure.
     calls: Receiver<(Call, Arc<Failure>)>,
 }
 
@@ -104,7 +106,8 @@ impl Warren {
             return Err(Refusal::Itself(peer).into());
         }
         let began = Instant::now();
-        // A denial is retried briefly. While no owner has listed this node yet, the deadline keeps moving.
+        // A denial is retried briefly. While this node is a newcomer, which no owner of its private room has
+        // listed as a member yet, the deadline keeps moving.
         let mut give_up = began + DENIED_RETRY_PERIOD;
         loop {
             let was_newcomer = self.new_client().is_newcomer().await?;

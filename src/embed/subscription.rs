@@ -1,7 +1,9 @@
 //! [`Subscription`], which yields the messages of a room in order and reports gaps, with [`Start`] and [`Cursor`].
 //!
-//! A subscription is a follower of the room: the engine sends it every message together with its position. This module
-//! filters the messages by subject, fetches large payloads, and advances the cursor.
+//! A *gap* is a report of lost messages, and a *cursor* records how far a subscription has read. The engine
+//! calls a reader with a cursor a *follower*, and sends it every message of the room as an `Event::At`,
+//! together with the update for its cursor. This module filters the messages by subject, fetches large
+//! payloads, and advances the cursor.
 
 use std::{
     fmt,
@@ -153,6 +155,7 @@ impl Subscription {
     /// Returns the message or gap that an event means for this subscription, if any.
     fn select(&self, event: &Event) -> Option<Result<Message, Gap>> {
         match event {
+            // Chat from a peer, chat from a client of this node, and data.
             Event::Message(message) | Event::Said(message) | Event::Data(message) => {
                 self.filter_message(message).map(Ok)
             }

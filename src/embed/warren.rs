@@ -49,7 +49,7 @@ pub struct Peer {
 }
 
 impl Warren {
-    /// Returns the identity of this node: the hash of its public key.
+    /// Returns the identity of this node, which is derived from its public key.
     pub fn id(&self) -> PeerId {
         self.0.id
     }
@@ -84,9 +84,9 @@ impl Warren {
         Ok(peers.into_iter().map(|peer| Peer::new(peer.peer, peer.nick)).collect())
     }
 
-    /// Stops the node, for all its handles. The node waits up to 20 seconds until its neighbours have what it has just
-    /// published, saves its state, and announces its departure. Open streams are aborted. Afterwards the ports and the
-    /// state directory are free.
+    /// Stops the node, for all its handles. The node waits up to 20 seconds until the members to which it is
+    /// connected have what it has just published, saves its state, and announces its departure. Open streams
+    /// are aborted. Afterwards the ports and the state directory are free.
     ///
     /// Call this before the process exits, which would otherwise stop the node abruptly.
     ///
@@ -117,7 +117,8 @@ impl Warren {
         Ok(())
     }
 
-    /// Returns the handle of another client, whose commands do not wait behind a message for a slow peer.
+    /// Returns the handle of a new client of the node. The node handles each client's commands in order, so a
+    /// new client's commands do not wait behind a message for a slow peer.
     pub(super) fn new_client(&self) -> Handle {
         self.handle().clone()
     }
