@@ -51,8 +51,8 @@ impl Share {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the maximum window for bulk data: half of what the other connections leave of the budget, if
-    /// memory allows.
+    /// Returns the maximum window for this connection's *bulk* streams, which are those marked as carrying
+    /// much data. It is half of what the other connections leave of the budget, if memory allows.
     pub(crate) fn bulk_room(&self) -> usize {
         let others = self.budget.sum.load(Ordering::Relaxed).saturating_sub(self.get());
         (self.budget.most.load(Ordering::Relaxed).saturating_sub(others) / 2).min(memory::window())
@@ -121,6 +121,8 @@ impl Budget {
         while self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) {
             let holders = self.holders();
             let sizes = holders.iter().map(|holder| (holder, Some(holder.origin()), holder.unread()));
+            // `displaced` picks the largest holder in the network that uses the most. It can also weigh a
+            // newcomer against the holders, and `(None, 0)` says that there is none.
             let ended = shares::displaced((None, 0), sizes).is_some_and(|holder| holder.end_largest_stream());
             if !ended {
                 return;

@@ -2,6 +2,9 @@
 //!
 //! [`Polled`] avoids the system calls that would only find a socket still empty or full. The TCP, UDP and
 //! netlink sockets of this crate use it.
+//!
+//! A `Bell` is a flag with a waker of its own. The reactor's wake-up sets the flag and wakes the waiting
+//! task, so the task can tell which of its files has become ready.
 
 use std::{
     io,
@@ -85,6 +88,7 @@ impl<T: AsFd> Polled<T> {
                 result => break result,
             }
         };
+        // The call has not blocked, so the next one is worth trying without an event.
         bell.keep_ready();
         Poll::Ready(result)
     }

@@ -37,11 +37,13 @@ pub(super) struct Stack {
     noise: Arc<noise::Config>,
     /// Limits the bytes that all connections have received and this node has not read.
     pub(super) budget: Arc<Budget>,
+    /// State that the transports share about handshakes, such as their rate limit.
     pub(super) handshakes: Handshakes,
     /// Counts the bytes of each connection.
     pub(super) traffic: Option<Traffic>,
     /// Whether TCP is among the transports. The proxy is used only if it is.
     pub(super) has_tcp: bool,
+    /// How this node's dials leave the machine: the proxy, if any, and the choice of network interface.
     pub(super) outbound: Outbound,
 }
 

@@ -80,8 +80,11 @@ impl Default for Config {
 pub struct Transport {
     config: Config,
     listeners: Listeners<Listener>,
+    /// State that the transports share about handshakes, such as the rate limit for inbound ones.
     handshakes: Handshakes,
+    /// Chooses the network interface or NAT64 for a dial, where the kernel's choice does not work.
     uplinks: UplinkTable,
+    /// The connections that the node considers dead. They are reset instead of closed when they are dropped.
     pub(super) given_up: DeadConnections,
 }
 

@@ -2,6 +2,8 @@
 //!
 //! The peers negotiate Noise by multistream-select, authenticate each other, and then negotiate yamux.
 //! `stack.rs` does this for every transport but QUIC.
+//!
+//! `Unsecured` is a boxed byte stream that is not encrypted yet.
 
 use std::{io, iter, sync::Arc};
 

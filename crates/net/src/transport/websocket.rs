@@ -8,6 +8,9 @@
 //!   `handover.rs`.
 //!
 //! [libp2p]: https://github.com/libp2p/specs/blob/master/websockets/README.md
+//!
+//! `Unsecured` is a boxed byte stream that is not encrypted yet. `Handshakes` is the state that all
+//! transports share about handshakes, including the allowed web origins.
 
 mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -88,6 +91,7 @@ impl libp2p::Transport for Transport {
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Upgrade, io::Error>> {
+        // The HTTP server of `--web` passes on the WebSockets that browsers open at its port.
         while let Some((socket, remote)) = self.handshakes.take_over(cx) {
             let Ok(local) = socket.local_addr() else { continue };
             let handshakes = self.handshakes.clone();
@@ -100,6 +104,7 @@ impl libp2p::Transport for Transport {
             });
         }
         Pin::new(&mut self.tcp).poll(cx).map(|mut event| {
+            // Behind a proxy, remote browsers seem to come from loopback, so that address is replaced.
             if let TransportEvent::Incoming { send_back_addr: from, .. } = &mut event
                 && let Some(ip) = scope::ip_of(from).filter(IpAddr::is_loopback)
                 && let Some(counted) = from.replace(0, |_| Some(origin(ip, &self.handshakes).into()))

@@ -61,10 +61,12 @@ pub(crate) struct Demand {
     since: Option<Instant>,
     /// Bytes read in the current period.
     read: usize,
+    /// The estimate, in bytes. It rises at once with the reads, and decays by an eighth in each period.
     window: usize,
 }
 
 impl Demand {
+    /// Updates the estimate after `bytes` were read from the stream.
     pub(crate) fn on_read(&mut self, bytes: usize, round_trip: Duration, now: Instant) {
         let period = round_trip + round_trip / 2 + BULK_PERIOD;
         let passed = now.saturating_duration_since(*self.since.get_or_insert(now));

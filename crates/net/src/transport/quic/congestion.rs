@@ -58,9 +58,10 @@ const TRIAL_WINDOW: f32 = 24.0 * PACKET;
 /// The minimum target for the queueing delay, in seconds. Tasks and radios pause for about this long.
 const MIN_QUEUE_DELAY: f32 = 0.004;
 
-/// The minimum target for the RTT on a slow processor, in seconds. Its own work looks like queueing, so on a
-/// short path it would otherwise send a few packets in each turn, and spend most of its time between the
-/// turns.
+/// The minimum target for the RTT on a slow processor (one without AES instructions), in seconds. The time
+/// that such a processor spends on packets looks like queueing delay. Without this minimum, the window on a
+/// short path would shrink until the task sends only a few packets each time it runs, and most of the time
+/// would be spent between those runs.
 const SLOW_ROUND_TRIP: f32 = 0.02;
 
 /// On a long path, the target for the queueing delay is this many seconds plus a twelfth of the base RTT.
@@ -191,6 +192,7 @@ impl Congestion {
             // The measurements of these rounds are distorted by the dip.
             return;
         }
+        // `slack` is how far the queue may exceed the target before it counts as long.
         let slack = if self.window < self.fair_window * 0.7 { 0.0 } else { target_delay / 2.0 + packet_time };
         // A flow that is alone has the whole rate as long as there is any queue, so a lower rate indicates
         // another flow.
@@ -236,7 +238,9 @@ impl Congestion {
         self.dip_if_due(now, queue, target_delay, rate, fitting);
     }
 
-    /// Begins a dip if a new cycle has begun. The arguments describe the round that has just ended.
+    /// Begins a dip if a new cycle has begun. The arguments describe the round that has just ended: `queue`
+    /// is its queueing delay, and `fitting` is the window that would meet `target_delay` at its delivery
+    /// `rate`.
     fn dip_if_due(&mut self, now: Instant, queue: f32, target_delay: f32, rate: f32, fitting: f32) {
         // While losses keep the queue short, a dip would only give the link away to other flows.
         let is_short = self.is_limited
@@ -280,6 +284,7 @@ impl Congestion {
 
     /// Handles the loss by congestion of a packet that was sent at `sent`.
     fn shrink(&mut self, now: Instant, sent: Instant, cause: Cause) {
+        // During a dip and the two rounds after it, this flow has backed off on purpose.
         let is_yielding = self.rounds_since_dip <= 2;
         if self.in_slow_start || self.losses.is_deep(sent) || is_yielding && !self.is_limited {
             // Slow start overruns any link, and in a deep buffer the delay reveals other flows. Neither case

@@ -51,6 +51,8 @@ impl Future for Connecting {
             return session.poll_unpin(cx).map_err(Error::Session);
         }
         let Some(connection) = &self.connection else { return Poll::Ready(Err(Error::Gone)) };
+        // `with` gives access to the connection's state, and returns `None` if the connection no longer
+        // exists.
         let connected = connection.with(|state| state.poll_connected(cx).map_ok(|()| state.peer_chain()));
         if features::WEBTRANSPORT
             && matches!(connected, Some(Poll::Ready(Ok(_))))

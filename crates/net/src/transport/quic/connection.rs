@@ -1,7 +1,9 @@
 //! An established QUIC connection as a libp2p stream multiplexer.
 //!
-//! [`Connection`] is a handle to state in the endpoint's core. It also registers the connection with the
-//! budget of unread bytes, and with the tunnels that send QUIC datagrams.
+//! [`Connection`] is a handle to state in the *core*, the state machine of its UDP socket (`core.rs`). It
+//! also registers the connection in two places. The *budget* limits the memory for received but unread bytes
+//! over all connections (`crate::unread`). The *carriers* let a tunnel, which forwards a UDP flow to a peer,
+//! send QUIC datagrams on the connection (`endpoint/carrier.rs`).
 
 use std::{
     fmt, io,
@@ -46,6 +48,7 @@ pub struct Connection {
 /// Lets the budget measure and discard the unread data of a connection.
 struct UnreadHolder {
     connection: ConnectionRef,
+    /// The peer's IP address. The budget groups connections by the network that they come from.
     origin: IpAddr,
 }
 
@@ -81,6 +84,7 @@ impl Connection {
         Connection { _carrier: features::DATAGRAMS.then(add), ..self }
     }
 
+    /// Sends `bytes` on a new HTTP/3 control stream, and returns `false` if the peer does not permit that.
     /// See [`ConnectionState::open_control`].
     pub(super) fn open_control(&self, bytes: &[u8]) -> bool {
         self.connection.with(|state| state.open_control(bytes)).unwrap_or_default()
@@ -146,6 +150,7 @@ pub(super) struct Session {
     pub(super) request: Stream,
     /// The stream of the Noise handshake. js-libp2p fails if it is asked to stop sending on that stream.
     pub(super) _handshake: Mutex<Unsecured>,
+    /// Streams that this node has dropped, and that stay open until the browser has finished them.
     pub(super) lingering: Arc<Lingering>,
 }
 

@@ -1,9 +1,10 @@
 //! The state machine of one QUIC socket: it consumes datagrams and the time, and produces datagrams, a
 //! deadline and events.
 //!
-//! It has no clock, socket or task; the driver supplies those. A task that waits for a connection or a stream
-//! leaves its `Waker` with the [`ConnectionState`], which is all that the core knows of its environment. So
-//! everything can be tested with a simulated network and clock.
+//! It has no clock, socket or task; the *driver*, the task in `driver.rs`, supplies those. A task that waits
+//! for a connection or a stream leaves its `Waker` with the [`ConnectionState`], which is all that this state
+//! machine, the *core*, knows of its environment. So everything can be tested with a simulated network and
+//! clock.
 //!
 //! ```text
 //!   handle_datagram(now, ..) ─▶ ┌──────────────────────────┐ ─▶ poll_transmit(now, ..)
@@ -92,8 +93,14 @@ pub(super) struct Core {
     arrivals: VecDeque<PendingInbound>,
     /// The number of inbound connections that are still in their handshake.
     half_open: usize,
+    /// Recognises datagrams that cannot be QUIC packets for this endpoint.
     filter: Filter,
+    /// Remembers the addresses at which dials went unanswered. After several such dials an address is
+    /// *silent*, and further dials to it are under a *restraint*: they send very little until the address
+    /// answers.
     silent: SilentAddresses,
+    /// The clock for QUIC's address validation tokens. It follows the `now` of received datagrams, because
+    /// the wall clock may jump.
     token_clock: Arc<TokenClock>,
     /// The rate limit for inbound handshakes, which is shared with the other sockets and with TCP.
     handshakes: Handshakes,
@@ -140,6 +147,8 @@ impl Core {
     ) -> Result<Id, ConnectError> {
         // libp2p sends no server name; the rustls API requires one, and the TLS configuration omits it.
         let (handle, quic) = self.endpoint.connect(now, config.quic, remote, "libp2p")?;
+        // `Silence` decides what the connection sends while the peer is silent. `offer` is the keep-alive
+        // schedule that this end proposes.
         let silence = Silence::new(config.offer, self.silent.restraint(remote, now));
         Ok(self.insert(ConnectionState::dialled(handle, quic, silence, now)))
     }
@@ -252,6 +261,7 @@ impl Core {
     /// Gives up the caller's ownership of a connection, and closes the connection if it is still open.
     pub(super) fn release(&mut self, id: Id) {
         if let Some(connection) = self.connections.get_mut(&id) {
+            // Later dials of the same address need to know whether this one was answered.
             connection.note_end(&mut self.silent);
             connection.release();
             self.mark_ready(id);
@@ -313,6 +323,7 @@ impl Core {
             };
         }
         let ip = incoming.remote_address().ip();
+        // `is_shunned` means that this node has blocked QUIC with that address.
         if self.handshakes.is_shunned(ip) || !self.handshakes.may_begin(ip, now) || !self.make_room(ip) {
             self.drops.refused = self.drops.refused.wrapping_add(1);
             // The peer tries TCP sooner after a refusal.
@@ -353,6 +364,7 @@ impl Core {
         let mut taken: Vec<_> =
             half_open.map(|(id, state)| (*id, self.handshakes.origin(state.remote().ip()), 1)).collect();
         taken.sort_unstable_by_key(|(id, ..)| *id);
+        // Each entry of `taken` is a handshake with its origin and a size of 1, the oldest first.
         let Some(id) = shares::displaced((self.handshakes.origin(ip), 1), taken.into_iter()) else {
             return false;
         };

@@ -3,6 +3,9 @@
 //! [`dial`] connects as a client. In a hole punch, one peer dials in the listener's role and waits for the
 //! other peer's connection instead: [`punch`] opens the NAT while it waits, and [`accept`] uses a socket
 //! whose hole is open already.
+//!
+//! An `Endpoint` is one UDP socket with its QUIC state, and a `Lease` is a handle that keeps such a socket
+//! open. `address::Endpoint` is a different type: the address and port to dial.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -27,6 +30,7 @@ use crate::{
 
 /// The socket that a dial comes from.
 pub(super) enum DialSocket {
+    /// A socket that outlives this dial, such as that of a listener.
     Shared(Arc<Endpoint>),
     /// This dial's own socket, which is closed with the connection.
     Own(Lease),
@@ -94,6 +98,8 @@ pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(
 /// would wait in vain. A separate connected socket reports the error at once, and sends nothing.
 fn resolve(target: &address::Endpoint, uplinks: &UplinkTable) -> Result<SocketAddr, Error> {
     let route = |remote: SocketAddr| {
+        // If this node chooses the way out itself (another uplink or a NAT64), the kernel's route is
+        // irrelevant.
         if uplinks.lookup(remote.ip(), None) != Egress::Kernel {
             return Ok(remote);
         }

@@ -1,7 +1,9 @@
 //! The task that moves datagrams between the UDP sockets and their state machines, and runs their timers.
 //!
-//! One [`Driver`] serves all sockets of a transport, with an [`EndpointDriver`] for each. It passes the
-//! datagrams of other protocols to their queues in `endpoint/demux.rs`.
+//! One [`Driver`] serves all sockets of a transport, with an [`EndpointDriver`] for each. An *endpoint* is a
+//! socket together with its *core*, the QUIC state machine, which does no I/O itself. STUN, hole punching and
+//! BitTorrent's mainline DHT share the sockets, and the driver passes their datagrams to the queues in
+//! `endpoint/demux.rs`.
 
 use std::{
     pin::Pin,
@@ -114,6 +116,7 @@ impl EndpointDriver {
                 size += bytes.len();
                 match DatagramKind::of(bytes) {
                     Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
+                    // KRPC is the protocol of the mainline DHT.
                     None if features::MAINLINE && sockets.deliver_krpc(meta, socket.local, bytes) => {}
                     None => state.core.handle_datagram(now, meta, bytes),
                 }
@@ -203,6 +206,8 @@ impl Future for EndpointDriver {
         // The timer is needed only if the driver is going to wait.
         let again = may_receive_more || may_send_more || this.arm(state.core.poll_timeout(), cx);
         drop(state);
+        // Reset streams if all connections together hold too many unread bytes. This needs the lock to be
+        // free.
         endpoint.budget.enforce();
         if again {
             cx.waker().wake_by_ref();

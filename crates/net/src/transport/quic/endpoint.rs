@@ -2,6 +2,9 @@
 //!
 //! Three handles refer to an [`Endpoint`]. A [`Lease`] keeps the socket open for a listener or for dials. A
 //! [`ConnectionGuard`] owns one connection, and a [`ConnectionRef`] refers to one without owning it.
+//!
+//! The *core* is the socket's state machine (`core.rs`), and the *driver* is the task that does the I/O and
+//! runs the timers for it (`driver.rs`).
 
 pub(super) mod carrier;
 pub(super) mod demux;
@@ -34,6 +37,7 @@ pub(super) struct Endpoint {
     pub(super) socket: Arc<Socket>,
     /// The state that all sockets of the transport share.
     pub(super) sockets: Arc<Sockets>,
+    /// The limit on received but unread bytes, which all connections share.
     pub(super) budget: Arc<Budget>,
     state: Mutex<EndpointState>,
 }
@@ -41,8 +45,8 @@ pub(super) struct Endpoint {
 /// The part of an [`Endpoint`] that is behind its lock.
 pub(super) struct EndpointState {
     pub(super) core: Core,
-    /// The driver's waker while it waits. The first caller with work for the driver takes it, so that the writes of a
-    /// turn wake it once, and share datagrams.
+    /// The driver's waker while it waits. The first caller with work for the driver takes the waker, so that
+    /// several writes in a row wake the driver only once, and their data shares datagrams.
     driver: Option<Waker>,
     /// The transport's waker while it waits for connections.
     transport: Option<Waker>,
@@ -57,7 +61,9 @@ pub(super) struct EndpointState {
 
 /// A hole punch that waits for the other peer's dial.
 enum Expected {
+    /// The connection has not arrived. The waker is that of the hole punch, once it has polled.
     Waiting(Option<Waker>),
+    /// The connection has arrived, and the hole punch has not taken it yet.
     Arrived(Id),
 }
 
@@ -314,6 +320,7 @@ impl ConnectionGuard {
         &self.endpoint.budget
     }
 
+    /// Returns the registry through which forwarded UDP flows find a connection for their datagrams.
     pub(super) fn carriers(&self) -> &Arc<super::Carriers> {
         &self.endpoint.sockets.carriers
     }

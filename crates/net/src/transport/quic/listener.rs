@@ -1,4 +1,6 @@
-//! Makes a leased QUIC socket a listener, for the bookkeeping in `listeners.rs` that QUIC shares with TCP.
+//! Makes a QUIC socket a listener, for the bookkeeping in `listeners.rs` that QUIC shares with TCP.
+//!
+//! The trait is implemented for `Lease`, the handle that keeps a UDP socket open for as long as it exists.
 
 use std::{
     io,

@@ -101,7 +101,7 @@ pub(super) struct KeepAlive {
     interval: Duration,
     /// How long after that ping the connection counts as lost.
     grace: Duration,
-    /// How long packets other than that ping may stay unanswered.
+    /// The timeout for an answer to packets other than that ping.
     patience: Duration,
     /// The time after which a ping is repeated, in addition to QUIC's retransmissions, whose intervals
     /// double.
@@ -133,8 +133,11 @@ enum Trial {
 /// The action that a timer requires.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due {
+    /// Send the one-byte datagram that keeps the NAT open.
     Nudge,
+    /// Send a QUIC ping.
     Ping,
+    /// Give the connection up, because the peer has not answered in time.
     Lost,
 }
 
@@ -203,6 +206,7 @@ impl KeepAlive {
         }
     }
 
+    /// Returns when the next ping, nudge or timeout is due.
     pub(super) fn next_timeout(&self, rtt: Duration) -> Instant {
         let due = self.ping.min(self.end(rtt));
         self.nudges.first().map_or(due, |pause| due.min(self.sent + *pause))

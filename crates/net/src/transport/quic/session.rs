@@ -74,8 +74,10 @@ pub(super) async fn accept(
         return Err(io::Error::other("its request is not for libp2p"));
     }
     request.write_all(OK).await?;
+    // The stream is inbound (`true`), so it begins with a WebTransport header that has to be skipped.
     let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true, Weak::new());
     let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
+    // With `false`, this node is the responder of the Noise handshake.
     let (peer, mut stream) = noise::secure(Unsecured::new(stream), &noise, false).await?;
     stream.close().await?;
     connection.session = Some(Session { request, _handshake: Mutex::new(stream), lingering: Arc::default() });

@@ -1,7 +1,9 @@
 //! One UDP socket, with the kernel's features that make QUIC cheap: many datagrams per system call (GSO,
 //! GRO), the destination address of a datagram, and ECN.
 //!
-//! It also sends by the uplink or NAT64 that [`egress`] chooses, and counts its bytes for the traffic meter.
+//! Where the kernel's route does not work, [`egress`] chooses another way out: a different *uplink* (a
+//! network interface with a default route) or a NAT64. The socket follows that choice. It also counts its
+//! bytes for the *traffic meter*, the process's daily total of internet traffic.
 
 use std::{
     io::{self, IoSliceMut},
@@ -156,7 +158,8 @@ impl Socket {
         self.try_send(&transmit)
     }
 
-    /// Sends a datagram that opens the NAT, by the same egress as QUIC. See [`egress::send_opener`].
+    /// Sends a datagram that opens this node's NAT and expires after `hops` routers. It leaves by the same
+    /// way as QUIC. See [`egress::send_opener`].
     pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
         let is_wildcard = self.local.ip().is_unspecified();
         let (socket, exit, to) = match (self.uplinks.lookup(to.ip(), None), to.ip()) {
@@ -269,6 +272,8 @@ impl Receiver {
         }
     }
 
+    /// Receives from `socket` with one system call, and passes each datagram to `take`. With `is_nat64`, the
+    /// senders' addresses are translated back to IPv4.
     fn receive(
         &mut self,
         socket: &Socket,

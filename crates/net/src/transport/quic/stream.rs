@@ -1,7 +1,8 @@
 //! The handle through which a protocol reads and writes one QUIC stream.
 //!
-//! The data is in the endpoint's core, and the driver does the sending. For a stream of a WebTransport
-//! session, the handle also reads or writes the header that precedes the data.
+//! The data is in the state machine of the UDP socket (`core.rs`), and the task in `driver.rs` does the
+//! sending. For a stream of a WebTransport session, the handle also reads or writes the header that precedes
+//! the data.
 
 use std::{
     fmt, io,
@@ -116,7 +117,8 @@ impl AsyncWrite for Stream {
     }
 
     /// Returns at once, because the connection has all written data already and sends it as flow control
-    /// permits. A flush within `bulk::marking` marks the stream as bulk.
+    /// permits. A flush within `bulk::marking` marks the stream as *bulk*, which means that it carries much
+    /// data and gets a lower priority and larger windows.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if bulk::is_marking() {
             self.connection.with(|state| state.mark_bulk(self.id));

@@ -1,8 +1,8 @@
 //! The certificates for [libp2p's WebTransport], which is served on QUIC's sockets to clients that ask for
 //! the ALPN `h3`. `session.rs` has the handshake that follows TLS.
 //!
-//! - Up to the end of TLS, such a connection is an ordinary QUIC connection, with the same admission, windows
-//!   and budget.
+//! - Up to the end of TLS, such a connection is an ordinary QUIC connection, with the same limits on
+//!   handshakes, windows and unread data.
 //! - Time is divided into periods of [`limits::CERTIFICATE_DAYS`]. The certificate of each period is derived
 //!   from the node's key, so it is the same after a restart. An address contains the hashes of the current
 //!   certificate and the next.
@@ -37,9 +37,11 @@ const DAY_SECONDS: u64 = 86_400;
 /// The WebTransport certificates of a node. They are renewed on demand, so no timer is needed.
 pub struct WebTransport {
     key: Keypair,
+    /// The state that the transports share about handshakes. A session records there that it is a browser's.
     pub(super) handshakes: Handshakes,
     /// Provides the certificate for clients that ask for libp2p's ALPN.
     native: Arc<dyn ResolvesServerCert>,
+    /// The period that was used last, as a cache.
     latest: Mutex<Option<Arc<Period>>>,
 }
 
@@ -48,6 +50,7 @@ struct Period {
     /// The number of the period, counted from 1970.
     number: u64,
     certificate: Arc<CertifiedKey>,
+    /// The end of this period's address: `/webtransport` and the certificate hashes.
     suffix: Multiaddr,
     /// The Noise configuration, which confirms to the client the hashes of the current certificate, the
     /// previous one, and the next [`CERTIFICATES_AHEAD`].
@@ -89,6 +92,7 @@ impl WebTransport {
         latest.clone().ok_or("no WebTransport: no certificate can be derived from this node's key")
     }
 
+    /// Derives the certificate, the address suffix and the Noise configuration of the period `number`.
     fn renew(&self, number: u64) -> Option<Period> {
         let (_, before) = self.certificate(number - 1)?;
         let (certificate, present) = self.certificate(number)?;

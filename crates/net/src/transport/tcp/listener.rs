@@ -1,7 +1,8 @@
 //! A listening socket of the TCP transport.
 //!
 //! It applies the rate limit for handshakes, and pauses when descriptors or memory run out. On a machine with
-//! several uplinks, the IPv4 wildcard listener has one more socket for each uplink.
+//! several *uplinks* (network interfaces with a default route), the IPv4 wildcard listener has one more
+//! socket for each uplink.
 
 use std::{
     io,
@@ -46,7 +47,9 @@ pub(super) struct Listener {
     /// One listener bound to each uplink, so that responses leave by the uplink at which the connection
     /// arrived.
     uplink_listeners: Vec<Listener>,
+    /// The node's shared table, which has the current uplinks.
     table: UplinkTable,
+    /// The connections that the node considers dead. They are reset instead of closed when they are dropped.
     given_up: DeadConnections,
 }
 

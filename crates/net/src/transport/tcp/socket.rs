@@ -50,6 +50,7 @@ pub(super) fn connect(
     local_port: Option<u16>,
     uplinks: &UplinkTable,
 ) -> io::Result<TcpStream> {
+    // The table says whether to leave by the kernel's route, by a particular interface, or through a NAT64.
     let egress = uplinks.lookup(addr.ip(), None);
     let is_public = scope::is_public(addr.ip());
     if let (Egress::Nat64(prefix), SocketAddr::V4(peer)) = (egress, addr) {

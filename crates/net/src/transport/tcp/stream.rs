@@ -1,4 +1,5 @@
-//! An asynchronous TCP connection, which also counts its bytes for the traffic meter.
+//! An asynchronous TCP connection, which also counts its bytes for the *traffic meter*, the process's daily
+//! total of internet traffic.
 //!
 //! The transport returns it, and DNS and other protocols use it for plain connections. [`DeadConnections`] lets a
 //! node have a dead connection reset instead of closed.

@@ -37,6 +37,7 @@ const TOO_LONG: CloseReason = (1009, "a WebSocket frame is too long");
 
 /// An open WebSocket. The same task has to read and write it, because a read may send a pong.
 pub(super) struct Framed {
+    /// The underlying byte stream, such as a TCP connection.
     io: Unsecured,
     /// Maximum size of a received frame, in bytes.
     max_frame_bytes: u32,

@@ -1,6 +1,6 @@
 //! The handle through which a protocol reads and writes one yamux stream.
 //!
-//! All state is in the connection's core, and the connection's task does the sending.
+//! All state is in the connection's state machine (`core.rs`), and the connection's task does the sending.
 
 use std::{
     fmt, io,
@@ -41,7 +41,8 @@ impl AsyncWrite for Stream {
     }
 
     /// Returns at once, because the connection has all written data already and sends it as soon as it can. A
-    /// flush within `bulk::marking` marks the stream as bulk.
+    /// flush within `bulk::marking` marks the stream as *bulk*, which means that it carries much data and
+    /// gets a lower priority and a larger window.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if bulk::is_marking() {
             self.connection.with(|core| core.mark_bulk(self.id));

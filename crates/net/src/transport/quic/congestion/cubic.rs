@@ -36,7 +36,8 @@ impl Cubic {
         self.reno
     }
 
-    /// Advances the curve by one round, and returns by how much the window grows.
+    /// Advances the curve by one round trip of `round_trip` seconds, and returns by how much the window
+    /// grows.
     pub(super) fn grow(&mut self, round_trip: f32) -> f32 {
         let before = self.window();
         self.age += round_trip;

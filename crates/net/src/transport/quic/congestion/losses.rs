@@ -49,6 +49,7 @@ const UNCLEAR_ROUNDS: u8 = 5;
 pub(super) enum Cause {
     /// Much more was sent than the link carries.
     Overrun,
+    /// The link is congested, or nothing shows that the loss was random.
     Congestion,
     /// The link is lossy, but also has a queue. Whether the queue disappears with a smaller window will show
     /// the cause.
@@ -151,8 +152,8 @@ impl Losses {
         }
     }
 
-    /// Records the queueing delay `wait` of a round. It is the minimum over the whole round, so it cannot be
-    /// a short peak.
+    /// Records the queueing delay `wait` of a *round*, which is one round trip of the congestion controller.
+    /// The delay is the minimum over the whole round, so it cannot be a short peak.
     pub(super) fn on_round(&mut self, now: Instant, wait: f32, target_delay: f32) {
         if wait > DEEP_QUEUE.max(1.5 * target_delay) {
             self.deep_until = now;

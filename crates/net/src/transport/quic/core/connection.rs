@@ -1,8 +1,13 @@
 //! The state of one QUIC connection, and the wakers of the tasks that wait for it.
 //!
-//! [`ConnectionState`] wraps quinn-proto's connection. The core feeds it datagrams and timeouts, and the
-//! handles `Connection` and `Stream` call its `poll_*` methods. The submodules add datagrams, HTTP/3 streams,
-//! keep-alives, reports of poor performance, and the sizing of windows.
+//! [`ConnectionState`] wraps quinn-proto's connection. The *core*, which is the state machine of the whole
+//! UDP socket (the parent module), feeds it datagrams and timeouts. The handles `Connection` and `Stream`
+//! call its `poll_*` methods. The submodules add datagrams, HTTP/3 streams, keep-alives, reports of poor
+//! performance, and the sizing of windows.
+//!
+//! The *budget* limits the memory for received but unread bytes over all connections (`crate::unread`). A
+//! *bulk* stream is one that its user has marked as carrying much data. The *backlog* is the amount by which
+//! the receive window was enlarged because other streams are not being read (`windows.rs`).
 
 mod datagrams;
 mod http3;
@@ -70,9 +75,13 @@ pub(in crate::transport::quic) struct ConnectionState {
     last_datagram_bytes: usize,
     /// When the latest datagram was received. Methods without a `now` argument use it as the current time.
     received: Instant,
+    /// Decides what is sent while the peer is silent, such as keep-alives.
     silence: Silence,
+    /// An upper bound for the unread bytes of each stream.
     unread: Unread,
+    /// The state of unreliable QUIC datagrams (RFC 9221).
     unreliable: datagrams::Unreliable,
+    /// The state for sizing the windows, and for sharing the sending among the streams.
     bulk: Bulk,
     /// Detects poor performance. `None` until the peer is known.
     watch: Option<strain::PathMonitor>,
@@ -112,6 +121,7 @@ struct Waiters {
 }
 
 impl ConnectionState {
+    /// Creates the state of an outbound connection, whose handshake begins now.
     pub(super) fn dialled(
         handle: ConnectionHandle,
         quic: Connection,
@@ -146,6 +156,7 @@ impl ConnectionState {
         }
     }
 
+    /// Creates the state of an inbound connection, which counts as half-open until its handshake ends.
     pub(super) fn accepted(
         handle: ConnectionHandle,
         quic: Connection,
@@ -336,6 +347,7 @@ impl ConnectionState {
         if let Some(error) = &self.lost {
             return Poll::Ready(Err(error.clone().into()));
         }
+        // A stream that writes faster than the path carries has to let the other writers run first.
         if self.must_yield(stream) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -393,6 +405,7 @@ impl ConnectionState {
         };
     }
 
+    /// Returns whether there is something new to send since the previous call.
     pub(super) fn take_dirty(&mut self) -> bool {
         std::mem::take(&mut self.is_dirty)
     }
@@ -437,6 +450,7 @@ impl ConnectionState {
         segments: usize,
         buf: &mut Vec<u8>,
     ) -> Option<Transmit> {
+        // Check the connection's counters for signs of a poor path (`strain.rs`).
         self.read_gauge(now);
         loop {
             if let Some(transmit) = self.next_datagrams(now, segments, buf) {
@@ -558,6 +572,7 @@ impl ConnectionState {
         }
     }
 
+    /// Requests the close, and fails the waiting tasks. `poll_transmit` sends CONNECTION_CLOSE afterwards.
     pub(super) fn close(&mut self) {
         if self.close == Close::No {
             self.close = Close::Requested;

@@ -1,6 +1,7 @@
 //! Drops datagrams that cannot be QUIC packets for this endpoint.
 //!
-//! The core applies this filter first, because quinn-proto needs a copy of a datagram before it parses it.
+//! The socket's state machine (`core.rs`) applies this filter first. quinn-proto needs a copy of a datagram
+//! before it parses it, and the filter saves that copy for noise.
 
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, HashedConnectionIdGenerator};
 

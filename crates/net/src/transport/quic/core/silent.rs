@@ -2,11 +2,11 @@
 //!
 //! A normal dial repeats its first datagram of 1,200 bytes five times. To a silent address it sends that
 //! datagram once. If a warren node was there before, the dial sends only *knocks*: short packets with a
-//! connection ID that this node has issued. The node answers a knock with a stateless reset, even after a
-//! restart. Any datagram from the address lets the dial continue normally.
+//! connection ID that the remote node issued for an earlier connection. That node answers a knock with a
+//! stateless reset, even after a restart. Any datagram from the address lets the dial continue normally.
 //!
-//! The core keeps one [`SilentAddresses`] for its socket, and `connection/silence.rs` applies the
-//! [`Restraint`].
+//! The socket's state machine (`core.rs`) keeps one [`SilentAddresses`], and `connection/silence.rs` applies
+//! the [`Restraint`].
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -37,6 +37,7 @@ struct Address {
 pub(super) enum Restraint {
     /// The first datagram of the handshake, without retransmissions.
     OneDatagram,
+    /// No packet at all, as after `OneDatagram` has been used up.
     Nothing,
     /// Only knocks, at growing intervals. The dial began at `since`, and the next knock is due at `due`.
     Knocks {
@@ -82,6 +83,7 @@ impl SilentAddresses {
             return None;
         }
         Some(match knock_header {
+            // Now and then a dial sends a real handshake, since a node with another key answers no knock.
             Some(knock_header) if !misses.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
                 Restraint::Knocks { knock_header, since: now, due: now }
             }

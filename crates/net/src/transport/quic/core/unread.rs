@@ -1,4 +1,5 @@
-//! Estimates how many received bytes of each stream are unread, for the memory budget.
+//! Estimates how many received bytes of each stream are unread. The sum counts against a limit on such bytes
+//! over all connections (`crate::unread`).
 //!
 //! quinn-proto does not expose that number, so the connection keeps an upper bound here.
 
@@ -16,6 +17,7 @@ impl Unread {
         *bytes = (*bytes + datagram).min(window);
     }
 
+    /// Subtracts `count` bytes that were read from `stream`.
     pub(super) fn read(&mut self, stream: StreamId, count: usize) {
         if let Some(bytes) = self.0.get_mut(&stream) {
             *bytes = bytes.saturating_sub(count);

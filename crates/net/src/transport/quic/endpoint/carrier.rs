@@ -61,6 +61,7 @@ pub struct Carrier {
 pub struct Route<'a> {
     part: &'a mut u32,
     connection: Arc<ConnectionRef>,
+    /// The number that identifies the tunnel at the peer.
     tag: u32,
     /// Whether the connection's queue is full. If so, the task is woken when there is room again.
     pub is_full: bool,

@@ -1,8 +1,9 @@
 //! Lets other protocols share the UDP sockets of QUIC.
 //!
-//! STUN, hole punching and the mainline DHT use the same socket, so that the address that they discover or
-//! open is the one at which QUIC is reachable. The driver recognises their datagrams and passes them to
-//! [`Sockets`], and each protocol receives and sends through a [`Datagrams`] handle.
+//! STUN, hole punching and BitTorrent's mainline DHT use the same socket, so that the address that they
+//! discover or open is the one at which QUIC is reachable. The *driver*, the task that reads the sockets,
+//! recognises their datagrams and passes them to [`Sockets`]. Each protocol receives and sends through a
+//! [`Datagrams`] handle.
 
 use std::{
     fmt, io,
@@ -159,8 +160,12 @@ impl fmt::Debug for Datagrams {
 #[derive(Default)]
 pub(crate) struct Sockets {
     table: Mutex<Table>,
+    /// The registry through which forwarded UDP flows send and receive QUIC datagrams.
     pub(super) carriers: Arc<crate::transport::quic::Carriers>,
+    /// Where connections report that their path delivers poorly.
     pub(super) strains: PathReports,
+    /// Chooses the network interface or NAT64 by which a packet leaves, where the kernel's choice does not
+    /// work.
     pub(crate) uplinks: UplinkTable,
 }
 
@@ -168,6 +173,8 @@ pub(crate) struct Sockets {
 struct Table {
     /// The listening sockets, the oldest first. Their endpoints own them.
     sockets: Vec<Weak<Socket>>,
+    /// The queues for STUN, for punch packets and for the mainline DHT. Each is `None` until a receiver
+    /// registers.
     stun: Option<async_channel::Sender<Datagram>>,
     punch: Option<async_channel::Sender<Datagram>>,
     krpc: Option<async_channel::Sender<Datagram>>,
@@ -224,6 +231,7 @@ impl Sockets {
         true
     }
 
+    /// Removes and returns the socket that `Datagrams::adopt` has stored for `remote`, if there is one.
     pub(crate) fn take_punched(&self, remote: SocketAddr) -> Option<UdpSocket> {
         let punched = &mut self.table().punched;
         let at = punched.iter().position(|(other, _)| *other == remote)?;

@@ -22,6 +22,7 @@ pub(super) struct Certificate<'a> {
     key: CertificateKey<'a>,
     /// The period of validity, in seconds since 1970.
     valid: RangeInclusive<i64>,
+    /// The content of libp2p's extension.
     host: SignedKey<'a>,
 }
 
@@ -41,6 +42,7 @@ struct CertificateKey<'a> {
     spki: &'a [u8],
     /// The contents of the `AlgorithmIdentifier`.
     algorithm: &'a [u8],
+    /// The public key itself.
     bits: &'a [u8],
 }
 

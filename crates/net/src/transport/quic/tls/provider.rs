@@ -34,8 +34,8 @@ pub(super) static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorit
     ],
 };
 
-/// Verifies Ed25519 with the implementation for host keys, which is in the program anyway. That of ring would
-/// add 63 kB (x86_64).
+/// Verifies Ed25519 with libp2p's implementation for identity keys, which is in the program anyway. That of
+/// ring would add 63 kB (x86_64).
 #[derive(Debug)]
 struct Ed25519;
 

@@ -1,6 +1,10 @@
 //! The state of one yamux stream: its buffers, the flow control in both directions, and how far it is closed.
 //!
 //! The connection's `Core` owns one [`StreamState`] for each stream.
+//!
+//! The *budget* limits the memory for unread bytes over all connections (`crate::unread`). The argument
+//! `is_crowded` means that the budget is scarce, so that windows and queues are kept small. A *bulk* stream
+//! is one that its user has marked as carrying much data, and its window may grow.
 
 use std::{collections::VecDeque, mem, task::Waker};
 

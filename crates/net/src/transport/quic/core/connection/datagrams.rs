@@ -45,6 +45,7 @@ impl ConnectionState {
 
     pub(in crate::transport::quic) fn send_datagram(&mut self, bytes: Vec<u8>) {
         // After an error the datagram is lost, as it may be in the network.
+        // With `true`, quinn-proto drops the oldest queued datagrams if its queue is full.
         if self.quic.datagrams().send(bytes.into(), true).is_ok() {
             self.is_dirty = true;
         }

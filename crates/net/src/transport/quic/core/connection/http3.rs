@@ -15,6 +15,7 @@ impl ConnectionState {
     /// Sends a few bytes on a new unidirectional stream, which is never closed. Returns `false` if the peer
     /// does not permit that.
     pub(in crate::transport::quic) fn open_control(&mut self, bytes: &[u8]) -> bool {
+        // This makes the socket's state machine poll the connection for packets to send.
         self.is_dirty = true;
         let stream = self.quic.streams().open(Dir::Uni);
         stream.is_some_and(|stream| self.quic.send_stream(stream).write(bytes) == Ok(bytes.len()))

@@ -1,8 +1,12 @@
 //! Decides what a connection sends while its peer is silent.
 //!
-//! An established connection sends the keep-alives of its [`Rhythm`]: QUIC pings, and one-byte *nudges* that
-//! only keep a NAT open (see `rhythm.rs`). A dial of an address that has long been silent sends only what its
-//! [`Restraint`] allows, such as short *knocks* (see `core/silent.rs`).
+//! An established connection sends the keep-alives of its [`Rhythm`], a schedule that follows from the idle
+//! timeouts that both ends *offer* in the handshake. Keep-alives are QUIC pings, and one-byte *nudges* that
+//! only keep a NAT open (see `rhythm.rs`).
+//!
+//! A dial of an address that has long been silent sends only what its [`Restraint`] allows, such as *knocks*:
+//! short packets that a warren node answers with a stateless reset, which shows that it is back (see
+//! `core/silent.rs`).
 
 use std::time::Instant;
 
@@ -102,6 +106,7 @@ impl ConnectionState {
                 keep_alive.on_heard(now);
             }
             if *challenges != received.path_challenge {
+                // A path challenge means that the peer has seen this end at a new address.
                 *challenges = received.path_challenge;
                 keep_alive.on_moved(now);
             }

@@ -1,5 +1,6 @@
-//! Feeds the counters of a connection to its [`Gauge`], and reports the symptoms of a poor path that the
-//! gauge finds.
+//! Feeds the byte counters of a connection to its [`Gauge`], which detects a path that has much data to carry
+//! but delivers little. This module reports the *symptoms* that the gauge finds, so that the node can try
+//! another path. The worst symptom is a *void*: nothing is acknowledged, or most of what is sent is lost.
 //!
 //! The gauge is read only when the connection is polled for sending anyway, so it needs no timer.
 
@@ -29,6 +30,7 @@ const LARGE_DATAGRAM_BYTES: usize = 1100;
 pub(super) struct PathMonitor {
     gauge: Gauge,
     peer: PeerId,
+    /// Where the symptoms are reported. All connections of the transport share it.
     strains: PathReports,
     /// Whether the connection's packets currently vanish. It is shared with the reports.
     is_void: Arc<AtomicBool>,
@@ -71,7 +73,8 @@ impl ConnectionState {
         });
     }
 
-    /// Updates `is_void`, and at the end of a period reports the symptom if there is one.
+    /// Updates `is_void`. At the end of one of the gauge's measuring periods, also reports the symptom if
+    /// there is one.
     pub(super) fn read_gauge(&mut self, now: Instant) {
         let Some(watch) = &mut self.watch else { return };
         let was_void = watch.is_void.load(Relaxed);

@@ -7,6 +7,9 @@
 //! A stream that is not read, such as gossip that waits for a slow disk, would fill the connection's window
 //! and stall all other streams. So that window grows by such a *backlog*, until the stream's own window stops
 //! the sender.
+//!
+//! The *budget* limits the memory for received but unread bytes over all connections (`crate::unread`). It is
+//! *crowded* when more than half of it is used.
 
 use std::time::{Duration, Instant};
 
@@ -105,6 +108,8 @@ impl ConnectionState {
         self.usual_window() + self.bulk.extra + self.bulk.backlog
     }
 
+    /// Returns the receive window without any enlargement. A dialled connection gets a larger one than an
+    /// accepted connection, unless memory has been short.
     fn usual_window(&self) -> usize {
         let is_ample = self.quic.side() == Side::Client && !self.bulk.was_memory_short;
         (if is_ample { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED }) as usize
@@ -129,7 +134,8 @@ impl ConnectionState {
     /// Returns the unread bytes of ordinary streams for which the window should be enlarged.
     ///
     /// A machine with ample memory soon continues reading, and its backlog could reach megabytes. So it
-    /// allows a backlog only while there are bulk streams.
+    /// allows a backlog only while there are bulk streams. Such a machine is recognised by its large stream
+    /// window.
     fn backlog(&self) -> usize {
         let window = self.bulk.stream_window;
         if window == limits::QUIC_BULK_STREAM_WINDOW && self.bulk.streams.is_empty() {
@@ -260,6 +266,7 @@ impl ConnectionState {
         let piece = BULK_WRITE_BYTES.max(*send_window / 8 / count);
         let is_bulk = streams.contains(&stream) || flooding.contains_key(&stream);
         let is_large_write = is_bulk && bytes.len() > BULK_FEW_BYTES;
+        // `more` is the number of bytes by which this write may exceed the send window.
         let more = match (is_bulk, is_large_write) {
             (false, _) => count * piece + usual,
             (true, false) => (count + 2) * piece,
