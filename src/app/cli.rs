@@ -99,6 +99,8 @@ fn split_ssh_args(args: &[String]) -> (Vec<String>, Vec<String>) {
 /// Returns how many words the OpenSSH option that begins with `word` occupies, or 0 if `word` is not an option.
 pub(crate) fn ssh_option_words(word: &str) -> usize {
     let Some(letters) = word.strip_prefix('-') else { return 0 };
+    // These are the options of OpenSSH that take a value. The value is a separate word only if the letter is
+    // last.
     let with_value = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));
     1 + usize::from(with_value.is_some_and(|at| at + 1 == letters.len()))
 }

@@ -3,6 +3,9 @@
 //!
 //! `cli` parses the options into strings, and `engine::settings` defines the validated types. This module
 //! runs at the start, and again for each reload.
+//!
+//! An *invitation* is a line that begins with `warren:`, and can stand for a room in the options. A *contact*
+//! is a peer that this node has paired with, and whose name can stand for its peer ID.
 
 pub(super) mod file;
 pub(crate) mod mainline;
@@ -67,8 +70,9 @@ impl Config {
         Self::read(given, false)
     }
 
-    /// Like [`Self::new`]. `is_users_file` is true if the file is the user's default one, which the command
-    /// line did not name. The rooms of the command line then come before those of the file.
+    /// Like [`Self::new`]. `is_users_file` is true if the configuration file is the user's default one, and
+    /// was not set explicitly with `--config`. The rooms of the command line then come before those of the
+    /// file.
     pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
         let (file, mut all) = file::ConfigFile::read(&given)?;
         let rooms_of_file = all.room.len();
@@ -88,8 +92,8 @@ impl Config {
                 options.publish.clone_from(&given.publish);
             }
         }
-        // Released versions print such an invitation for a node without an address, so it only gets a
-        // warning.
+        // An invitation with nothing after the room's name may have been cut short. But released versions
+        // print such an invitation for a node without an address, so it only gets a warning.
         for room in
             options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
         {
@@ -105,6 +109,7 @@ impl Config {
             options
         };
         let mut config = check(options).map_err(|e| file.locate_error(e, &given))?;
+        // A certificate that the MQTT server cannot use is an error here only with `--check`.
         if let Some(why) = config.mqtt_files.obstacle()
             && given.check
         {
@@ -116,6 +121,7 @@ impl Config {
             Some(path) if file.is_blank() => Some(path.clone()),
             _ => None,
         };
+        // `empty_file` is the file that should have listed the node's rooms, but is empty.
         let empty_file = if is_in_default_room { all.room_file.clone().or(blank_config) } else { None };
         if has_no_room {
             config.rooms.clear();
@@ -124,8 +130,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Removes the forwarded ports. A node that a command starts for itself leaves these ports to `warren
-    /// run`.
+    /// Removes the ports of `--forward`. This is for the temporary node that a command starts for itself,
+    /// which must leave those ports free for `warren run`.
     pub(crate) fn drop_forwards(&mut self) {
         let mut options = ReadOptions::of(&self.source).into_owned();
         self.forwards = Default::default();
@@ -179,6 +185,7 @@ fn check_node(
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
     let Named { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
+    // These are the default listening addresses, on all interfaces.
     let everywhere = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
     let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
     let common = common(&options).check(transports, everywhere, invited, keep)?;
@@ -274,8 +281,8 @@ fn common(options: &NodeOptions) -> CommonSettings {
     }
 }
 
-/// Decides where the node's key comes from: a seed, a named file, the state directory, or else a temporary
-/// key.
+/// Decides where the node's key comes from: a seed, the file of `--identity`, the state directory, or else a
+/// temporary key.
 fn identity_source(
     file: Option<String>,
     seed: Option<String>,
@@ -336,7 +343,7 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Returns the sizes of the gossip mesh for `--mesh-degree`.
+/// Returns the three sizes that bound the gossip mesh, for `--mesh-degree`.
 fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
     let Some(degree) = degree else { return Ok(MESH) };
     let [least, most] = MESH_DEGREES;

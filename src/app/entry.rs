@@ -2,6 +2,10 @@
 //!
 //! The generator of the man page also reads the list of subcommands from here. This module is not an
 //! interface for other programs, and may change in any release.
+//!
+//! Each subcommand has a `Grammar`, the table of its options and operands. `Given` is a command line that was
+//! parsed by it, and `Given::own` has the subcommand's own arguments. `Fault` is the error with which the
+//! program exits.
 
 use std::{
     io::{self, ErrorKind::Unsupported},
@@ -55,7 +59,8 @@ impl Process {
         }
     }
 
-    /// Allows this command to start the node that commands share (see `program::shared`). Returns `given`.
+    /// Allows this command to start a node in another process, which several commands then share (see
+    /// `program::shared`). Returns `given` unchanged.
     fn sharing<'a>(&self, given: &'a Given) -> &'a Given {
         if features::HAS_TUNNELS {
             clients::SPAWN.get_or_init(|| self.spawn);
@@ -161,8 +166,9 @@ pub fn set_socket_meter(bytes: fn() -> usize) {
     memory::set_socket_meter(bytes);
 }
 
-/// Adds `bytes` to a heap account, with wrapping arithmetic, and returns the account's number. If `account`
-/// is `None`, the current account of this thread is used. The allocator calls this.
+/// Adds `bytes` to a heap account, which counts the memory of one part of the program, and returns the
+/// account's number. The addition wraps, so it can also subtract. If `account` is `None`, the current account
+/// of this thread is used. The allocator calls this.
 pub fn charge(account: Option<u8>, bytes: usize) -> u8 {
     accounts::charge(account, bytes)
 }

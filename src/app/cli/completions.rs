@@ -1,7 +1,7 @@
 //! Implements `warren completions`.
 //!
 //! The scripts for the shells contain no commands or options. They call `warren completions --after WORDS`,
-//! and [`proposals`] answers from the grammar.
+//! and [`proposals`] answers from the *grammar*, the table of a command's options, operands and subcommands.
 
 use super::{
     grammar::Grammar,
@@ -61,6 +61,7 @@ pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
     for command in (line.grammar.commands)() {
         lines += &format!("{}\t{}\n", command.name, brief(command.about));
     }
+    // `missing` is set for an option whose feature this build lacks.
     for option in line.grammar.options().filter(|option| option.missing.is_none()) {
         lines += &format!("--{}\t{}\n", option.name(), brief(option.help));
     }

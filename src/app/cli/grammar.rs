@@ -2,6 +2,8 @@
 //!
 //! `reader.rs` parses a command line by a [`Grammar`], and `help.rs` and `completions.rs` describe it to the
 //! user. The macro `arguments!` declares a grammar together with the struct that holds the parsed values.
+//!
+//! A *row* is one `Spec`, which describes one option or operand (a positional argument); see `spec.rs`.
 
 use super::{
     parser::{NO_OPTIONS, Parser},
@@ -121,7 +123,8 @@ pub(super) fn fill(fields: &mut [&mut dyn Field], values: &Values) {
 
 /// Declares a struct of arguments with its `GRAMMAR`.
 ///
-/// Each row has a doc comment, which becomes the help, a field and a [`Spec`]. Operands come last.
+/// Each row has a doc comment, which becomes the help, a field and a [`Spec`], as in
+/// `nick: Option<String> = value("name");`. Operands come last. `subcommands.rs` has the uses of this macro.
 macro_rules! arguments {
     (
         $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;

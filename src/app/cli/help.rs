@@ -3,6 +3,9 @@
 //!
 //! `--help` always fits one screen. If the whole help is longer, `--help` shows only the everyday commands or
 //! options, and points to `--help-all`.
+//!
+//! A grammar lists a command's options, operands (positional arguments) and subcommands, with one `Spec` for
+//! each argument. Its field `missing` is set if this build lacks the command.
 
 use argh::{CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo, SubCommandInfo};
 
@@ -90,6 +93,7 @@ pub(super) fn text(name: &str, grammar: &Grammar, wants_all: bool) -> String {
     if wants_all || whole.lines().count() <= HEIGHT { whole } else { page(name, grammar, false) }
 }
 
+/// Renders one help text: the whole help if `is_whole`, and otherwise the short one.
 fn page(name: &str, grammar: &Grammar, is_whole: bool) -> String {
     let commands = (grammar.commands)();
     let mut text = format!("Usage: {name} [options]");

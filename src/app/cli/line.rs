@@ -3,6 +3,9 @@
 //! A line has a name and a value, separated by blanks, `=` or `:`. A value that is valid as written is used
 //! unchanged. Only an invalid value is parsed again, as a list or as a value with a comment. Thus
 //! `nick Ada #1` sets the nickname `Ada #1`, but `room den #1` names the room `den`.
+//!
+//! `TABLE` (in `table.rs`) has one *row* for each option of a node, and `Values` is a list of row indices
+//! with their values. `Mode` says whether the options are those of `warren run` or of `warren relay`.
 
 use super::{
     Exit,
@@ -64,6 +67,7 @@ impl<'a> Line<'a> {
         }
     }
 
+    /// Parses this line's option with `value`, as if both were given on the command line.
     fn parse(&self, mode: Mode, value: Option<&str>) -> Result<Values, String> {
         let option = format!("--{}", self.name);
         let words = [&option, value.unwrap_or_default()];

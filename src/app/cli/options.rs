@@ -2,6 +2,9 @@
 //!
 //! They parse the options, merge the command line over a configuration file, find the changes that a reload
 //! can apply, and reject options whose feature this build lacks.
+//!
+//! `TABLE` has one `Spec` for each field of `NodeOptions`, in the same order as `fields()`. `Mode` says
+//! whether the options are those of `warren run` or of `warren relay`.
 
 use super::{
     Exit,
@@ -49,7 +52,8 @@ impl NodeOptions {
         }
     }
 
-    /// Returns the names of the options that differ from `before` and whose requirement equals `needs`.
+    /// Returns the names of the options that differ from `before`, among those whose change takes effect as
+    /// `needs` says: at a reload, or only at the next start.
     pub(crate) fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
         let new = self.fields();
         let old = before.fields();

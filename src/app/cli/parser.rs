@@ -3,6 +3,10 @@
 //! For a table that a macro declares, `parser!` generates a struct that argh parses. The table of a node's
 //! commands (`frontend/commands/table.rs`) is a value, from which no struct can be derived, so that table uses
 //! [`parse_options`].
+//!
+//! A *table* lists the arguments of a command, with one *row* for each, such as
+//! `nick: Option<String> = value("name");`. The right side builds a `Spec` with the functions in `spec.rs`.
+//! An *operand* is a positional argument.
 
 use argh::EarlyExit;
 
@@ -29,7 +33,9 @@ macro_rules! parser {
     ($($field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;)*) => {
         parser!(@[] [greedy] $([$field [$type $(<$inner>)?] $($call $with)+])*)
     };
-    // Each of these rules moves one row to the finished fields, with its attributes for argh.
+    // The state of these rules is `@[finished fields] [greedy or nothing] remaining rows`. Each rule moves
+    // one row to the finished fields, with its attributes for argh. With `greedy`, argh takes all words from
+    // the first operand on as operands.
     (@[$($done:tt)*] $greedy:tt [$field:tt $type:tt value $name:tt short($letter:tt) $($more:tt)*] $($rows:tt)*) => {
         parser!(@[$($done)* [$field $type option, short = $letter]] $greedy $($rows)*)
     };

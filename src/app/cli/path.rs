@@ -14,6 +14,8 @@ pub(crate) fn path(text: &str) -> String {
     let first = text.split('/').next().unwrap_or_default();
     // A file name such as `~notes.txt` does not refer to a home directory.
     let is_home = first == "~" || first.starts_with('~') && first != text;
+    // The path is used as written if its `~` could not be expanded, or if a folder of that literal name
+    // exists.
     let is_kept = if meant == text { is_home } else { os_text::decode(first).exists() };
     if first.contains('\\') {
         print_error(&format!("'{text}' is one name in the working directory; paths have / and ~ here"));

@@ -2,6 +2,10 @@
 //!
 //! The grammar's parser splits the words into options and operands. This module descends into subcommands,
 //! checks the result against the grammar, and adds hints to the error messages.
+//!
+//! A grammar lists a command's options, operands (positional arguments) and subcommands, with one `Spec` for
+//! each argument. Its `specs` are the command's own arguments, and `shared` are options that it has in common
+//! with other commands.
 
 use argh::EarlyExit;
 
@@ -42,9 +46,11 @@ const DASH: &str = "\0-";
 
 /// Why parsing a command line has stopped.
 pub(super) enum Stop {
+    /// The user has asked for the help.
     Help,
     /// The command line ends with this option, which needs a value. The string is the error message.
     NoValue(&'static Spec, String),
+    /// The command line is wrong. The string is the error message.
     Invalid(String),
 }
 
@@ -52,6 +58,7 @@ pub(super) enum Stop {
 pub(super) struct CommandLine {
     /// The grammar of the innermost subcommand so far.
     pub(super) grammar: Grammar,
+    /// The subcommands and arguments that were found so far.
     given: Given,
     /// The number of operands that are complete.
     operands: usize,
@@ -143,6 +150,7 @@ impl CommandLine {
         Stop::Invalid(oversized.fold(why.replace(DASH, "-"), |why, word| why.replace(word, &shortened(word))))
     }
 
+    /// Records one occurrence of the option `field`, after checking that this subcommand accepts it.
     fn add_option(&mut self, field: &str, value: &str) -> Result<(), String> {
         let Grammar { specs, shared, mode, .. } = self.grammar;
         let option = format!("--{}", field.replace('_', "-"));
@@ -181,6 +189,8 @@ impl CommandLine {
         if names.is_empty() { Ok(()) } else { Err(format!("a subcommand is missing: {}", names.join(", "))) }
     }
 
+    /// Returns the result, with each value normalized: `~` is expanded in paths, and keywords get their
+    /// canonical spelling.
     fn into_given(self) -> Given {
         let CommandLine { grammar, mut given, .. } = self;
         for (values, specs) in [(&mut given.own, grammar.specs), (&mut given.shared, grammar.shared)] {

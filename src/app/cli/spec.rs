@@ -2,6 +2,9 @@
 //!
 //! A row starts with [`switch`], [`value`] or [`operand`], and is refined by the `const` methods of [`Spec`].
 //! [`Field`] stores the parsed values in the fields of a struct.
+//!
+//! Some commands of `warren` are sent to a running node as a JSON object, the *JSON command*, and can also be
+//! typed in a chat as a *slash command*, such as `/join`.
 
 use super::path::path;
 use crate::base::{features::Feature, model::spelling};
@@ -43,10 +46,13 @@ pub(crate) struct Spec {
     /// The placeholder for the value in the help. A switch has none.
     pub(super) value: Option<&'static str>,
     pub(super) short: Option<char>,
+    /// Whether the help leaves the option out.
     pub(super) is_hidden: bool,
+    /// Whether the short `--help` lists the option.
     pub(super) is_everyday: bool,
     /// The one subcommand that has this option, if `run` and `relay` do not both have it.
     only: Option<Mode>,
+    /// Whether a change takes effect at a reload, or only at the next start.
     pub(super) needs: Needs,
     /// The name of the feature that the option needs, if this build lacks that feature.
     pub(super) missing: Option<&'static str>,
@@ -119,6 +125,7 @@ impl Spec {
         self
     }
 
+    /// Sets the known values, separated by spaces. Other values are not rejected here.
     pub(super) const fn one_of(self, choices: &'static str) -> Self {
         Spec { choices, ..self }
     }
@@ -168,6 +175,7 @@ impl Spec {
         Spec { is_hidden: true, ..self }
     }
 
+    /// Sets the help section that begins here (if `heading` is not empty), the name and the help text.
     pub(crate) const fn described(
         self,
         heading: &'static str,
@@ -178,6 +186,7 @@ impl Spec {
         Spec { field: unraw(field), heading, help, ..self }
     }
 
+    /// Whether the subcommand `mode` has this option.
     pub(super) fn is_in(&self, mode: Mode) -> bool {
         self.only.is_none_or(|only| only == mode)
     }

@@ -2,6 +2,11 @@
 //!
 //! The doc comments are the help texts. `spec.rs` explains the methods in a row, and `options.rs` interprets
 //! the table.
+//!
+//! `options!` (in `parser.rs`) makes a field of `NodeOptions` from each row `field: Type = kind`, where the
+//! kind is `switch()` or `value(placeholder)`. `.only()` restricts an option to one of the two commands,
+//! `.reloads()` lets a running node apply a change, `.needs()` ties it to a feature of the build, and
+//! `.everyday()` lists it in the short help. `docs/start/glossary.md` explains the words of the help texts.
 
 use super::{
     parser::{options, parser},

@@ -19,6 +19,7 @@ pub(crate) fn host(value: &str) -> Result<ServerName, ConfigError> {
 }
 
 impl MainlineConfig {
+    /// Validates the options. `--mainline-node` turns the DHT on too, and replaces the built-in entry nodes.
     pub(crate) fn new(options: &NodeOptions) -> Result<Self, ConfigError> {
         let mut config = Self::default();
         if !features::MAINLINE.is_built {
@@ -40,6 +41,7 @@ impl MainlineConfig {
             }
         }
         if config.hosts.is_empty() {
+            // The settings for a DHT that is off still have the built-in entry nodes.
             config.hosts = Self::off().hosts;
         }
         Ok(config)

@@ -17,8 +17,8 @@ pub(super) fn check_mqtt(options: &NodeOptions) -> Result<(Option<MqttConfig>, M
     if !features::MQTT.is_built {
         return Ok(Default::default());
     }
-    // The other MQTT options are valid without `--mqtt`, because OpenWrt's service checks one line after the
-    // other.
+    // The other MQTT options are accepted without `--mqtt`. OpenWrt's service checks one line of its
+    // configuration after the other, so it may check them before it has seen `--mqtt`.
     let Some(addr) = service::address("mqtt", mqtt.clone(), 1883)? else { return Ok(Default::default()) };
     let room = mqtt_room
         .as_ref()

@@ -33,8 +33,9 @@ pub(super) fn resolve_with_stored_contacts(mut options: NodeOptions) -> Result<N
         let identity =
             identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
         let mut list = read(Kept::new(&identity, dir).as_ref());
-        // A device image names its hub before the first start has made the hub a contact. Until then, the
-        // name is accepted, but grants no permission.
+        // A *leaf* is a device that takes part in a room through one member, its *hub*, which becomes a
+        // contact at the leaf's first start. The configuration in a device's system image uses the hub's name
+        // before that. So the name is added as a former name: it is accepted, but grants no permission.
         let hub = if features::LEAVES.is_built {
             options.room.iter().find_map(|room| hub_of(&room.parse().ok()?))
         } else {
@@ -109,6 +110,7 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
         ("mailbox-for", &mut options.mailbox_for),
     ] {
         for value in std::mem::take(values) {
+            // `word` is the part of the value that stands for a peer, as `PEER` in `22 from PEER`.
             let word = match option {
                 "forward" => ForwardRule::parts(&value).map_or(&value[..0], |[_, peer, _]| peer),
                 _ => rule_parts(&value).1,

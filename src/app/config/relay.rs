@@ -68,6 +68,7 @@ fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
 }
 
 fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
+    // Parses one limit as a number from 1 to `most`, or returns `default` if the option is not set.
     let given = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
         let Some(value) = value else { return Ok(default) };
         // The option's name ends with its unit, but the value may be given in another unit.

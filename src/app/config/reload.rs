@@ -20,19 +20,20 @@ pub(crate) struct ReadOptions {
     pub(crate) given: NodeOptions,
     /// The options of the file and of the command line, merged.
     pub(crate) all: NodeOptions,
-    /// Whether the configuration file is the user's default one, which the command line does not name.
+    /// Whether the configuration file is the user's default one, and was not set explicitly with `--config`.
     pub(super) is_users_file: bool,
 }
 
 impl ReadOptions {
-    /// Returns the options behind a source. They are empty if the source was not made from a command line.
+    /// Returns the options behind a `ConfigSource`, which records where a configuration came from. They are
+    /// empty if the source was not made from a command line.
     pub(crate) fn of(source: &ConfigSource) -> Cow<'_, Self> {
         let options = source.options.as_deref().and_then(|options| (options as &dyn Any).downcast_ref());
         options.map(Cow::Borrowed).unwrap_or_default()
     }
 
-    /// Converts the options to the source of a [`Config`]. `empty_file` is the file that should name the
-    /// node's rooms, if it is empty.
+    /// Converts the options to the source of a [`Config`]. `empty_file` is set if a file should have listed
+    /// the node's rooms but is empty, and is the path of that file.
     pub(super) fn into_source(self, empty_file: Option<String>) -> ConfigSource {
         let ReadOptions { given, all, is_users_file } = &self;
         let has_mqtt_files =
@@ -51,8 +52,8 @@ impl ReadOptions {
                 Vec::new()
             },
             forbids_memory: all.no_remember,
-            // Nodes that commands start have the same options, so only the code that starts a node can set
-            // this.
+            // The temporary node of a command has the same options as a service, so the options do not tell
+            // them apart. Only the code that starts a node can set this.
             is_service: false,
             leaves_state_to_user: *is_users_file && given.identity.is_none() && given.state_dir.is_none(),
             options: Some(Arc::new(self)),
@@ -62,6 +63,7 @@ impl ReadOptions {
 
 impl Options for ReadOptions {
     fn read_again(&self) -> Result<Config, ConfigError> {
+        // A pipe or a device cannot be read a second time.
         if let Some(file) = self.given.config.as_deref().map(os_text::decode)
             && fs::metadata(&file).is_ok_and(|found| !found.is_file())
         {
@@ -83,6 +85,7 @@ impl Options for ReadOptions {
 }
 
 /// Returns the `--allow-forward` rules whose port is written with 127.0.0.1, and so does not include ::1.
+/// Each result is the port, and the peer or room that may use it.
 fn ipv4_grants(rules: &[String]) -> Vec<(Service, Grantee)> {
     rules
         .iter()

@@ -1,8 +1,12 @@
 //! Parses the commands that a node accepts as JSON, from a shell and in a chat, and formats their answers.
 //!
-//! `commands/table.rs` has a [`Row`] for each command, and this module interprets the rows. The words from a
-//! shell or a chat are first converted to the command's JSON fields, so that one function validates the command
-//! for all frontends. In the other direction, the JSON of an answer fills the row's text template.
+//! `commands/table.rs` has a [`Row`] for each command: its names, its arguments, the function that builds it,
+//! and a text template for its answer (`View::fill` in `display.rs` defines the syntax). This module
+//! interprets the rows.
+//!
+//! The words from a shell or from a chat's *slash command*, such as `/join den`, are first converted to the
+//! command's JSON fields, so that one function validates the command for all frontends. In the other
+//! direction, the JSON of an answer fills the row's template.
 
 pub(super) mod chat;
 mod contacts;
@@ -78,6 +82,7 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
             |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
         return match fields.text("slash").and_then(typed) {
             Ok(UserCommand { command, asked }) => {
+                // `kept` makes the node's outbox keep a message until another member has it.
                 let command =
                     if features::OUTBOX.is_built && fields.mode().is_kept { command.kept() } else { command };
                 Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked), warning: None })
@@ -121,6 +126,7 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
 
 /// Looks up a row by the command's name in JSON (`cmd`).
 pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
+    // A variant only gives a command another form in a shell or a chat, so it does not parse JSON.
     let rows = || TABLE.iter().filter(|row| !row.is_variant);
     rows().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<&str> = rows().map(|row| row.name).collect();
@@ -149,11 +155,13 @@ pub(crate) fn grammars() -> Vec<Grammar> {
 }
 
 impl Row {
+    /// Validates the JSON fields, and builds the command.
     fn command(&self, fields: &Fields) -> Result<Command, BadLine> {
         self.check_built()?;
         (self.build)(fields)
     }
 
+    /// Fails if this build lacks the feature that the command needs.
     pub(super) fn check_built(&self) -> Result<(), BadLine> {
         match self.missing {
             Some(noun) => Err(BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())),
@@ -241,6 +249,7 @@ impl AnswerContext {
 
     /// Formats the answer for a chat. The result is empty if events already show the command's effect.
     pub(super) fn in_chat(&self, answer: Answer, node: &Handle, is_terminal: bool) -> String {
+        // `says` is the template for a shell, and `tells` replaces it in a chat.
         let template = self.row.tells.unwrap_or(self.row.says);
         if template.is_empty() {
             return String::new();

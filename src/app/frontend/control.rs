@@ -4,8 +4,9 @@
 //! `json_lines`, and has bounded queues for events and answers. A client that does not read loses events and
 //! is notified of their number; it does not block the others.
 //!
-//! A client can *upgrade* its connection, which then stops carrying commands and serves a tunnel (see
-//! `upgraded`) or an attached terminal instead.
+//! A client can *upgrade* its connection, which then stops carrying commands. It serves a *tunnel* instead,
+//! which is a byte stream to a service of a peer (see `upgraded`), or the chat of a terminal that attaches to
+//! this node. A `Handle` is the means by which a client's commands reach the node.
 
 pub(super) mod passing;
 mod upgraded;
@@ -171,7 +172,9 @@ impl Control {
 /// An event that wakes the loop of [`Control::serve`].
 enum ServerEvent {
     Accepted(io::Result<UnixStream>),
+    /// The socket file was removed, and this is its replacement.
     Renewed(Control),
+    /// The node has stopped.
     Ended,
 }
 
@@ -192,7 +195,8 @@ async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
     }
 }
 
-/// Raises the fault that the node has no control socket, or clears the fault if `why` is `None`.
+/// Raises the *fault* (a problem that the node reports for as long as it lasts) that the node has no control
+/// socket, or clears the fault if `why` is `None`.
 pub(crate) fn report_missing_socket(path: &Path, why: Option<&ControlError>, faults: &FaultList) {
     let message = why.map(|why| format!("{why}; this node runs without a control socket"));
     faults!(faults, Kind::Unavailable).set(&path.display(), message);
@@ -205,6 +209,7 @@ fn is_at(path: &Path, file: (u64, u64)) -> bool {
 
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
     let (stream, _) = listener.accept()?;
+    // Refuse the client if too few file descriptors are left.
     Caller::Control.admit(&stream)?;
     stream.set_nonblocking(true).map(|()| stream)
 }
@@ -319,6 +324,7 @@ impl LineSource for Commands<'_> {
     }
 
     fn on_message(&mut self) {
+        // The node slows down the sender of messages itself, so that input is exempt from throttling.
         self.lines.excuse();
     }
 }

@@ -3,6 +3,11 @@
 //! A client is a short-lived process that mostly talks over one socket, so it uses blocking I/O. `sockets`
 //! finds the node, `client` speaks its JSON protocol, and most other submodules implement a subcommand. This
 //! file has their error type, their output helpers, and `warren invite`.
+//!
+//! An *invitation* lets its holder join a room, and its *terms* say how often and for how long it admits. In
+//! a private room, the holder can become a member, an *owner* (who may invite and remove others), a *keeper*
+//! (which stores the history without being able to read it), a *leaf* (which takes part only through this
+//! node), or an *ephemeral* member (which has a new key at each start).
 
 mod client;
 mod contacts;
@@ -102,16 +107,19 @@ pub enum CtlError {
     NobodyToUnmute,
     #[error("no node listens at '{}' ({why}); start one with 'warren run', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)", .path.display())]
     NoNode { path: PathBuf, why: io::Error },
+    /// None of the default locations has a control socket.
     #[error(
         "no control socket is in the usual places; wait if a service is just starting, leave out sudo for a node of your own, start a node, as by 'warren up' or 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"
     )]
     Nowhere,
     #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]
     NotAllowed { path: PathBuf, owner: String },
+    /// The control connection failed or timed out, or a remote peer did not answer (`PeerSilent`).
     #[error("{prefix}{0}", prefix = if PeerSilent::is(.0) { "" } else { "the connection with the node broke: " })]
     Broken(io::Error),
     #[error("give one of --owner, --keeper and --revoke, or --revoke --keeper")]
     Invite,
+    /// `pub` or `sub` was given the invitation to a private room.
     #[error("'{0}' is private: join it with a node that stays, by 'warren join' or 'warren run --room'")]
     Private(Room),
     #[error("give one of --accept and --cancel")]
@@ -120,6 +128,7 @@ pub enum CtlError {
     Gone,
     #[error("the node accepts no more clients: {0}")]
     Full(String),
+    /// The node has refused the command.
     #[error("{}", .0.why)]
     Refused(RefusedCommand),
     #[error("line {line} of standard input: {why}; the lines before it were sent")]
@@ -130,10 +139,12 @@ pub enum CtlError {
     NoRoom,
     #[error("--{0} needs a subject after the name of the room, as in 'den/kitchen/temp'")]
     NoSubject(&'static str),
+    /// A message was given both as this text and with `--file`.
     #[error("'{0}' is a text beside --file; give one of them")]
     TwoTexts(String),
     #[error("cannot send '{path}': {why}")]
     File { path: String, why: String },
+    /// `warren sub` was given this surplus argument.
     #[error("'{0}' follows the name of the room; name one room only")]
     Word(String),
     #[error("--{option} '{value}' is not a {}", match *option {
@@ -143,9 +154,11 @@ pub enum CtlError {
     Number { option: &'static str, value: String },
     #[error("--since '{0}' is not a time, as 2h, 3d or 30m{more}", more = spelling::ambiguity_of_time(.0))]
     Since(String),
+    /// The temporary node for this command could not be started.
     #[error("cannot run a node: {0}")]
     Start(String),
-    /// `has_more` means that the input had not ended when the unsent lines were counted.
+    /// No receiver appeared within `wait`. `has_more` means that the input had not ended when the unsent
+    /// lines were counted.
     #[error("nobody else was in room '{room}' for {} s, and {}{unsent} {} not sent; --wait SECONDS waits longer, and --queue leaves messages with a running node",
         wait.as_secs(), if *has_more { "more than " } else { "" },
         if *unsent == 1 { "message was" } else { "messages were" })]
@@ -268,6 +281,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         _ => return Err(CtlError::Invite),
     };
     if !args.leaf && !args.json {
+        // If the invitation would work only in the local network, ask whether to turn on BitTorrent's DHT.
         mainline::offer(&mut client, TO_INVITE, "localOnly")?;
     }
     let answer = invitation(&mut client, room, role, args.r#as.as_ref(), terms);
@@ -327,8 +341,9 @@ fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlErr
     Ok(())
 }
 
-/// Shows the recovery code if `answer`, the answer to `invite`, is for a newly created private room. A
-/// keeper's invitation is skipped, since its answer lacks the room's name.
+/// Shows the recovery code, the secret that makes any node an owner, if `answer` (the answer to `invite`) is
+/// for a newly created private room. A keeper's invitation is skipped, since its answer lacks the room's
+/// name.
 fn show_code_if_new(
     client: &mut ControlClient,
     role: Option<Role>,

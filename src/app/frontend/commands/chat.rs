@@ -1,6 +1,7 @@
 //! Parses slash commands, such as `/join den`, for the terminal and the node's web page.
 //!
-//! The words are matched to the operands of the command's row in the table, and become its JSON fields.
+//! Each command has a *row* in `table.rs`, which lists its names and arguments. The typed words are matched
+//! to the row's operands (positional arguments), and become the fields of the command's JSON form.
 
 use super::{
     AnswerContext, Row, TABLE, UserCommand,
@@ -57,6 +58,7 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
             _ => call = super::add(call, operand, given)?,
         }
     }
+    // `order` validates the JSON fields, and builds the command for the node.
     AnswerContext::new(row, &call.maybe("room", room.as_ref())).order()
 }
 

@@ -1,6 +1,13 @@
-//! The rows of `contacts`, `allow` and `disallow` in the table of commands.
+//! Defines the commands `contacts`, `allow` and `disallow`.
 //!
-//! A contact is a peer that a pairing has named. A `Right` is a permission that a peer has at this node.
+//! A *contact* is a peer that this node has paired with, and knows by a name. A `Right` is a permission that
+//! a peer has at this node. A peer can also be named as a device in a *roster*, the list of a private room's
+//! members, or as a *leaf*, a device that takes part in a room only through this node.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax.
 
 use super::row::{Row, command, operand, switch, variant_of};
 use crate::{
@@ -72,6 +79,7 @@ pub(super) const DISALLOW: Row =
         .lists(holders)
         .chat("disallow", "withdraw rights");
 
+/// The template of an answer with permissions. The text after `|` is used if there are none.
 const NO_RIGHTS: &str = "{@lines}|nobody has a right here; 'warren allow NAME 22' gives one";
 
 fn contacts(fields: &Fields) -> Result<Command, BadLine> {
@@ -136,6 +144,7 @@ fn holders(view: &View<'_>) -> Vec<String> {
             }
         }
         line += if joint == ": " { ": no rights" } else { "" };
+        // `byName` has the permissions that depend on the peer's name in a roster.
         let (applied, paused): (Vec<_>, Vec<_>) =
             one.texts("byName").into_iter().partition(|right| one.texts("rights").contains(right));
         // Only a terminal gets this addition, because scripts rely on the line of an active permission.

@@ -1,4 +1,13 @@
 //! The command `devices`, and the table that it prints.
+//!
+//! It lists the members of rooms and the *leaves*, which are devices that take part in a room through one
+//! member. A *fault* is a current problem that a device reports, and its *backlog* is the number of messages
+//! that waited there at its last report. A leaf is *overdue* after more than 15 minutes offline.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 
@@ -57,6 +66,7 @@ fn table(view: &View<'_>) -> Vec<String> {
     lines
 }
 
+/// Returns the columns of one device: name, short peer ID, room, role, presence, path, version and backlog.
 fn cells(device: &JsonValue, has_room: bool) -> [String; COLUMNS] {
     let or_dash = |field| if device.has(field) { device.text(field).to_owned() } else { "-".to_owned() };
     [

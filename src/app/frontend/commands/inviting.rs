@@ -1,6 +1,14 @@
-//! Parses the commands that create invitations, and has the rows of the commands that revoke one.
+//! Parses the commands that create invitations to a room, and defines the commands that revoke one.
 //!
-//! The `Terms` of an invitation say how often and for how long it admits, and which kind of device.
+//! The `Terms` of an invitation say how often and for how long it admits, and which kind of device. A *leaf*
+//! takes part in a room through one member, without being a member itself. An *ephemeral* device has a new
+//! key at each start, and is a member only while it runs. A *keeper* stores a private room's history, but
+//! cannot read it.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax.
 
 use super::{
     roster,
@@ -69,6 +77,7 @@ pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
     Ok(command)
 }
 
+/// Builds `invite` from its JSON fields. A `role` makes it an invitation to a private room.
 pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, BadLine> {
     let mut chosen = Terms::default();
     if features::PRIVATE.is_built {
@@ -107,6 +116,7 @@ fn revoke_typed(fields: &Fields) -> Result<Command, BadLine> {
     Ok(Command::Revoke { room: fields.room()?, keepers: false })
 }
 
+/// Builds the command that revokes one invitation, which is given by its ID or by its whole text.
 fn revoke_one(fields: &Fields) -> Result<Command, BadLine> {
     let text = fields.text("invitation")?.trim();
     let of_text = || invitation_id(&text.parse::<Invitation>().ok()?.secret?).ok();

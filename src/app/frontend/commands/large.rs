@@ -12,6 +12,7 @@ use crate::{
     engine::api::{ClientTask, Command, Part, Upload},
 };
 
+/// Builds `send_large`, which begins the upload of a payload of `size` bytes.
 pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
     let size = fields.whole("size")?.try_into().unwrap_or(usize::MAX);
     let media_type = fields.optional("mediaType")?;
@@ -29,10 +30,14 @@ pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
     })))
 }
 
+/// Builds `append`, which adds bytes to the upload.
 pub(super) fn append(fields: &Fields) -> Result<Command, BadLine> {
     Ok(Command::Part(Part::Append(fields.payload()?)))
 }
 
+/// Builds `read`, which returns a payload's bytes from `offset` on. `reference` comes from the event that
+/// announced the payload. With `pause`, the client gets no events until it has read to the end. With
+/// `stored`, the node does not ask its peers for a payload that it lacks.
 pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
     let offset = fields.number("offset")?.unwrap_or(0);
     let room = fields.parsed("room")?;
@@ -47,12 +52,14 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
     }))
 }
 
+/// Builds `save`, which writes an attachment (a file that was sent to a room) into a directory.
 pub(super) fn save(fields: &Fields) -> Result<Command, BadLine> {
     let dir = if fields.optional("path")?.is_some() { fields.path()? } else { ".".into() };
     let name = fields.unquoted(fields.optional("name")?.unwrap_or_default());
     Ok(Command::ClientTask(ClientTask::Save { room: fields.room()?, name, dir }))
 }
 
+/// Builds `download`, which reads the file that a peer has sent in the transfer with this number.
 pub(super) fn download(fields: &Fields) -> Result<Command, BadLine> {
     let transfer = fields.whole("transfer")?;
     let offset = fields.number("offset")?.unwrap_or(0);

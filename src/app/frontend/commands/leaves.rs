@@ -1,6 +1,13 @@
-//! The rows of the commands that manage leaves, and the formatting of their answers.
+//! Defines the commands that manage leaves, and formats their answers.
 //!
-//! A leaf is a device that takes part in a room through one member, its hub, without being a member itself.
+//! A *leaf* is a device that takes part in a room through one member, its *hub*, without being a member
+//! itself. A *retained message* is the one that is kept as the current value of its subject, a label such as
+//! `all/config`.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 
@@ -46,10 +53,12 @@ pub(super) const ROLLOUT: Row = command("rollout", rollout)
     .lists(holders)
     .shell(Group::Scripts, "rollout", "List which leaves have a retained message. Ask their hub.");
 
+/// Builds `remove` with `--keep-invitation`, which removes a leaf but leaves its invitation open.
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
 }
 
+/// Builds `approve`, which admits a waiting device (`board`) as a leaf.
 fn approve(fields: &Fields) -> Result<Command, BadLine> {
     in_room(
         fields,
@@ -60,6 +69,7 @@ fn approve(fields: &Fields) -> Result<Command, BadLine> {
     )
 }
 
+/// Builds `rollout`. Without the field `room`, the value has the form `ROOM/SUBJECT`.
 fn rollout(fields: &Fields) -> Result<Command, BadLine> {
     let value = fields.text("value")?;
     let (room, subject) = match fields.optional("room")? {

@@ -1,4 +1,10 @@
-//! The rows of `outbox` and `unsend`. The outbox holds typed chat messages until another member has them.
+//! Defines the commands `outbox` and `unsend`. The *outbox* holds typed chat messages, here called *lines*,
+//! until another member of the room has them.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 

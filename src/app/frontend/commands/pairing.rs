@@ -1,6 +1,11 @@
 //! Builds the command `pair` from JSON, from `/pair` and from `warren pair`, and formats its answer for a chat.
 //!
-//! `/pair` accepts options of `warren pair`. Both are converted to JSON, so [`command()`] validates all three.
+//! In a *pairing*, one machine shows a short code and the user types it on the other, after which each knows
+//! the other by a name. It can also grant *rights* (permissions at this node), and admit the other machine to
+//! a private room under a *roster name*, such as `ada/phone`.
+//!
+//! `/pair` accepts options of `warren pair`. Both are converted to JSON, so [`command()`] validates all three
+//! forms.
 
 use std::time::Duration;
 
@@ -87,6 +92,7 @@ pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), B
         .maybe("room", args.room.as_ref())
         .maybe("as", args.r#as.as_ref())
         .maybe_number("wait", wait.map(f64::from));
+    // `named` finds the entry of `pair` in the table of commands, and `order` validates the JSON by it.
     let command = AnswerContext::new(named("pair")?, &call).order()?.command;
     Ok((call, command))
 }

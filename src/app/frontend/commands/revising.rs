@@ -1,7 +1,12 @@
-//! The rows of the commands that reply to, edit and delete a chat message.
+//! Defines the commands that reply to, edit and delete a chat message, which is also called a *line*.
 //!
 //! In a shell, an operand selects the message. In a chat, a first word that begins with `^` selects it, and the
 //! default is the latest message.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax. The `TYPED_` rows are the forms for a chat.
 
 use super::{
     row::{Row, command, operand, option, variant_of},
@@ -89,8 +94,8 @@ pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
 .tells("deleted in {@room}: {@lines}|deleted")
 .only_with(HISTORY);
 
-/// Returns the mode of `send`. A program written for 0.3 may have its own field `replyTo`, so only a valid
-/// message ID counts.
+/// Returns the options of `send`, including the message that it replies to. A program written for 0.3 may
+/// have its own field `replyTo`, so only a valid message ID counts.
 pub(super) fn send_mode(fields: &Fields) -> SendMode {
     let id = if features::HAS_EDITING { parse_id(fields.value.text("replyTo")) } else { None };
     let reply = id.map(|id| LineRef { id, time_ms: fields.whole("replyTimeMs").unwrap_or(0) });
@@ -103,6 +108,7 @@ fn original(view: &View<'_>) -> Vec<String> {
     if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }
 
+/// Builds the command that does `deed` to the message that `name` selects.
 fn revise_command(fields: &Fields, name: MessageSelector, deed: ReviseAction) -> Result<Command, BadLine> {
     Ok(fields.mode().apply(Command::Revise(Box::new(ReviseRequest {
         room: fields.room()?,

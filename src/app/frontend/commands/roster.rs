@@ -1,6 +1,14 @@
-//! The rows of the commands that list or change a roster, and the formatting of their answers.
+//! Defines the commands that list or change a roster, and formats their answers.
 //!
-//! The roster of a private room lists its members with their names and roles, and its open invitations.
+//! The *roster* of a private room lists its members with their names and roles, and its open invitations. An
+//! *owner* is a member that may change it, and the *recovery code* is a secret that makes any node an owner.
+//! A *keeper* stores the room's history without being able to read it. A *leaf* is a device that takes part
+//! through one member, its *hub*.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 
@@ -154,6 +162,7 @@ pub(in crate::app::frontend) fn labels(
     labels.join(", ")
 }
 
+/// Addresses a roster command to the room in the field `room`, or to the default room without that field.
 pub(super) fn in_room(fields: &Fields, command: RosterCommand) -> Result<Command, BadLine> {
     Ok(Command::Roster(fields.room()?, if_private(command)))
 }
@@ -182,6 +191,7 @@ fn recover(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::Recover(recovery))
 }
 
+/// Formats the roster in an answer: its devices and invitations by section, and notes on the recovery code.
 fn members(view: &View<'_>) -> Vec<String> {
     let answer = view.answer;
     let mut lines = Vec::new();
@@ -226,7 +236,8 @@ pub(super) fn entry(one: &JsonValue) -> String {
         _ if one.has("waiting") => (label(one), Some(one.text("peerId").into())),
         _ if one.has("local") => (label(one), Some("this node".into())),
         _ if one.has("online") => (label(one), Some("online".into())),
-        // A leaf without a backlog has been removed. The hub has forgotten its last contact, too.
+        // A hub reports the field `backlog` for each of its present leaves, so a leaf without it has been
+        // removed. The hub has also forgotten when it last saw that leaf.
         _ if one.text("role") == "leaf" && !one.has("backlog") => (label(one), Some("removed".into())),
         _ => (label(one), time("lastSeenMs", "last seen ").or(Some("not seen here".into()))),
     };

@@ -1,6 +1,11 @@
 //! Defines [`Row`], an entry in the table of commands, and the `const` methods that build one.
 //!
 //! The methods drop the texts and functions that this build cannot use, to keep small builds small.
+//!
+//! A command can have three forms: a JSON object from a program, a subcommand of `warren` in a shell, and a
+//! slash command in a chat. Its answer is shown to people through a *template*: `{field}` inserts a field of
+//! the answer, `{@lines}` inserts the lines of `Row::lines`, and `|` separates alternatives, of which the
+//! first with a value for every placeholder is used.
 
 use crate::{
     app::{
@@ -23,6 +28,7 @@ pub(crate) struct Row {
     pub(crate) name: &'static str,
     /// Whether this row is only for shells or chats. Another row with the same `name` parses the JSON command.
     pub(super) is_variant: bool,
+    /// Validates the JSON fields, and builds the command for the node.
     pub(super) build: Build,
     /// The options and operands. A shell accepts all of them, and a chat only the operands and the options
     /// marked with [`Spec::in_chat`].
@@ -31,6 +37,7 @@ pub(crate) struct Row {
     pub(in crate::app::frontend) shell: &'static str,
     /// The description in `--help`.
     about: &'static str,
+    /// The heading under which `--help` lists the command.
     group: Group,
 
     /// The command's names in a chat, without the slash and separated by spaces. `/help` shows the first.
@@ -98,6 +105,7 @@ impl Row {
         Row { arguments, ..self }
     }
 
+    /// Lets a chat use its current room if the operand is omitted.
     pub(super) const fn or_current_room(self) -> Self {
         Row { is_room_implied: true, ..self }
     }
@@ -134,6 +142,7 @@ impl Row {
             return self;
         }
         let Row { shell, about, group, chat, arguments, .. } = self;
+        // `WhoAmI` is a placeholder. It is never built, because `missing` is checked first.
         let bare = command(self.name, |_| Ok(Command::WhoAmI));
         Row { shell, about, group, chat, arguments, missing: Some(feature.noun), ..bare }
     }

@@ -1,4 +1,9 @@
-//! The rows of `search` and `export` in the table of commands. Both read the history of a room.
+//! Defines the commands `search` and `export`. Both read the history of a room.
+//!
+//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
+//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
+//! chat, `.tells`; `View::fill` defines their syntax.
 
 use super::row::{Row, command, operand, option, variant_of};
 use crate::{
@@ -47,6 +52,8 @@ pub(super) const EXPORT: Row = variant_of("search", build)
     )
     .only_with(features::HISTORY);
 
+/// Builds `search` from its JSON fields. The search goes backwards in time, and the `cursor` of an earlier
+/// answer makes it continue where that one stopped.
 fn build(fields: &Fields) -> Result<Command, BadLine> {
     let bad = |why| BadLine::new("bad_value", why);
     let typed = fields.optional("words")?.unwrap_or_default();
@@ -71,6 +78,7 @@ fn build(fields: &Fields) -> Result<Command, BadLine> {
     Ok(Command::ClientTask(ClientTask::Search(Box::new(Search::new(fields.room()?, words, start, limit)))))
 }
 
+/// Formats the messages that were found. An answer with a `cursor` has left out earlier ones.
 fn hits(view: &View<'_>) -> Vec<String> {
     let mut lines = display::history(view);
     if view.answer.has("cursor") {

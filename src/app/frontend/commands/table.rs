@@ -1,7 +1,18 @@
 //! The table of the commands that frontends can give to a node.
 //!
-//! A row has the command's names in JSON, in a shell and in a chat, its arguments, the function that builds a
-//! [`Command`] from them, and the templates for its answer. `row.rs` explains the methods in a row.
+//! A *row* has the command's names in JSON, in a shell and in a chat, its arguments, the function that builds
+//! a [`Command`] from them, and the templates for its answer. `row.rs` defines the methods in a row.
+//!
+//! `command` starts the row of a JSON command, whose function gets the JSON fields as `f`. `variant_of` gives
+//! such a command another form. `.shell` and `.chat` add the subcommand and the slash command. `.takes` lists
+//! the arguments, and `.fills` or `.counts` names the JSON field of each. `.needs` and `.only_with` tie a row
+//! to a feature of the build.
+//!
+//! `.says` is the template of the answer, and `.tells` replaces it in a chat. In a template, `{field}`
+//! inserts a field of the answer, and `{@lines}` inserts what the function of `.lists` returns. `|` separates
+//! alternatives, of which the first with a value for every placeholder is used (see `View::fill`).
+//!
+//! `docs/start/glossary.md` explains the words of the help texts.
 
 use super::{
     inviting, leaves, revising, roster,
@@ -62,7 +73,8 @@ pub(super) const HISTORY: Row = command("history", |f| {
     let limit = f.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
     let before = f.number("before")?;
     let wanted = f.earlier()?;
-    // Retained messages are limited only by their size, and not by their number.
+    // A retained message is the current value of its subject. A list of those is limited only by its size,
+    // and not by their number.
     let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
     Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted, page: f.paging() })
 })
@@ -121,6 +133,7 @@ pub(super) static TABLE: &[Row] = &[
         .says("left {room}, and deleted {@lines}|left {room}")
         .chat("leave", "leave a room")
         .tells("you left {room}, and deleted {@lines}|you left {room}"),
+    // `visit` enters a room only for as long as the client is connected.
     command("visit", |f| {
         // A program written for 0.2 may have its own field `inviter`, so an invalid value is ignored.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
@@ -187,10 +200,13 @@ pub(super) static TABLE: &[Row] = &[
     HISTORY,
     super::search::SEARCH,
     super::search::EXPORT,
+    // `follow` streams a room's messages, from now on or from an earlier point.
     command("follow", |f| {
         let start = f.start()?.with_late_if(f.flag_if_any("late") == Some(true));
         Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start, is_joined: f.flag("joined")? })
     }),
+    // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
+    // sent completely, and `brief` asks for a count instead of the message IDs.
     command("send_lines", |f| {
         let mut mode = f.mode();
         mode.is_chained = f.flag_if_any("chained") == Some(true);

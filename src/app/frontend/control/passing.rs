@@ -1,7 +1,7 @@
 //! Passes sockets between a node and a client of its control socket (`SCM_RIGHTS`, see unix(7)).
 //!
-//! A client hands over the sockets of a tunnel in this way, and the node hands incoming requests to
-//! `warren serve`.
+//! A client such as `warren forward` hands over the sockets whose data the node should carry to a peer. In
+//! the other direction, the node hands `warren serve` one socket for each incoming request.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},

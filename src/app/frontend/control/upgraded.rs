@@ -1,4 +1,5 @@
-//! Serves a client of the control socket after an [`Upgrade`].
+//! Serves a client of the control socket after an [`Upgrade`], the request that turns its connection to
+//! another use.
 //!
 //! Such a client no longer sends commands. It opens one channel (a byte stream to a service of a peer),
 //! forwards a port, offers a service to peers, or makes a single query. The client side is in `ctl::forward`,
@@ -56,6 +57,8 @@ struct UpgradedClient {
 }
 
 impl UpgradedClient {
+    /// Carries out the upgrade. `namings` matter only for offering a service: they are the names that the
+    /// permitted callers have in private rooms, and on which their permissions depend.
     async fn run(&mut self, upgrade: Upgrade, namings: Vec<Naming>) -> Result<(), Refusal> {
         let command = match upgrade {
             Upgrade::Open(peer, service) if self.has_sockets && features::FORWARD.is_built => {
@@ -83,6 +86,7 @@ impl UpgradedClient {
             }
             Upgrade::Serve(service, from) => return self.pass_calls(service, from, namings).await,
             Upgrade::Resolve(peer) => TunnelCommand::Resolve(peer),
+            // The fleet is the set of nodes that `warren ctl --all` addresses.
             Upgrade::Fleet { or_members } => TunnelCommand::Fleet { or_members },
         };
         self.answer(&self.ask(command).await);
@@ -170,6 +174,7 @@ impl UpgradedClient {
         passing::pass(self.socket.as_fd(), call.peer.to_base58().as_bytes(), &[call.socket]).is_ok()
     }
 
+    /// Resolves a peer's name to its ID, and remembers the name for error messages.
     async fn resolve(&mut self, name: PeerName) -> Result<PeerId, Refusal> {
         let word = name.to_string();
         let peer = self.handle.resolve(name).await?;
@@ -191,6 +196,8 @@ impl UpgradedClient {
         PolledSocket::new(self.socket.clone()).map_err(|e| Refusal::Tunnel(e.to_string()))
     }
 
+    /// Writes an answer to the client. In an error, the peer's ID is replaced by the name that the client
+    /// used.
     fn answer(&self, result: &Result<Answer, Refusal>) {
         let result = match (result, &self.peer_alias) {
             (Err(Refusal::Tunnel(why)), Some([id, name])) => {

@@ -2,7 +2,7 @@
 //!
 //! The protocol has one JSON object per line. Each command carries an ID, which its answer repeats, and
 //! events may arrive between the answers. An *upgrade* is a request that turns the connection into something
-//! else, such as a channel to a peer. Its answers have the ID 0.
+//! else, such as a *channel*: a byte stream to a service of a peer. Its answers have the ID 0.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -42,7 +42,7 @@ use crate::{
 /// Minimum time that a running node gets for its first answer, since a busy router may need a few seconds.
 const FIRST_ANSWER_LEAST: Duration = Duration::from_secs(3);
 
-/// How long the local node has to answer a probe, after a request to a peer has timed out.
+/// The timeout for a probe of the local node, after a request to a peer has timed out.
 const PROBE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Time limit for the first answer of a running node. It is global, since a process runs only one command.
@@ -84,7 +84,7 @@ pub(super) struct ReceivedLine {
 }
 
 /// The error that a peer has timed out while the local node works. It is wrapped in [`CtlError::Broken`],
-/// since that enum is released and cannot get a new variant.
+/// since that enum is part of a released interface and cannot get a new variant.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{peer} has not answered within {time:?}: it is offline, out of reach or busy; --timeout waits longer"
@@ -224,7 +224,8 @@ impl ControlClient {
         self.upgrade_with(upgrade, &[])
     }
 
-    /// Returns the nodes of the fleet, which are the nodes that `--all` addresses.
+    /// Returns the nodes of the fleet, which are the nodes that `--all` addresses. With `or_members`, the
+    /// members of all rooms are listed if no fleet is configured.
     pub(super) fn fleet(mut self, or_members: bool) -> Result<JsonValue, CtlError> {
         self.patience = FIRST_ANSWER.get().map_or(self.patience, |limit| self.patience.min(*limit));
         Ok(self.upgrade(&Upgrade::Fleet { or_members })?.value)
@@ -258,6 +259,7 @@ impl ControlClient {
         upgrade: &Upgrade,
         sockets: &[Socket],
     ) -> Result<ReceivedLine, CtlError> {
+        // While this value lives, a long wait is reported at the terminal.
         let _waiting = waiting(&match upgrade {
             Upgrade::Open(peer, _) | Upgrade::Forward(peer, ..) => format!("a connection to {peer}"),
             _ => "the node".into(),
@@ -274,8 +276,8 @@ impl ControlClient {
         Ok(answer)
     }
 
-    /// Sends the upgrade that offers a service. `namings` are the roster names, each encoded as JSON, on
-    /// which the permissions of its callers depend.
+    /// Sends the upgrade that offers a service. `namings` are the names that the permitted callers have in
+    /// private rooms, each encoded as JSON. The permissions of those callers depend on these names.
     pub(super) fn serve(&mut self, upgrade: &Upgrade, namings: &[String]) -> Result<ReceivedLine, CtlError> {
         let _waiting = waiting(&"the node");
         self.exchange(&(upgrade.object().array("namings", namings.iter().cloned()).line() + "\n"), 0)

@@ -1,4 +1,5 @@
-//! Resolves the name of a contact (a paired peer) or of a device to its peer ID.
+//! Resolves the name of a contact (a paired peer) or of a device in a private room, such as `ada/phone`, to
+//! its peer ID.
 //!
 //! `warren ssh` and `warren serve` need that before their actual work. Nicknames are not resolved here, since
 //! any peer can take one.
@@ -37,6 +38,7 @@ pub(super) fn holder(control: Option<String>, word: &str) -> Result<Option<JsonV
     if !features::PAIRING.is_built || matches!(word.parse(), Ok(Grantee::Room(_))) {
         return Ok(None);
     }
+    // Without any rights, `allow` grants nothing, and only lists the peer with its permissions.
     let answer = connect(control)?.ask(&Object::command("allow").text("peer", word))?;
     Ok(answer.value.list("peers").first().cloned())
 }

@@ -1,6 +1,9 @@
 //! The file of `warren sub --cursor`, which records how far a room has been read, so that the next
 //! `warren sub` continues there.
 //!
+//! The *cursor* is the node's encoding of how far the reader has come. Each event also carries a *position*,
+//! which advances the cursor past that event. The file has this format:
+//!
 //! ```text
 //! warren cursor 1 ROOM
 //! CURSOR
@@ -60,6 +63,7 @@ impl CursorFile {
         room: &Room,
     ) -> Result<(Self, Option<Cursor>), CtlError> {
         let path = os_text::decode(path);
+        // While this value lives, a disk that hangs is reported on standard error.
         let _watch = Watch::printing(&path, print_error);
         let was_there = store::exists(&path);
         let file = check_disk(&path).and_then(|()| open_locked(&path)).map_err(|e| failure(&path, &e))?;
@@ -154,6 +158,7 @@ fn parse(words: &str) -> io::Result<Cursor> {
 /// Fails if the file is missing because its disk is not mounted. A new cursor would skip the messages that
 /// the old one has not reached.
 fn check_disk(path: &Path) -> io::Result<()> {
+    // This note in the state directory records on which mounted disk each cursor file was.
     let mut note = MountNote::read(home_state_dir().map(|dir| dir.join("cursor-disks")));
     let dir = durable::dir_of(path);
     if !store::exists(path)

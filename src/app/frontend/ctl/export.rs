@@ -1,7 +1,11 @@
 //! Implements `warren search` and `warren export`.
 //!
-//! The node lists a room in pages, starting with the latest messages. An export collects the pages in an
-//! unlinked file and then copies them in reverse order, so its memory does not grow with the room.
+//! The node lists a room in pages, starting with the latest messages. The `cursor` of a page requests the
+//! next one. An export collects the pages in an unlinked file and then copies them in reverse order, so its
+//! memory does not grow with the room.
+//!
+//! An *attachment* is a file that was sent to the room. Its message has only a `reference`, by which the
+//! command `read` fetches the bytes.
 
 use std::{
     fs::{self, File},
@@ -50,15 +54,17 @@ const ID_DIGITS: usize = 12;
 struct Export {
     client: ControlClient,
     folder: PathBuf,
-    /// Whether no member or keeper is connected, so that it is useless to wait for an attachment that the
-    /// node lacks.
+    /// Whether no member is connected, nor any *keeper* (a node that stores the room's history). It is then
+    /// useless to wait for an attachment that the node lacks.
     is_alone: bool,
     messages: usize,
+    /// The numbers of attachments that were saved, and that could not be fetched.
     saved: usize,
     missing: usize,
 }
 
 pub(super) fn search(job: &Job<'_>) -> Result<(), CtlError> {
+    // `call` is the JSON command, and `order.asked` is the context for formatting its answer.
     let (order, call) = job.order("search")?;
     let answer = ask(&mut job.node.connect()?, &call);
     if !job.is_json && answer.as_ref().is_ok_and(|answer| in_order(&answer.value).is_empty()) {
@@ -82,6 +88,7 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
             && room.list("members").is_empty()
             && room.number("mesh") == Some(0.0)
     });
+    // Extend the timeout for answers, since the node may have to fetch an attachment from a peer.
     client.patience += BODY_PATIENCE_MOST;
     let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0 };
     export.write(first)?;
@@ -165,6 +172,7 @@ impl Export {
         }
     }
 
+    /// Reads an attachment from the node, part by part, into `file`, which is at `path`.
     fn fetch(&mut self, attachment: &JsonValue, mut file: File, path: &Path) -> Result<(), CtlError> {
         let read =
             Object::command("read").text("room", attachment.text("room")).flag("stored", self.is_alone);
@@ -200,6 +208,7 @@ fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlE
 /// Returns the messages and attachments of an answer, oldest first.
 fn in_order(page: &JsonValue) -> Vec<&JsonValue> {
     let mut all: Vec<&JsonValue> = page.list("messages").iter().collect();
+    // Attachments are listed apart, each with its position among the messages.
     for large in page.list("large") {
         all.insert((large.number("index").unwrap_or_default() as usize).min(all.len()), large);
     }

@@ -1,8 +1,9 @@
-//! Directs a command of `warren ctl` to the local node, to one remote node (`--peer`), or to a fleet
-//! (`--all`).
+//! Directs a command of `warren ctl` to the local node, to one remote node (`--peer`), or to the *fleet*
+//! (`--all`), which is the set of nodes that this node may control.
 //!
-//! A remote node is reached through a channel that the local node opens to its control service. The local
-//! node also supplies the list of the fleet's nodes.
+//! A remote node is reached through a *channel* or *tunnel*, a byte stream that the local node opens to the
+//! remote node's control service. The local node also supplies the list of the fleet's nodes, with itself
+//! first. A *contact* is a peer that this node has paired with.
 
 use std::{
     collections::VecDeque,
@@ -37,8 +38,8 @@ use crate::{
     engine::{api::Command, settings::Service, tunnels::limits::FLEET_NODES},
 };
 
-/// Number of nodes that `--all` queries at once. It is half of the tunnels for a fleet, since tunnels to
-/// absent nodes close a little later.
+/// Number of nodes that `--all` queries at once. It is half the number of tunnels that the node allows for a
+/// fleet, since the tunnels to absent nodes stay open a little longer than this client waits for them.
 const FLEET_AT_ONCE: usize = FLEET_NODES / 2;
 
 /// A function that starts a temporary node with the user's identity and contacts, and returns a control
@@ -48,6 +49,7 @@ pub(crate) type StartUserNode = fn(bool) -> Result<UnixStream, String>;
 /// The node or nodes that a command addresses.
 #[derive(Clone)]
 pub(super) struct Addressee {
+    /// The path of the local node's socket, from `--control`.
     control: Option<String>,
     peer: Option<String>,
     is_all: bool,
@@ -75,6 +77,7 @@ impl Addressee {
         if !features::FLEET.is_built && (args.all || args.peer.is_some()) {
             return Err(CtlError::Usage(format!("this warren was built without {}", features::FLEET.noun)));
         }
+        // `patience` parses the timeout.
         let time = args.timeout.is_some().then(|| patience(args.timeout.clone(), 0)).transpose()?;
         if args.all {
             limit_first_answer(time);

@@ -2,6 +2,10 @@
 //!
 //! `forward` passes the node either a listening socket or, with `--stdio`, a socket for one connection. `ssh`
 //! runs OpenSSH with `warren forward --stdio` as its `ProxyCommand`.
+//!
+//! A *channel* is a byte stream to a service of a peer, and an `Upgrade` is the request that makes the node
+//! open one or listen for a forwarded port. If no node is running, `Start` starts a temporary one. A
+//! *contact* is a peer that this node has paired with, and knows by a name.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -199,7 +203,8 @@ pub(super) fn node(
         own.bootstrap.push(address(word.clone())?);
     }
     let (mut client, is_own) = open(control, own, start)?;
-    // Another command may have started the shared node, with other addresses.
+    // Temporary nodes can be shared between commands. Another command may have started this one, with other
+    // bootstrap addresses.
     if is_own {
         for word in words {
             // The node may be dialling this address already.

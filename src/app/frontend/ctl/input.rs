@@ -17,6 +17,7 @@ use crate::{
 /// A reader for the non-empty lines of standard input. It needs no allocation or system call per line.
 pub(super) struct InputLines {
     input: File,
+    /// Buffers the input, and finds the lines in it.
     splitter: Splitter,
     /// The number of the last line that was found, counted from 1.
     number: usize,
@@ -34,8 +35,9 @@ pub(super) fn standard() -> io::Result<File> {
 }
 
 impl InputLines {
-    /// Creates a reader. `is_data` means that the lines are payloads for a subject instead of chat texts, and
-    /// `is_escaped` that they have the format of `warren sub --escape`.
+    /// Creates a reader. `is_data` means that the lines are data for programs, sent under a subject such as
+    /// `kitchen/temp`, instead of chat texts. `is_escaped` means that they have the format of
+    /// `warren sub --escape`.
     pub(super) fn new(is_data: bool, is_escaped: bool) -> Result<Self, CtlError> {
         let max_bytes = if is_data { LARGE_BYTES } else { TEXT_BYTES };
         let mut splitter = Splitter::new(max_bytes);

@@ -17,7 +17,9 @@ use crate::{
 pub(super) struct Job<'a> {
     /// The command's entry in the table of `commands`.
     pub(super) row: &'static Row,
+    /// The arguments from the command line, each with its index among the row's arguments.
     pub(super) values: &'a Values,
+    /// The node that gets the command: the local one, a remote one (`--peer`), or several (`--all`).
     pub(super) node: Addressee,
     pub(super) is_json: bool,
 }
@@ -40,13 +42,14 @@ impl Job<'_> {
         Ok((order.map_err(usage)?, call))
     }
 
-    /// Prints the node's answer, as JSON or as text.
+    /// Prints the node's answer, as JSON or as text. `asked` has the command's template for the text.
     pub(super) fn show(
         &self,
         asked: &AnswerContext,
         answer: Result<ReceivedLine, CtlError>,
     ) -> Result<(), CtlError> {
-        // A misplaced recovery code is a usage error, although only the node can detect it.
+        // The node refuses a command that has a private room's secret recovery code in the wrong place. That
+        // is a usage error, although only the node can detect it.
         if let Err(CtlError::Refused(refusal)) = &answer
             && refusal.why == Refusal::RecoveryCode.to_string()
         {

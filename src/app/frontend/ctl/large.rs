@@ -46,7 +46,8 @@ pub(super) fn send(
             "this node takes at most 16384 bytes in a message; restart it with a newer or a full warren";
         return Err(CtlError::Failed(why.into()));
     }
-    // The node may wait for space in its budget, and later for a member to fetch the payload.
+    // Extend the timeout. The node may wait until it has space for the payload, and later for a member to
+    // fetch it.
     client.patience = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     for part in data.bytes.chunks(PART_BYTES) {
         answer?;
@@ -84,6 +85,7 @@ pub(super) struct Backlog {
 
 /// The result of fetching a large payload.
 pub(super) enum Fetched {
+    /// The complete payload.
     Whole(Vec<u8>),
     /// The node cannot provide the payload, for this reason.
     Lost(String),

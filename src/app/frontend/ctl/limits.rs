@@ -1,4 +1,8 @@
 //! Limits of the commands that are clients of a node.
+//!
+//! The *fleet* is the set of nodes that `warren ctl --all` addresses. A *channel* is a byte stream to a
+//! service of a peer. The assertions check that a client waits longer for an answer than the node may take to
+//! give it.
 
 use std::time::Duration;
 
@@ -15,8 +19,8 @@ use crate::{
 /// How long `warren pub` spends counting the unsent lines of its input, after it has found no receiver.
 pub const PUBLISH_COUNT: Duration = Duration::from_secs(1);
 
-/// How long a client waits for the node's answer. It exceeds [`PUBLISH_PATIENCE`], for which the node may
-/// hold up a publisher.
+/// How long a client waits for the node's answer. It exceeds [`PUBLISH_PATIENCE`], the time for which the
+/// node may hold up a publisher while the queues to its peers are full.
 pub const CONTROL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum length of a line from the node: enough for all rooms with all members, at 300 bytes each.
@@ -42,7 +46,8 @@ const _: () = assert!(UPLOAD_BYTES / 3 * 4 + 256 < LINE_BYTES && FILE_NAME_BYTES
 /// Maximum size of the body of a request or a response. Larger data should be sent as a file.
 pub const REQUEST_BYTES: usize = 1024 * 1024;
 
-/// Default number of processes that `warren serve` runs at once. Each needs memory for up to two bodies.
+/// Default number of processes that `warren serve` runs at once. Each needs memory for up to a request and a
+/// response.
 pub const REQUEST_JOBS: usize = 16;
 
 /// Default time that `warren serve` waits for a request and for its command. `warren ask` waits twice as
@@ -63,5 +68,6 @@ pub(crate) const FLEET_GRACE: Duration = Duration::from_millis(100);
 /// How long `warren up` waits for the node's socket. A router takes seconds to start one.
 pub(super) const UP_START: Duration = Duration::from_secs(60);
 
-/// How long `warren up` waits for a member of the room. A meeting in the mainline DHT may take that long.
+/// How long `warren up` waits for a member of the room. Two nodes may need that long to find each other in
+/// BitTorrent's mainline DHT.
 pub(super) const UP_MEETING: Duration = Duration::from_secs(45);

@@ -1,4 +1,8 @@
 //! Implements `warren msg`, which sends a direct message to one peer or person.
+//!
+//! A *person* is a name in a private room that may have several devices. The message waits in the node's
+//! *outbox* until it is *delivered* to the peer, or *held* by the peer's mailbox, a node that stores messages
+//! while the peer is offline.
 
 use std::{fs::File, os::fd::AsFd, time::Instant};
 
@@ -27,6 +31,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let show = |received: &ReceivedLine| {
         print_progress(if json { &received.line } else { received.value.text("state") })
     };
+    // If no node is running and the peer is a contact, a temporary node is started, and `is_own` is set.
     let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
     // A temporary node stops with this command, so always wait for the delivery in that case.
     let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK));

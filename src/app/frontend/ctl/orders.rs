@@ -2,6 +2,9 @@
 //!
 //! Most commands are described by the table in `commands`, and need one request and one answer. This module
 //! handles those, and implements or dispatches the few that need more.
+//!
+//! A `Job` is the parsed command line, with the command's *row* (its entry in that table) and the node to
+//! ask. `Job::order` validates the arguments, and returns the command together with its JSON.
 
 use std::{
     io::{self, IsTerminal},
@@ -41,12 +44,13 @@ use crate::{
     engine::api::Command,
 };
 
-/// Maximum length of the answer to `warren devices --peer`: enough for 4,096 leaves with the longest names,
-/// and their faults.
+/// Maximum length of the answer to `warren devices --peer`. It is enough for 4,096 *leaves* (devices that
+/// take part in a room through that node) with the longest names, and the problems that they report.
 const DEVICES_LINE_BYTES: usize = 2 * limits::FLEET_LINE_BYTES;
 
-/// How long `warren join` waits for an invitation to clear the fault of a closed room. That takes one request
-/// to a member.
+/// How long `warren join` waits for an invitation to open a *closed* room, which is a private room that the
+/// node cannot read at present. The node reports such a room as a fault in its status. Opening it takes one
+/// request to a member.
 const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
@@ -62,6 +66,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     };
     let job = Job { row, values, node: Addressee::new(options, start)?, is_json: options.json };
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
+    // `other` is the name of the JSON command to send, which an option such as `--undo` can change.
     let other = match (name, job.has("peer")) {
         ("overview", _) => return overview(&job),
         ("send", _) => return send(&job),
@@ -125,6 +130,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         client.warn_of_restart(joined.value.text("room"));
     }
     job.show(&asked, answer)?;
+    // An invitation has a *mark* if its inviter can be found in BitTorrent's mainline DHT.
     if matches!(&command, Command::Accept(invitation) if invitation.has_mark()) && job.node.is_local() {
         offer_mainline(&mut client, job.is_json)?;
     }
@@ -181,8 +187,9 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
         return Ok(());
     }
     let mut count = 0;
-    // A node without an outbox refuses the second command. Skip messages with an ID, since the history counts
-    // them too.
+    // Count the queued messages of the history, and then the lines in the outbox. A node without an outbox
+    // refuses the second command. Lines that have an ID are skipped, since the history has counted them
+    // already. `each` is the count for an item without the field `queued`.
     for (command, list, each) in [("status", "histories", 0), ("outbox", "lines", 1)] {
         let Ok(listed) = client.ask(&Object::command(command)) else { continue };
         let items = listed
@@ -308,6 +315,7 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
         };
         let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
         match value.text("event") {
+            // `said` is a message that another client of this node has sent.
             "said" if !has_own => {}
             // Skip messages recovered from the history, which `warren history` lists.
             "message" if value.has("history") => {}
@@ -320,6 +328,7 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
                     print(&String::from_utf8_lossy(&text))?;
                 }
             },
+            // A `gap` reports messages that are missing and could not be fetched.
             "gap" if is_wanted && json => print(&line)?,
             "gap" if is_wanted => print_error(&display::gap(&value)),
             "lagged" if json => print(&line)?,

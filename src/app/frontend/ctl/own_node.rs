@@ -13,6 +13,7 @@ use crate::app::frontend::json::Object;
 /// The settings of the temporary node that a command starts if none is running.
 #[derive(Debug)]
 pub struct OwnNode {
+    /// The addresses of peers to connect to. A node that is running already is asked to dial them too.
     pub bootstrap: Vec<Multiaddr>,
     /// The path of the key file. Without it or `is_user`, the node gets a temporary key.
     pub identity: Option<String>,
@@ -24,7 +25,8 @@ pub struct OwnNode {
 pub(super) type Start<'a> = &'a dyn Fn(OwnNode) -> Result<UnixStream, String>;
 
 /// Connects to the running node, or else starts a temporary one. With `own.identity` it always starts one.
-/// Also returns whether the node is temporary.
+/// `control` is the socket's path if the user has set it explicitly, and a failure to connect there is an
+/// error. Also returns whether the node is temporary.
 pub(super) fn open(
     control: Option<String>,
     own: OwnNode,

@@ -2,6 +2,10 @@
 //!
 //! In a pairing, one machine shows a short code and the user types it on the other. The node is either
 //! running already, or was started by `program::pairing` in this process.
+//!
+//! Afterwards each machine is a *contact* of the other, known by a name. With `--room`, the pairing also
+//! admits the other machine to a private room. If that room is new, the user is shown its *recovery code*,
+//! the secret with which it can be regained.
 
 use std::{
     io::{self, IsTerminal},
@@ -66,6 +70,7 @@ fn call(args: &Pair) -> Result<Object, CtlError> {
 /// Runs a pairing. Returns whether the node is this process's own (`is_own`) and should keep running.
 fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, CtlError> {
     let has_mainline = choose_mainline(&mut client, args)?;
+    // An older node would silently ignore `--as`, and could not close the invitation afterwards.
     super::check_names(&mut client, args.r#as.as_ref())?;
     if args.room.is_some()
         && let Err(older) = super::check_terms(&mut client, "close the invitation of a pairing")
@@ -82,6 +87,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     }
     let is_outcome = |event: &ReceivedLine| event.value.number("pairing") == opened.number("pairing");
     let mut early_outcome = None;
+    // `notice` is when to tell the user that the search for the other machine is still going on.
     let mut notice = None;
     match opened.text("code") {
         _ if args.json => print(&line)?,
@@ -190,6 +196,7 @@ fn options_of_older_node(
 
 /// Returns the `--bootstrap` option for a configured host through which other networks can reach this node.
 fn relay_option(status: &JsonValue) -> Option<String> {
+    // `named` lists the hosts that the node's options set explicitly.
     let hosts = status.list("named").iter().filter(|host| host.text("state") != "down");
     hosts.rev().find_map(|host| bootstrap_option(&host.text("addr").parse().ok()?))
 }

@@ -3,6 +3,11 @@
 //! `pub` uses the running node, or else starts a temporary one. Lines of standard input are sent in batches
 //! with `send_lines`, several at a time while the node keeps up. A line that cannot be batched, or that has
 //! to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed.
+//!
+//! A *subject* is a label such as `kitchen/temp`, which makes a message data for programs instead of chat. A
+//! *retained* message is kept as the current value of its subject. The client *visits* the room, which means
+//! that the node is in it for as long as the client is connected. A *neighbour* is a member to which the node
+//! has a connection. `ControlClient::patience` is the timeout for an answer.
 
 use std::{
     collections::VecDeque,
@@ -163,6 +168,7 @@ fn not_queued(why: &str) -> CtlError {
     CtlError::Failed(format!("nothing was queued: {why}"))
 }
 
+/// The state of one invocation of `warren pub`.
 struct Publisher {
     client: ControlClient,
     room: Room,
@@ -172,18 +178,21 @@ struct Publisher {
     /// How long to wait for a first peer.
     wait: Duration,
     is_json: bool,
+    /// The number of messages that the node has accepted.
     sent: usize,
     /// Whether a large payload was sent, which a neighbour may take minutes to fetch.
     has_large: bool,
     /// Whether the node is version 0.2, which accepts only one line per command.
     is_legacy_node: bool,
-    /// Whether the room did not open in time for the previous line. With `--keep-going`, the next line then
-    /// does not wait again.
+    /// Whether the private room was still waiting to reach a member when the time for the previous line ran
+    /// out. With `--keep-going`, the next line then does not wait again.
     was_closed: bool,
+    /// Whether `--queue` was given, so that the node accepts messages even without a receiver.
     is_queued: bool,
     /// Whether the node preserves the order of several commands in flight. A node of 0.3 does not.
     can_chain: bool,
-    /// Whether the node is a hub whose leaves do not receive the subject, and that has not been reported yet.
+    /// Whether to explain once why a message has to wait. This is set if the node has *leaves* (devices that
+    /// take part in the room only through it), but none of them receives the subject.
     should_explain_wait: bool,
     /// The number of lines in each command that has no answer yet.
     in_flight: VecDeque<usize>,
@@ -257,6 +266,7 @@ impl Publisher {
             ready.iter().skip(lines_in_flight).take(BATCH_LINES).map_while(|line| line.as_ref().ok())
         {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
+            // A plain line needs no escaping in JSON. Any other may grow to six times its size.
             let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
             if series::BATCH.len() + filled + size >= limits::TEXT_BYTES {
                 whole = texts.len();
@@ -446,7 +456,7 @@ pub(super) struct Target {
     pub(super) addrs: Vec<Multiaddr>,
 }
 
-/// Parses the target from the room given as an option (`named`), or else from the first of `words`.
+/// Parses the target from the room of `--room` (`named`), or else from the first of `words`.
 pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
     if let Some(room) = named {
         // An invitation that a shell has cut at its `&` is short enough to pass for the name of a public
@@ -472,8 +482,8 @@ pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target
     Ok(Target { room: Room::read(room)?, path, words: words.collect(), addrs: Vec::new() })
 }
 
-/// Returns the command that enters a room. An invitation's addresses may include a mark that names the
-/// inviter, which is moved from `addrs` into the command.
+/// Returns the command that enters a room. An invitation's addresses may include a *mark*, an address that is
+/// only the inviter's peer ID. The mark is moved from `addrs` into the command.
 pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
     Object::command("visit").show("room", room).maybe("inviter", Invitation::take_mark(addrs).as_ref())
 }
@@ -538,6 +548,7 @@ pub(super) fn patience(value: Option<String>, default: usize) -> Result<Duration
         .ok_or_else(|| CtlError::Usage(format!("--timeout '{value}' is not a time from 1 ms to 86400 s")))
 }
 
+/// Parses an option's value as a whole number.
 pub(super) fn number(option: &'static str, value: &str) -> Result<usize, CtlError> {
     let number = spelling::bare(value).parse().ok().filter(|number| *number <= i32::MAX as usize);
     number.ok_or_else(|| CtlError::Number { option, value: value.into() })

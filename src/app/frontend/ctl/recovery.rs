@@ -1,7 +1,7 @@
 //! Implements `warren recover` and `warren recovery-code`, and shows the code of a newly created room.
 //!
-//! A recovery code is a secret that the user writes down, and with which a node can become an owner of a
-//! private room.
+//! A *recovery code* is a secret that the user writes down. With it, a node can become an *owner* of a
+//! private room, which is a member that may change the *roster*, the list of the room's members.
 
 use std::{
     io::{self, IsTerminal, Read, Write},
@@ -53,6 +53,7 @@ pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<
 
 /// Implements `warren recovery-code`.
 pub(super) fn make_code(job: &Job<'_>) -> Result<(), CtlError> {
+    // `call` is the JSON command, and `order.asked` is the context for formatting its answer.
     let (order, call) = job.order(job.row.name)?;
     let answer = job.node.connect()?.ask(&call);
     let stored = answer.as_ref().map_or(Ok(()), check_stored);
@@ -121,7 +122,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
 }
 
 /// Requests the preview, after waiting for the room to open if necessary. A new machine has no roster until
-/// it reaches a member.
+/// it reaches a member, and until then the node refuses with `closed`.
 fn ask_when_open(
     client: &mut ControlClient,
     preview: &Object,
@@ -149,6 +150,7 @@ fn ask_when_open(
     client.ask(preview)
 }
 
+/// Fails if the answer says that the node could not store the change.
 fn check_stored(answer: &ReceivedLine) -> Result<(), CtlError> {
     match answer.value.text("notStored") {
         "" => Ok(()),

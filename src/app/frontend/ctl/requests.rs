@@ -3,6 +3,9 @@
 //! A channel (a byte stream between two peers) carries one request and one response. Each consists of a line
 //! with the length of the body in decimal, followed by the body. A response can be a line `error TEXT`
 //! instead. So a command never sees half a request, and a caller never sees half a response.
+//!
+//! The *fleet* is the set of nodes that `--all` addresses. A *grantee* is a peer, or the members of a private
+//! room, with the permission to call. A *leaf* is a device that takes part in a room only through this node.
 
 use std::{
     fs::File,
@@ -80,6 +83,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
         }
     };
     let service = Service::named(name).map_err(CtlError::Usage)?;
+    // `patience` parses the timeout.
     let time = patience(args.timeout, 2 * limits::REQUEST_SECONDS)?;
     limit_first_answer(Some(time));
     let mut request = Vec::new();
@@ -115,6 +119,7 @@ fn ask_all(
     is_json: bool,
 ) -> Result<(), CtlError> {
     let fleet = connect(control.clone())?.fleet(false)?;
+    // The first node of the list is the local one.
     let others = fleet.list("nodes").get(1..).unwrap_or_default();
     if others.is_empty() {
         return Err(CtlError::Failed(
@@ -165,7 +170,8 @@ fn exchange(
 struct Callers {
     /// The permitted callers, each with its name as a leaf if it is one.
     grantees: Vec<(Grantee, Option<String>)>,
-    /// The roster names on which the permissions depend, each encoded as JSON.
+    /// The names that the callers have in private rooms, each encoded as JSON. Their permissions depend on
+    /// these names.
     namings: Vec<String>,
 }
 
@@ -173,6 +179,7 @@ impl Callers {
     fn resolve(args: &Serve) -> Result<Self, CtlError> {
         let mut callers = Callers::default();
         for word in &args.from {
+            // `holder` is the running node's description of the contact or device that has this name.
             let holder = match super::contacts::holder(args.control.clone(), word) {
                 Ok(holder) => holder,
                 // A peer ID works without the node's answer.

@@ -49,6 +49,7 @@ const SERVICE_FILES: [&str; 3] = ["/etc/warren/warren.conf", "/etc/warren/warren
 /// The kind of room that the command line asks for.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum RoomKind {
+    /// `--no-public-rooms` was given.
     Private,
     /// The room was given as an invitation with an address and without a key.
     Public,
@@ -150,7 +151,7 @@ fn open_by_name(
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     let mut findings = Findings { room, private: None, doubt: None };
-    // A socket that the user has named selects that node, so other nodes' files do not matter.
+    // A socket that the user has set explicitly selects that node, so other nodes' files do not matter.
     let control = control.or_else(sockets::of_environment);
     match own.identity.as_deref().map(os_text::decode).as_deref() {
         Some(key)
@@ -163,6 +164,8 @@ fn open_by_name(
         _ => {}
     }
     let Some(refusal) = findings.refusal() else { return own_node::open(control, own, start) };
+    // The room is or may be private, so only a running node will do. This function refuses to start a
+    // temporary one.
     let mut client = match own_node::open(control, own, &|_| Err(String::new())) {
         Err(CtlError::Start(_)) => return Err(refusal),
         opened => opened?.0,
@@ -223,7 +226,8 @@ impl Findings<'_> {
             self.read_state(&Path::new(dir).join("private-rooms"));
         }
         if let Some(socket) = SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
-            // The note stands in for a state directory that this user cannot read.
+            // The list of room names beside the service's socket stands in for a state directory that this
+            // user cannot read.
             self.doubt = doubt;
             self.read_names(&NameNotes::beside(socket));
         }
@@ -281,6 +285,7 @@ impl Findings<'_> {
         text
     }
 
+    /// Records an error as a doubt, unless it only means that the file does not exist.
     fn on_error(&mut self, path: &Path, error: &io::Error) {
         if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
             self.doubt = Some(format!("'{}': {error}", path.display()));

@@ -62,6 +62,7 @@ pub(super) enum Kind {
 
 pub(super) struct Service {
     pub(super) kind: Kind,
+    /// The function that starts a child process.
     spawn: Spawn,
 }
 
@@ -69,7 +70,8 @@ impl Service {
     /// Detects which kind of service this user can have on this machine.
     pub(super) fn find(spawn: Spawn) -> Self {
         let has = |path| Path::new(path).exists();
-        // Up to 0.5, `up` gave root a user's service beside that of `install.sh`.
+        // Up to 0.5, `up` installed a user's service for root even if `install.sh` had set up the system
+        // service. If root has such a node, it stays in use.
         let has_own_node = || UserDirs::of_process().is_some_and(|dirs| dirs.config_file().exists());
         let kind = if has("/sbin/procd") && has(INIT_SCRIPT) {
             Kind::Procd
@@ -148,7 +150,8 @@ impl Service {
     /// Prepares the installation of a user's unit, and checks that the unit can run the node of this shell.
     /// Returns `None` for the other kinds of service.
     pub(super) fn user_unit(&self) -> Result<Option<Installation>, CtlError> {
-        // A build without the history does not read a user's configuration, so `up` has already failed in it.
+        // A build without the feature `history` does not read a user's configuration, so `up` has already
+        // failed in such a build.
         if !features::HISTORY.is_built || self.kind != Kind::User {
             return Ok(None);
         }

@@ -52,7 +52,8 @@ pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
 }
 
 /// Whether [`connect`] failed because no node is running, so that the command may do without one. This is
-/// never the case if the user named a socket, since that selects one particular node.
+/// never the case if the user set a socket explicitly (in `word`, the value of `--control`, or in
+/// `$WARREN_CONTROL`), since that selects one particular node.
 pub(super) fn is_node_absent(error: &CtlError, word: &Option<String>) -> bool {
     let is_named = word.is_some() || of_environment().is_some();
     features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
@@ -91,6 +92,7 @@ fn moved_socket() -> Option<PathBuf> {
     }
     let files = UserDirs::of_process()?.node_files();
     let of_service = format!("/run/user/{}/warren/control", rustix::process::geteuid().as_raw());
+    // `kept.named` returns a path among the node's state files.
     let candidates = files.control.into_iter().chain([files.kept.named("control"), of_service.into()]);
     candidates.filter(|socket| socket.exists()).find(|socket| has_key(socket, &files.key))
 }

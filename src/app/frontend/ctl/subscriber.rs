@@ -3,6 +3,11 @@
 //! The client enters the room with `visit`, and subscribes with `follow`, which can also replay earlier
 //! messages. A node of 0.2 lacks `follow`, so the client then filters the node's general events. The argument
 //! parsing is shared with `pubsub`.
+//!
+//! A *subject* is a label such as `kitchen/temp` on data for programs, and a *retained* message is the one
+//! that is kept as the current value of its subject. A *cursor* records how far the room has been read, and
+//! each event has a *position* that advances it. A *gap* is a report that messages are missing and could not
+//! be fetched; with `--late`, they are still printed if they arrive later.
 
 use std::{
     io,
@@ -109,14 +114,17 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
     }
 }
 
+/// The state of one invocation of `warren sub`.
 struct Subscriber {
     client: ControlClient,
+    /// Events that arrived while a large payload was being fetched.
     backlog: Backlog,
     /// The waiting indicator, shown until the first message arrives.
     waiting: Option<Waiting>,
     room: Room,
     /// Selects data by its subject. Without a pattern, chat texts are printed.
     pattern: Option<Pattern>,
+    /// The file of `--cursor`.
     file: Option<CursorFile>,
     /// The number of messages after which to exit.
     count: Option<usize>,
@@ -149,6 +157,7 @@ impl Subscriber {
         // Send `listen` last, since a publisher on this node may be waiting for a listener.
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
+        // This is the answer to `follow`, the last command but one.
         let is_following = match (self.client.answer_before(1), &mut self.file) {
             (Ok(answer), _) if wants_late && !answer.value.has("late") => {
                 return Err(CtlError::Failed("the node is too old for --late; restart it".into()));
@@ -234,6 +243,8 @@ impl Subscriber {
         let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
         let is_printed = || value.has("retain") && last.iter().any(is_same);
         let should_continue = match value.text("event") {
+            // `said` is a message that another client of this node has sent. `large` only refers to its
+            // payload.
             "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
                 self.print(value, line)?
             }

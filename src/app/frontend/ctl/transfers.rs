@@ -3,6 +3,9 @@
 //! The node does the transfer. This client gives it either the path of a file or, if the node cannot use the
 //! path, a copy that is uploaded over the control socket. It then polls the node's list of transfers to show
 //! the progress.
+//!
+//! A *bundle* is many small files that are packed into one transfer. `ControlClient::patience` is the timeout
+//! for an answer of the node, and `obstacle` has the texts by which the node explains why a transfer fails.
 
 use std::{
     fs::{self, File},
@@ -77,6 +80,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
         ));
     }
     peer.parse::<PeerName>()?;
+    // `queue` has each path with whether the file is small enough for a bundle. It is taken from the end.
     let mut queue = Vec::new();
     let mut small = Vec::new();
     let mut failure = None;
@@ -200,7 +204,8 @@ impl Sender<'_> {
                 print_error(&skipped);
             }
             if !packer.exceptions.is_empty() {
-                // A receiver of 0.3 refuses such a folder without naming them.
+                // `exceptions` are the entries that could not be packed. A receiver of 0.3 refuses such a
+                // folder without saying which they are.
                 let why = format!("'{given}' is {}{}", obstacle::OFFERED_PARTLY, packer.exceptions);
                 return Err(CtlError::Failed(why));
             }

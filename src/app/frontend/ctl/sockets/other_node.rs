@@ -24,18 +24,23 @@ use crate::{
 /// A node on this machine that the user probably means, and whose key the command would not use.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OtherNode {
+    /// The command runs under `sudo`, and the invoking user has a node.
     #[error(
         "you have a node of your own, so leave out sudo; for a second one, run this in root's own login, as by 'sudo su -'"
     )]
     OfSudoUser,
+    /// The system service exists, and the command does not run as root.
     #[error(
         "this machine's node is the system service, so use sudo; for a second node of your own, run 'warren id' first"
     )]
     NeedsSudo,
+    /// The system service has its state in `dir`, and root is about to use another key. `start` is the
+    /// command that starts the service.
     #[error(
         "this machine's node is the system service; start it with '{start}' if it is stopped, or give --state-dir {dir}"
     )]
     System { dir: &'static str, start: &'static str },
+    /// The user's service has its key at this path, and this shell would use another one.
     #[error(
         "your service has its key in '{}', to which this shell's variables do not lead; set XDG_STATE_HOME and \
          XDG_CONFIG_HOME as for 'warren up'",
@@ -70,6 +75,7 @@ impl OtherNode {
             return Some(OtherNode::OfSudoUser);
         }
         let of_service = UserDirs::of_service(&UserDirs::of_process()?.home);
+        // The service is pinned if `warren up` has given it other directories than the default ones.
         let is_pinned = of_service != UserDirs::in_home(&of_service.home);
         let used = of_service.node_files().key;
         (is_pinned && used != key && used.exists()).then_some(OtherNode::Moved(used))
@@ -157,7 +163,7 @@ fn usual_key(config: &Config) -> Option<&Path> {
     }
 }
 
-/// Returns whether a node has contacts, rooms or a name to lose.
+/// Returns whether a node has contacts, rooms or a name to lose. `kept` has the paths of its state files.
 fn is_used(kept: &Kept) -> bool {
     kept.contacts().exists() || kept.named("remembered").exists() || kept.private_rooms.exists()
 }
