@@ -1,9 +1,10 @@
 //! Hole punching: upgrades a relayed connection to a direct one.
 //!
-//! The peer that was reached through the relay initiates. First the peers make an *agreement* ([`dcutr`]):
-//! they exchange addresses and pick a moment at which both dial. If that fails and STUN knows both NATs, they
-//! predict or guess each other's UDP ports ([`udp`]). Further attempts alternate between the two methods.
-//! Addresses that a peer sends are dialled only if [`Networks::may_dial`](crate::scope::Networks) allows it.
+//! The peer that was reached through the relay initiates. First the peers make an *agreement* by libp2p's
+//! DCUtR protocol ([`dcutr`]): they exchange addresses and pick a moment at which both dial. If that fails
+//! and STUN has classified both NATs, they try a *UDP punch*, in which they predict or guess each other's UDP
+//! ports ([`udp`]). Further attempts alternate between the two methods. Addresses that a peer sends are
+//! dialled only if [`Networks::may_dial`](crate::scope::Networks) allows it.
 //!
 //! If two peers reach each other through a relay at the same time, both initiate, but they keep only one
 //! agreement. Otherwise both would take the same role over TCP, where all four dials result in one
@@ -40,6 +41,7 @@ use crate::{
 
 /// Schedules and runs the attempts to connect directly to relayed peers.
 pub struct HolePunch {
+    /// The inbound DCUtR streams, and the tasks that run the exchanges.
     dcutr: Protocol<Agreement>,
     pub(super) udp: UdpPunch,
     /// Peers that are connected through relays only.
@@ -116,7 +118,8 @@ impl HolePunch {
         future::or(dcutr, async { Event::Udp(udp.next().await) }).await
     }
 
-    /// See [`super::Traversal::on_connected`].
+    /// Handles a new connection. A direct one ends the attempts for this peer, and an inbound relayed one
+    /// schedules the first attempt. See [`super::Traversal::on_connected`].
     pub fn on_connected(
         &mut self,
         peer: PeerId,
@@ -176,8 +179,8 @@ impl HolePunch {
         }
     }
 
-    /// Forgets the observed TCP addresses after a change of uplink. STUN corrects the QUIC addresses, but
-    /// nothing would correct these.
+    /// Forgets the observed TCP addresses after this node has switched to another *uplink*, that is, another
+    /// route to the Internet. STUN corrects the QUIC addresses, but nothing would correct the TCP ones.
     pub fn on_other_uplink(&mut self) {
         self.observed.retain(scope::is_quic);
     }
@@ -192,7 +195,7 @@ impl HolePunch {
         self.observed.iter()
     }
 
-    /// Resumes each peer's first UDP punch if it was postponed. Call this when STUN has a verdict.
+    /// Resumes each peer's first UDP punch if it was postponed. Call this when STUN has classified the NAT.
     pub fn resume(&mut self, now: Instant) {
         for (_, attempts) in self.relayed.iter_mut() {
             if attempts.count == 1 && attempts.postponed > 0 {
@@ -228,6 +231,8 @@ impl HolePunch {
             // DCUtR would fail again where it failed before, so every second attempt is a UDP punch.
             if udp::IS_BUILT && count.is_multiple_of(2) {
                 if !self.udp.propose(peer, view) {
+                    // The punch cannot start yet. If earlier punches hold all the mappings that the NAT can
+                    // spare, wait until some of those expire.
                     self.postpone(
                         peer,
                         self.udp.exhausted_until(now).unwrap_or(now + limits::DCUTR_POSTPONE),
@@ -239,6 +244,7 @@ impl HolePunch {
             let own = self.own_addresses(view);
             let stream = self.dcutr.open(peer);
             let number = self.begin(peer, DcutrRole::B);
+            // `open` sends packets that open this node's NAT towards the peer's addresses.
             let open = self.udp.opener(view);
             self.dcutr.spawn(async move {
                 let addrs = async { dcutr::initiate_with(stream.await?, &own, open).await };
@@ -268,7 +274,9 @@ impl HolePunch {
             }
             Event::Udp(StreamEvent::Done(punched)) => {
                 match self.udp.on_punched(punched, view, metrics, actions) {
+                    // The punch could not start, and is repeated at `due`.
                     Some((peer, Some(due))) => self.postpone(peer, due),
+                    // The peer has been sent as many probes as one peer may get, so the attempts end.
                     Some((peer, None)) => {
                         if let Some(attempts) = self.relayed.get_mut(&peer) {
                             attempts.due = None;

@@ -1,5 +1,10 @@
 //! Limits and timing of STUN, port blocks, port mapping and uplink selection. AutoNAT and hole punching have
 //! their own `limits` modules.
+//!
+//! A *check* is one round of STUN requests to all servers, and the *verdict* is the NAT behaviour that
+//! follows from it. A *punch* opens a direct path between two peers by sending datagrams, the *probes*, to
+//! predicted or guessed ports of their NATs. An *uplink* is one of the machine's IPv4 default routes. An
+//! *examination* tests which uplink works, by sending probes to the configured peers.
 
 use std::time::Duration;
 
@@ -168,7 +173,7 @@ pub const STUN_CHECK: Duration = Duration::from_secs(5 * 60);
 /// Minimum interval between checks. Longer than a filtering test takes.
 pub const STUN_CHECK_LEAST: Duration = Duration::from_secs(5);
 
-/// Delay of the check after an address change, because routes and leases change one after another.
+/// Delay of the check after an address change, because routes and DHCP leases change one after another.
 pub const STUN_SETTLE: Duration = Duration::from_millis(500);
 
 /// How long before the observed ports become stale the next check starts, so that its responses arrive in
@@ -254,7 +259,8 @@ pub const PORTMAP_RENEWAL_MIN: Duration = Duration::from_secs(2);
 
 /// Maximum time until a UPnP mapping is renewed.
 ///
-/// UPnP has no epoch, so this is how long it takes to notice that a gateway has silently lost its mappings.
+/// UPnP has no epoch, the counter by which PCP and NAT-PMP reveal a restart. So this is how long it takes to
+/// notice that a gateway has silently lost its mappings.
 pub const PORTMAP_UPNP_RENEWAL: Duration = Duration::from_secs(600);
 
 /// Renewal interval after the gateway has dropped a mapping early.
@@ -374,8 +380,8 @@ pub const UPNP_SLOW: Duration = Duration::from_secs(4);
 /// Timeout of one UPnP operation, with all its requests.
 pub const UPNP_JOB: Duration = Duration::from_secs(60);
 
-/// Maximum number of attempts to add one mapping. Later attempts use another port, if the previous one
-/// belongs to another host, or no lease.
+/// Maximum number of attempts to add one mapping. A later attempt asks for another port if the previous one
+/// belongs to another host, or asks for a mapping without a time limit.
 pub const UPNP_TRIES: usize = 8;
 
 const _: () = assert!(PORTMAP_LEASE.as_secs() < PORTMAP_LEASE_MAX.as_secs());

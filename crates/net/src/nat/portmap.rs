@@ -2,9 +2,9 @@
 //! node's interface, and [`PortMapper`] the handle of the task that talks to the gateway.
 //!
 //! - The protocols are tried in this order: PCP (RFC 6887), NAT-PMP (RFC 6886), UPnP IGD 1 and 2.
-//! - Leases are finite, renewed halfway through, and released at shutdown. With PCP and NAT-PMP, the epoch in
-//!   responses and multicast announcements reveals a restart of the gateway. UPnP mappings are renewed every
-//!   ten minutes.
+//! - A *lease*, the lifetime of a mapping, is finite. Mappings are renewed halfway through, and released at
+//!   shutdown. With PCP and NAT-PMP, responses and multicast announcements carry an *epoch*, a count of
+//!   seconds that reveals a restart of the gateway. UPnP mappings are renewed every ten minutes.
 //! - PCP requires a mapping's nonce to change it. Nonces derive from the node's key, so they survive a crash.
 //! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is
 //!   kept, since it helps with that one NAT, and [`RouterReport::double_nat`] is set, but there is no
@@ -105,7 +105,7 @@ enum Suspicion {
     Restarted,
 }
 
-/// A request to the driver.
+/// A request to the driver, which is the task that talks to the gateway.
 enum Command {
     /// Look up the gateway and request all mappings again.
     Restart,
@@ -132,6 +132,7 @@ impl Default for Config {
 
 /// The handle of a task that maps the requested ports and renews their mappings.
 pub struct PortMapper {
+    /// Passes the latest list of ports to the task. Closing this channel stops the task.
     wanted: Sender<Vec<RequestedMapping>>,
     /// The messages are boxed so that these channels share their machine code with other channels of boxes.
     commands: Sender<Box<Command>>,
@@ -243,6 +244,7 @@ impl RouterReport {
         }
     }
 
+    /// Returns the field that records whether the gateway supports `method`.
     fn support(&mut self, method: Method) -> &mut Support {
         match method {
             Method::Pcp => &mut self.pcp,

@@ -66,7 +66,9 @@ impl Reachability {
 pub struct NatSummary {
     /// `IPv4` or `IPv6`.
     pub family: String,
+    /// Whether the external port depends on the destination, such as `endpoint-independent`.
     pub mapping: &'static str,
+    /// From which sources the NAT admits packets, such as `address-dependent`.
     pub filtering: &'static str,
     /// How the NAT assigns ports: `single`, `sequential`, `random`, or `block` (random within a few thousand).
     pub ports: &'static str,

@@ -10,8 +10,8 @@
 //!   parties.
 //!
 //! [`driver`] runs them on the QUIC socket, so that the discovered address is the one at which QUIC is
-//! reachable, and [`service`] connects the driver to the node. [`survey`] uses its own sockets to find the
-//! [`block`] from which a NAT takes random ports.
+//! reachable, and [`service`] connects the driver to the node. Some carrier NATs take each customer's random
+//! ports from a small set, a [`block`]. [`survey`] uses its own sockets to find that block.
 //!
 //! Not implemented: authentication (binding requests need none), TCP and TLS, ALTERNATE-SERVER, RESPONSE-PORT, PADDING.
 

@@ -19,7 +19,7 @@ pub enum UplinkState {
     Active,
     /// The uplink is a spare. It carries only replies to packets that arrive through it.
     Standby,
-    /// The configured peers respond through another uplink, but not through this one.
+    /// The configured relays and bootstrap peers respond through another uplink, but not through this one.
     Silent,
     /// The interface has no carrier.
     Down,

@@ -1,9 +1,10 @@
 //! Chooses the *egress*, the way by which IPv4 packets leave for the Internet: the best working uplink
 //! (default route), or a NAT64 if there is no uplink.
 //!
-//! The kernel keeps using a route whose cable is unplugged or whose provider is down. It reports the
-//! unplugged cable. A dead provider shows only as unanswered packets, which start an *examination*: `probe`
-//! tries one uplink after another. The result is written to an [`UplinkTable`], which the sockets consult.
+//! The kernel keeps using a route whose cable is unplugged or whose provider is down. The kernel does report
+//! an unplugged cable. A dead provider shows only as unanswered packets, which start an *examination*: the
+//! module `probe` sends packets to the configured peers through one uplink after another. The result is
+//! written to an [`UplinkTable`], which the sockets consult.
 
 mod probe;
 
@@ -52,8 +53,8 @@ pub struct Uplinks {
     failures: u8,
     /// The uplinks, best first.
     links: Vec<UplinkEntry>,
-    /// An uplink whose route has been removed. Its connections must not send through another uplink: in that
-    /// uplink's NAT they would occupy the external port that the next hole punch needs.
+    /// An uplink whose route has been removed. Connections that used it must not send through another uplink:
+    /// in the NAT of that other uplink, they would occupy the external port that the next hole punch needs.
     removed: Option<Exit>,
     /// This machine's address, if it has IPv6 only.
     ipv6_only: Option<IpAddr>,
@@ -77,7 +78,9 @@ pub struct Uplinks {
 }
 
 struct UplinkEntry {
+    /// The interface, and this machine's address on it.
     exit: Exit,
+    /// The name of the interface.
     name: String,
     /// Never [`UplinkState::Active`], which is derived from the egress.
     state: UplinkState,
@@ -196,6 +199,7 @@ impl Uplinks {
             self.settle = None;
             return Poll::Ready(self.choose());
         }
+        // The sockets have noticed that packets go out and none comes back.
         if self.table.take_suspicion(cx) {
             self.is_suspect = true;
         }
@@ -238,6 +242,7 @@ impl Uplinks {
         }
     }
 
+    /// Starts an examination of the uplinks that have a carrier. Without IPv4, it looks for a NAT64.
     fn examine(&mut self) {
         let connected = self.links.iter().filter(|link| link.state != UplinkState::Down);
         let solicitations = if self.lacks_nat64() { limits::NAT64_SOLICITATIONS } else { 1 };
@@ -253,6 +258,7 @@ impl Uplinks {
         self.examination = Some(examination.run(self.table.clone()).boxed());
     }
 
+    /// Applies the result of an examination: the uplinks before the working one count as silent.
     fn on_examined(&mut self, found: Examination) -> UplinkChange {
         self.examination = None;
         self.targets = found.targets;
@@ -277,6 +283,7 @@ impl Uplinks {
     fn choose(&mut self) -> UplinkChange {
         let routes = routes();
         self.lacks_routes = routes.routed.is_empty();
+        // The source addresses that the kernel itself would choose for IPv4 and for IPv6.
         let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
         let ipv6_only = if kernel.is_none() { ipv6 } else { None };
         let links = self.links_of(&routes.defaults, kernel);

@@ -1,5 +1,9 @@
-//! Sends and receives the messages of AutoNAT v2, for both client and server. The parent module shows the
-//! sequence. The callers apply timeouts.
+//! Sends and receives the messages of AutoNAT v2, for both client and server. The callers apply timeouts.
+//!
+//! A client asks a server to dial one of the client's addresses. The server proves that this *dial-back*
+//! arrived by returning the client's nonce over the new connection. Before it dials an IP address other than
+//! the client's, the server demands *dial data*: padding that makes it expensive to aim dials at others. The
+//! parent module shows the sequence.
 
 use std::{
     io,
@@ -52,6 +56,7 @@ pub async fn request_dial(
     (outcome, sent)
 }
 
+/// Does the work of `request_dial`. `sent` is set to the amount of dial data, even if a later step fails.
 async fn exchange(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     addr: &Multiaddr,
@@ -93,6 +98,7 @@ async fn exchange(
     }
 }
 
+/// Sends `bytes` zeros as dial data, in several messages.
 async fn send_data(stream: &mut (impl AsyncWrite + Unpin), bytes: u32) -> io::Result<()> {
     let mut left = bytes as usize;
     while left > 0 {
@@ -207,6 +213,7 @@ async fn respond(mut stream: impl AsyncWrite + Unpin, response: DialResponse) ->
     stream.close().await
 }
 
+/// Reads and discards at least `data_size` bytes of dial data.
 async fn receive_data(stream: &mut (impl AsyncRead + Unpin), data_size: u32) -> io::Result<()> {
     let mut received = 0;
     for _ in 0..limits::AUTONAT_DATA_MESSAGES {

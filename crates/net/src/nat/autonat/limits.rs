@@ -1,7 +1,9 @@
 //! Limits and timing of the AutoNAT client and server.
 //!
-//! An *owner* is an IPv4 /24 or IPv6 /48 network. *Dial data* is the padding that a client must send before a
-//! server dials an IP address other than the client's.
+//! The client asks other peers, the servers, to dial this node's addresses. Such a dial is a *dial-back*. In
+//! one *round*, several servers test an address, and the result of each is a *vote*. An *owner* is an IPv4
+//! /24 or IPv6 /48 network, which probably belongs to one party. *Dial data* is the padding that a client
+//! must send before a server dials an IP address other than the client's.
 
 use std::time::Duration;
 
@@ -39,8 +41,8 @@ pub const AUTONAT_AGAIN: Duration = Duration::from_secs(15);
 /// Minimum interval between rounds that are triggered by peers connecting through a relay.
 pub const AUTONAT_DOUBT: Duration = Duration::from_secs(60);
 
-/// Delay of the test after an address change, because routes and leases change one after another. Also the
-/// delay before a new server tests an address that has no result yet.
+/// Delay of the test after an address change, because routes and DHCP leases change one after another. Also
+/// the delay before a new server tests an address that has no result yet.
 pub const AUTONAT_SETTLE: Duration = Duration::from_secs(2);
 
 /// Minimum interval between requests to the same server.

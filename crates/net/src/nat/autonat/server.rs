@@ -1,10 +1,11 @@
 //! The AutoNAT server's policy: which clients may request a dial, how often, and to which addresses. It does
 //! no I/O; [`super::AutoNat`] performs the dials.
 //!
-//! A dial for a client sends packets to a third party, so there are rate limits: for each peer, for each owner of a
-//! network ([`Prefix::of_owner`]), and for all together. The server dials only an IP address of the client, or one for
-//! which the client has sent enough data, and only addresses that this node would dial for any peer
-//! ([`Networks::may_dial`]).
+//! A dial for a client sends packets to a third party, so there are rate limits: for each peer, for each
+//! *owner* (an IPv4 /24 or IPv6 /48 network, see [`Prefix::of_owner`]), and for all together. The server
+//! dials only an IP address of the client, or one for which the client has sent enough *dial data*, which is
+//! padding that makes such requests expensive. It also dials only addresses that this node would dial for any
+//! peer ([`Networks::may_dial`]).
 
 use std::{net::IpAddr, time::Instant};
 
@@ -38,6 +39,7 @@ impl Server {
         let owner = Prefix::of_owner(ip);
         let peer_used = PEER.take(self.peers.get(&peer).copied(), now);
         let of_owner = self.owners.get(&owner).copied();
+        // When few shared tokens are left, they are kept for the owners that have used the fewest.
         if !rate_limit::has_share((&OWNER, of_owner), (&ALL, self.all), now) {
             return false;
         }

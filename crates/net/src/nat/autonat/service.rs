@@ -4,6 +4,10 @@
 //! Addresses that servers reach are published, and unreachable ones are withdrawn. A node that all peers can
 //! dial needs no relay reservation, and acts as a DHT server. Until the first result, a node behaves as in a
 //! build without AutoNAT.
+//!
+//! A server tests an address with a *dial-back*: it dials the address, and returns the request's nonce over
+//! the new connection. The *verdict* is the conclusion from all tests on whether peers can dial this node.
+//! The `View` that methods receive is a snapshot of the node's connections and addresses.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -55,8 +59,9 @@ pub struct AutoNat {
     key: Keypair,
     transports: TransportSet,
     is_relay: bool,
-    /// The external addresses that the operator configured. They need no test.
+    /// The external addresses that the user configured. They need no test.
     named: Vec<Multiaddr>,
+    /// Decides which address to test with which server, and draws the conclusions.
     client: Client,
     /// This node's requests that await a response.
     pending: Vec<Pending>,
@@ -79,6 +84,7 @@ pub struct AutoNat {
     settles_at: Option<Instant>,
     /// Whether that time has passed.
     is_settled: bool,
+    /// The rate limits for the requests of other peers.
     server: Server,
     /// Requests of this node, and those that it serves.
     requests: Protocol<RequestResult>,
@@ -86,6 +92,7 @@ pub struct AutoNat {
     rejecting: usize,
     /// The transport for dial-backs, which uses new ports. Created for the first request.
     dialler: Option<Authenticated>,
+    /// The node's choice of network interface and its proxy, which `dialler` has to use too.
     outbound: Outbound,
 }
 
@@ -113,7 +120,7 @@ impl ConnectionKind {
 
 /// The result of a task on [`DIAL_REQUEST`].
 pub enum RequestResult {
-    /// A request of this node has finished.
+    /// A request of this node has finished. `sent` counts the bytes of padding that the server demanded.
     Tested { test: Test, nonce: u64, outcome: TestOutcome, sent: u32 },
     /// A peer's request was received, and is ready to be dialled.
     Received(Caller, PendingRequest<Stream>),
@@ -146,6 +153,7 @@ impl AutoNat {
         outbound: &Outbound,
     ) -> Self {
         let mut client = Client::default();
+        // Without a sign that a port is open, the client retests unreachable addresses only rarely.
         client.expects_closed = !settings.is_relay && settings.external.is_empty();
         AutoNat {
             streams: streams.clone(),
@@ -213,6 +221,7 @@ impl AutoNat {
         if self.mapped.contains(&addr) {
             return;
         }
+        // A mapping may have opened a port that was found closed, so the earlier results are outdated.
         let expected_closed = std::mem::take(&mut self.client.expects_closed);
         if expected_closed && self.client.is_reachable(&addr) == Some(false) {
             self.client.invalidate(Instant::now());
@@ -350,7 +359,9 @@ impl AutoNat {
                         ports.on_unreached(ip);
                     }
                     let outcome = match outcome {
+                        // The server claims success, but has not proved it with the nonce.
                         TestOutcome::Reached if !has_nonce => TestOutcome::Unconfirmed,
+                        // The NAT admitted the server only because this node has sent packets to it before.
                         TestOutcome::Reached if stun.is_address_dependent(&test.addr) => {
                             TestOutcome::Unreached
                         }
@@ -440,7 +451,7 @@ impl AutoNat {
         let previous = std::mem::replace(&mut self.confirmed, reachable.clone());
         let is_lost = |addr: &&Multiaddr| {
             let was_reachable = previous.contains(addr) && !reachable.contains(addr);
-            // A relay's addresses are configured by the operator, and are never withdrawn.
+            // A relay's addresses are configured by the user, and are never withdrawn.
             !self.is_relay && view.external.contains(addr) && (was_reachable || self.is_unreachable(addr))
         };
         let lost: Vec<Multiaddr> = previous.iter().chain(&self.mapped).filter(is_lost).cloned().collect();

@@ -1,5 +1,6 @@
-//! Parses requests and encodes responses of AutoNAT v1. A relay serves this version because go-libp2p makes
-//! reservations only after a v1 verdict. [`super::AutoNat::dial_for_v1`] performs the dials.
+//! Parses requests and encodes responses of AutoNAT v1, in which a client asks this node to dial it back. A
+//! relay serves this version because go-libp2p makes reservations at relays only after v1 has found it
+//! unreachable. [`super::AutoNat::dial_for_v1`] performs the dials.
 //!
 //! ```proto
 //! message Message      { uint32 type = 1; Dial dial = 2; DialResponse response = 3; }   // type 0: dial, 1: response
@@ -24,8 +25,11 @@ const AUTONAT_V1_DIALS: usize = 4;
 /// The statuses other than OK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DialBackError {
+    /// No dial reached the client, or the request has no address that may be dialled.
     Unreached = 100,
+    /// The server does not dial for this request.
     Refused = 101,
+    /// The message is not a dial request, or it has the ID of another peer.
     BadRequest = 200,
 }
 
@@ -40,11 +44,13 @@ pub fn targets(
     seen: &Multiaddr,
     policy: &DialPolicy,
 ) -> Result<Vec<Multiaddr>, DialBackError> {
+    // `Fields` reads protobuf fields by their numbers. This is `Message.dial.peer`.
     let info = Fields(Fields(Fields(request).bytes(2)).bytes(1));
     if Fields(request).number(1).unwrap_or(0) != 0 || info.bytes(1) != policy.client.to_bytes() {
         return Err(DialBackError::BadRequest);
     }
     let mut targets = Vec::new();
+    // The addresses that already have an IP address of the client come first.
     for is_own in [true, false] {
         for field in info.take(limits::AUTONAT_ADDRESSES) {
             if let (2, Value::Bytes(bytes)) = field

@@ -1,5 +1,8 @@
 //! The protobuf messages of AutoNAT v2 (libp2p/specs, autonat/autonat-v2.md). [`super::exchange`] sends and
 //! receives them.
+//!
+//! A client asks a server to dial one of the client's addresses. The server returns the request's nonce over
+//! the new connection, the *dial-back*, to prove that it arrived.
 
 use std::io;
 
@@ -50,14 +53,18 @@ pub(super) struct DialResponse {
 
 /// The status of the request.
 pub(super) mod status {
+    /// The server is overloaded.
     pub(crate) const REJECTED: u32 = 100;
+    /// The server may dial none of the requested addresses.
     pub(crate) const REFUSED: u32 = 101;
     pub(crate) const OK: u32 = 200;
 }
 
 /// The status of the dial.
 pub(super) mod dial_status {
+    /// The dial did not reach the client.
     pub(crate) const NO_CONNECTION: u32 = 100;
+    /// The server connected, but the client did not confirm the nonce.
     pub(crate) const NO_DIAL_BACK: u32 = 101;
     pub(crate) const OK: u32 = 200;
 }

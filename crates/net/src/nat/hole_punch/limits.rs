@@ -1,4 +1,8 @@
 //! Limits and timing of hole punching: of DCUtR, and of the UDP punches that predict or guess ports.
+//!
+//! In a UDP *punch*, two peers send small datagrams, the *probes*, towards each other's NATs until one gets
+//! through. A *sequential* NAT gives each new destination the next external port, so its ports can be
+//! predicted. If both NATs are sequential, each peer *sweeps*: it sends probes to a run of consecutive ports.
 
 use std::time::Duration;
 

@@ -9,11 +9,13 @@
 //!     sends probes to many ports           ──▶     sends probes to the one port of the other peer
 //!     from its listening socket            ◀──     from many new sockets
 //! ```
-//! A probe that arrives at the external port of one of these sockets is admitted, since that socket has sent
-//! to the probe's source. The peer acknowledges it, and dials with QUIC from that socket. If both NATs assign
-//! sequential ports, each peer sends to the ports that the other NAT will assign next. RFC 5128, section 3.5,
-//! describes such prediction; guessing random ports relies on the birthday paradox. If both NATs take random
-//! ports from small blocks, both peers probe the other's block (`search`).
+//! A *probe* is a small datagram with the punch's secret token. A probe that arrives at the external port of
+//! one of these sockets is admitted, since that socket has sent to the probe's source. The peer acknowledges
+//! it, and dials with QUIC from that socket. If both NATs assign sequential ports, each peer sends to the
+//! ports that the other NAT will assign next, which is called a *sweep*. RFC 5128, section 3.5, describes
+//! such prediction; guessing random ports relies on the birthday paradox. Some carrier NATs give each
+//! customer a small *block* of ports. If both NATs take random ports from such blocks, both peers probe the
+//! other's block, which is called a *search* (module `search`).
 //!
 //! This file negotiates and executes one punch. [`UdpPunch`] decides when to run one.
 
@@ -161,6 +163,8 @@ pub async fn respond<S: Future<Output = bool>>(
     timeout(limits::PUNCH_PATIENCE, exchange).await.unwrap_or(Err(Error::Timeout))
 }
 
+/// Derives the plan from the two NATs. Fails if no relay has confirmed the peer's IP address, or if there is
+/// no plan.
 fn agreement(own: Nat, other: Nat, token: PunchToken, is_attested: bool) -> Result<Agreement, Error> {
     if !is_attested {
         return Err(Error::NotAttested);
@@ -174,8 +178,8 @@ fn agreement(own: Nat, other: Nat, token: PunchToken, is_attested: bool) -> Resu
 
 /// Executes this node's part of the plan.
 ///
-/// `datagrams` sends and receives on the listening sockets. `spare` is the number of mappings that this
-/// node's NAT can spare; those that the punch creates are subtracted.
+/// `datagrams` sends and receives on the node's listening QUIC sockets. `spare` is the number of mappings
+/// that this node's NAT can spare; those that the punch creates are subtracted.
 ///
 /// # Errors
 /// [`Error::Missed`] after [`limits::PUNCH_PATIENCE`] or a whole search, or errors of the kernel.
@@ -256,6 +260,7 @@ async fn sweep(
     token: PunchToken,
     uplinks: &UplinkTable,
 ) -> Result<PunchedPath, Error> {
+    // A new socket, bound to the network interface that the node uses for this destination.
     let socket = survey::socket_by(ip.into(), uplinks).and_then(Polled::new)?;
     let send = send_paced(ip, ports, |to| {
         let _ = socket.get_ref().send_to(&packet(PacketType::Probe, token), to);

@@ -1,5 +1,6 @@
-//! Stand-in for `nat/hole_punch/udp.rs` in builds without the `stun` feature. It has the same interface, but
-//! never punches, so such builds use DCUtR only.
+//! Stand-in for `nat/hole_punch/udp.rs` in builds without the `stun` feature. That module opens paths through
+//! NATs by predicting or guessing ports, and documents these items. The stand-in has the same interface, but
+//! does nothing, so such builds punch holes only with libp2p's DCUtR.
 
 use std::time::Instant;
 

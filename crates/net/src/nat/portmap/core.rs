@@ -1,5 +1,7 @@
-//! The state machine that requests and renews mappings at one gateway. It does no I/O: the driver passes in
-//! datagrams, results of UPnP jobs and the time, and executes the resulting [`GatewayAction`]s.
+//! The state machine that requests and renews port mappings at one gateway. It does no I/O: the task in
+//! `driver.rs` passes in datagrams, results of UPnP jobs and the time, and executes the resulting
+//! [`GatewayAction`]s. A *job* adds or deletes one mapping by UPnP, which takes several HTTP requests. A
+//! *lease* is the lifetime of a mapping.
 //!
 //! One *method* (PCP, NAT-PMP or UPnP) is in use at a time. If a method gets no response to a few quick
 //! requests, the next one is tried. With a method that has worked, requests are retransmitted at growing
@@ -69,16 +71,19 @@ pub(super) struct GatewayCore {
     gateway: IpAddr,
     /// The local address from which the gateway is reached.
     own: IpAddr,
+    /// The secret from which the nonces of PCP requests are derived.
     secret: Secret,
     rng: Rng,
     /// The requested mappings, with room for as many that await deletion.
     mappings: heapless::Vec<Mapping, { 2 * limits::PORTMAP_MAPPINGS }>,
     /// The gateway's external address, which NAT-PMP requests separately.
     address: ExternalAddress,
+    /// The gateway's latest count of seconds since its start, which reveals a restart.
     epoch: Epoch,
     /// Spaces out the renewals that apparent restarts and failed reachability tests cause.
     restarts: Spacing,
-    /// Spaces out the renewals that relayed connections cause.
+    /// Spaces out the renewals that relayed connections cause. A peer that needs a relay to reach this node
+    /// suggests that a mapping was lost.
     relayed: Spacing,
     /// The token bucket for [`REQUESTS`].
     requests: Option<Bucket>,
@@ -92,6 +97,7 @@ pub(super) struct GatewayCore {
     refused_until: Option<Instant>,
     /// When the latest restart was announced.
     announced: Option<Instant>,
+    /// What is known about the gateway, for display to the user.
     report: RouterReport,
     /// The latest published report.
     published: Option<RouterReport>,
@@ -522,6 +528,7 @@ impl GatewayCore {
         }
     }
 
+    /// Records the gateway's external address. A private one means that there is a second NAT beyond it.
     fn set_external(&mut self, ip: IpAddr) {
         self.report.external = Some(ip).filter(|ip| !ip.is_unspecified());
         self.report.double_nat = scope::is_local(ip);
@@ -587,6 +594,7 @@ impl GatewayCore {
         self.mappings.remove(index);
     }
 
+    /// Drops the grants of all mappings, and forgets the external address.
     fn lose_all(&mut self) {
         for index in 0..self.mappings.len() {
             self.lose(index);

@@ -1,5 +1,8 @@
 //! The task behind a [`PortMapper`](super::PortMapper). It looks up the default gateways, watches for route
 //! changes, and runs a [`GatewayCore`] for each IP family whose gateway may map ports.
+//!
+//! A *core* is the state machine that requests and renews the port mappings at one gateway. A *link* is a
+//! core together with its sockets.
 
 mod link;
 
@@ -30,11 +33,13 @@ use crate::{nat::limits, transport::netlink::routes::Changes};
 
 pub(super) struct Driver {
     config: Config,
+    /// The secret from which the nonces of PCP requests are derived.
     secret: Secret,
     /// The lists of ports to map. When this stream ends, all mappings are released.
     receiver: BoxStream<'static, Vec<RequestedMapping>>,
     commands: BoxStream<'static, Box<Command>>,
     events: Sender<Box<Event>>,
+    /// The latest list from `receiver`.
     wanted: Vec<RequestedMapping>,
     /// The subscription to route changes. `None` while a lookup is scheduled, so that further changes cost
     /// nothing until then.
@@ -58,8 +63,9 @@ enum Input {
     Stop,
     Command(Command),
     RoutesChanged,
-    /// A link has handled a packet or the result of a job.
+    /// A link has handled a packet, or the result of a UPnP operation.
     LinkReady,
+    /// The timer has fired.
     Due,
 }
 
@@ -203,6 +209,8 @@ impl Driver {
         let changes = Changes::new().inspect_err(|error| logs::debug!("changes of routes: {error}"));
         let routes = routes().inspect_err(|error| logs::warn!("cannot look up the gateway: {error}"));
         let took = processor_time().saturating_sub(begun);
+        // Rest for a multiple of the time that this lookup took, so that a huge routing table which keeps
+        // changing cannot occupy the processor.
         self.lookup_after = now + took * limits::PORTMAP_LOOKUP_REST;
         let is_complete = changes.is_ok() && routes.is_ok();
         self.lookup_due = (!is_complete).then(|| now + limits::PORTMAP_PAUSE);

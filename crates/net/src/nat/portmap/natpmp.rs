@@ -1,5 +1,7 @@
 //! Encodes requests and decodes responses of the NAT Port Mapping Protocol (RFC 6886). Section numbers refer
 //! to that RFC.
+//!
+//! The *epoch* in a response counts the seconds since the gateway last lost its mappings.
 
 use std::net::Ipv4Addr;
 
@@ -18,6 +20,7 @@ pub(super) enum Reply {
     Failed { opcode: u8, code: u16 },
 }
 
+/// The bit of the opcode that marks a response.
 const RESPONSE: u8 = 0x80;
 
 pub(super) const UNSUPPORTED_VERSION: u16 = 1;

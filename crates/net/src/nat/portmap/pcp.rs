@@ -47,8 +47,10 @@ pub(super) struct Mapped {
     pub(super) code: u8,
     /// How long the mapping or the error lasts, in seconds.
     pub(super) lifetime: u32,
+    /// The seconds since the gateway last lost its mappings (section 8.5).
     pub(super) epoch: u32,
     pub(super) nonce: Nonce,
+    /// The IANA number of the transport protocol.
     pub(super) protocol: u8,
     pub(super) internal: u16,
     pub(super) external: SocketAddr,
@@ -66,6 +68,7 @@ pub(super) enum Reply {
 }
 
 const VERSION: u8 = 2;
+/// The bit of the opcode that marks a response.
 const RESPONSE: u8 = 0x80;
 const ANNOUNCE: u8 = 0;
 const MAP: u8 = 1;

@@ -12,8 +12,8 @@ use crate::nat::{
     report::{RouterReport, Support},
 };
 
-/// Requests a mapping of a UDP port, to learn which protocols the routers of IPv4 and IPv6 support. Waits for
-/// about `time` at most.
+/// Requests a mapping of a UDP port, to learn which protocols the routers of IPv4 and IPv6 support. The
+/// timeout is `time`, or `NAT_REPORT_LEAST` if that is longer.
 pub async fn probe(port: u16, executor: &Executor<'static>, time: Duration) -> Vec<RouterReport> {
     let (mapper, future) = PortMapper::new(Config::default());
     let task = task::spawn(executor, future);
@@ -22,6 +22,8 @@ pub async fn probe(port: u16, executor: &Executor<'static>, time: Duration) -> V
     let settled = async {
         while let Some(event) = mapper.next().await {
             if let Event::Report(report) = event {
+                // A report is final if no mapping is needed, if a protocol works, or if UPnP, the last
+                // protocol, has been tried.
                 let is_settled = |report: &RouterReport| {
                     let all = [&report.pcp, &report.natpmp, &report.upnp];
                     report.not_needed || all.contains(&&Support::Supported) || report.upnp != Support::Untried

@@ -55,7 +55,7 @@ impl Route {
     }
 
     /// Returns the gateway and the local address if a mapping is needed: for a private IPv4 address, or for a
-    /// public IPv6 address, which needs a pinhole.
+    /// public IPv6 address, which needs a pinhole in the gateway's firewall.
     pub(super) fn needed(&self) -> Option<(SocketAddr, IpAddr)> {
         let own = self.own.filter(|own| scope::is_public(*own) == self.is_ipv6)?;
         Some((self.gateway?, own))

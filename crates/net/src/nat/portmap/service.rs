@@ -15,8 +15,10 @@ use crate::{
 
 /// The node's interface to port mapping.
 pub struct PortMapping {
-    /// `None` if no peers from the Internet are expected, or the operator disabled it.
+    /// The handle of the task that talks to the router. `None` if no peers from the Internet are expected, or
+    /// the user disabled port mapping.
     mapper: Option<PortMapper>,
+    /// The mappings that were last requested.
     wanted: Vec<RequestedMapping>,
     /// The latest report on the router for IPv4.
     router: Option<RouterReport>,
@@ -25,6 +27,7 @@ pub struct PortMapping {
 impl PortMapping {
     pub(crate) fn from_settings(settings: &Settings<'_>, key: Option<&Keypair>, streams: &Streams) -> Self {
         let mapper = settings.portmap.then(|| {
+            // IPv6 needs no mapping, but a pinhole in the router's firewall.
             let pinholes =
                 settings.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());
             let secret = key.and_then(|key| key.derive_secret(b"warren pcp nonces"));
@@ -116,6 +119,7 @@ impl PortMapping {
                     return None;
                 }
                 self.router = Some(report);
+                // This tells the node that the report has changed.
                 Some(Action::Router)
             }
         }

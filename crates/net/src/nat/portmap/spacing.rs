@@ -1,5 +1,5 @@
-//! Backoff for reactions that may trigger themselves, such as a renewal whose response looks like another
-//! restart of the gateway.
+//! Backoff for reactions of the port mapper that may trigger themselves. For example, a restart of the
+//! gateway causes a renewal of the mappings, and the response to that renewal may look like another restart.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,9 @@ use warren_base::backoff::Backoff;
 /// Spaces out reactions: the first is immediate, and those that follow in quick succession are delayed more
 /// and more.
 ///
-/// Some gateways have a clock that is random, counts milliseconds or runs backwards. Each of their responses looks like a
-/// restart, whose renewals cause more responses.
+/// Restarts are detected from the uptime that a gateway reports in each response. Some gateways have a clock
+/// that is random, counts milliseconds or runs backwards. Each of their responses looks like a restart, which
+/// causes renewals, and thus more responses.
 pub(super) struct Spacing {
     pauses: Backoff,
     /// The time of the latest reaction, and the pause after it.
@@ -27,6 +28,7 @@ impl Spacing {
         let (at, pause) = match self.last {
             // The previous reaction is still pending, and covers this event too.
             Some((at, pause)) if now < at => (at, pause),
+            // The event follows soon after the previous reaction, so wait out the pause, and lengthen it.
             Some((at, pause)) if now < at + 2 * pause => (now.max(at + pause), self.pauses.after(pause)),
             _ => (now, self.pauses.first),
         };

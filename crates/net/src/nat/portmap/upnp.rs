@@ -1,6 +1,9 @@
 //! The client for UPnP Internet Gateway Devices (IGD), versions 1 and 2. It finds the gateway's service by
 //! SSDP, and calls its actions by SOAP. The port mapping driver runs one `Job` at a time.
 //!
+//! A *lease* is the lifetime of a mapping in seconds, where 0 means permanent. IPv6 needs no mapping, but a
+//! *pinhole* in the gateway's firewall.
+//!
 //! Gateways deviate from the standards in many ways. So the client accepts whatever it can understand, and
 //! retries a rejected request with other parameters.
 //!
@@ -65,6 +68,7 @@ pub(super) enum Done {
 pub(super) enum Failure {
     /// There was no response.
     NoResponse,
+    /// The job failed for this reason, which is shown to the user.
     Refused(String),
 }
 
@@ -74,6 +78,7 @@ pub(super) const NO_PUBLIC_ADDRESS: &str = "the gateway is connected, but has no
 /// The addresses with which to search for the gateway's service.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Network {
+    /// This machine's address in the gateway's network.
     pub(super) own: IpAddr,
     /// The gateway's SSDP port, with the scope ID if the address needs one.
     pub(super) gateway: SocketAddr,
@@ -112,6 +117,7 @@ pub(super) struct Service {
 }
 
 impl Service {
+    /// Adds an entry. `id` is the ID of a pinhole, or 0 for a mapping.
     fn remember(&mut self, protocol: Protocol, port: u16, id: u16) {
         if self.entries.len() == 2 * limits::PORTMAP_MAPPINGS {
             // Each renewal moves its entry to the end, so the first one is no longer in use.
@@ -167,6 +173,7 @@ enum CallError {
     Http(http::Error),
     /// A UPnP error code.
     Code(u16),
+    /// The response is not usable, for this reason.
     Unexpected(&'static str),
 }
 
@@ -271,6 +278,8 @@ async fn execute(
         }
     };
     let UpnpMapping { protocol, lease, .. } = mapping;
+    // The clock runs only for the first job after a search. If that job is slow, the mapping is returned
+    // without reading it back.
     let first_since = ip.map(|_| Instant::now());
     let ip = match ip {
         Some(ip) => ip,
@@ -282,6 +291,7 @@ async fn execute(
     };
     let was_lost = matches!(before, MappingStatus::Absent);
     let mut is_replaced = false;
+    // The loop runs a second time only if the mapping had to be deleted and added again.
     loop {
         mapping = map(service, mapping).await?;
         // Read the mapping back, since the response does not include the lifetime. Some gateways shorten it.
@@ -289,6 +299,7 @@ async fn execute(
         let is_late = !is_replaced && first_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
         let listed = if is_late { None } else { time_left(service, &mapping).await.left() };
         let short = listed.filter(|left| (1..lease / 2).contains(left));
+        // If no more time is left than before, the gateway has ignored the renewal.
         let is_ignored = short.zip(before.left()).is_some_and(|(after, before)| after <= before);
         if is_ignored && !is_replaced {
             is_replaced = true;

@@ -1,15 +1,17 @@
 //! The block of external ports that a carrier's NAT assigns to one customer (RFC 7422, RFC 7597).
 //!
-//! A [survey](super::survey) estimates the block from observed ports. Hole punching then probes only the
-//! ports of the block, instead of the whole range.
+//! A [survey](super::survey), which is a series of STUN requests from new sockets, estimates the block from
+//! the observed ports. Hole punching then probes only the ports of the block, instead of the whole range.
 
 use crate::nat::limits;
 
 /// The usual lengths of the prefix before a port set ID (RFC 7597, section 5.1). 0 is a plain range.
 const OFFSETS: [u8; 3] = [0, 4, 6];
 
-/// A set of ports that is a range once their bits are rotated: MAP-E scatters a customer's ports over the whole range,
-/// but they have the same bits after the first few.
+/// A set of ports that is a range once their bits are rotated.
+///
+/// MAP-E (RFC 7597) scatters a customer's ports over the whole range: the first few bits of a port vary, and
+/// the next bits identify the customer. Rotating the varying bits to the end makes the ports contiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
     /// Number of bits by which ports are rotated to the left. Less than 16.

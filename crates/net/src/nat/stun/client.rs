@@ -11,8 +11,8 @@
 //! A Linux gateway with only a `masquerade` rule records an unsolicited response of step 2 as a connection to
 //! itself, which occupies the external port. A request to the sender of that response would get a different
 //! port, and so would every new destination afterwards. So if a NAT preserves the port and has blocked such a
-//! response, step 3 can *withhold* its requests to the alternate port. A [survey](super::survey) then sends
-//! them from other sockets.
+//! response, step 3 can *withhold* its requests to the alternate port. A [survey](super::survey), which is a
+//! separate series of requests from new sockets, then makes up for them.
 
 mod transaction;
 
@@ -69,7 +69,7 @@ pub enum Event {
     Tested(FilterTest),
     /// A server gave no result.
     Failed { server: SocketAddr, cause: ServerFailure },
-    /// The results suffice for a verdict on this family, although some servers may still respond.
+    /// The results suffice to classify the NAT of this family, although some servers may still respond.
     Settled(Family),
     /// The check of a family has ended.
     Done(Family),
@@ -125,6 +125,7 @@ pub struct Client {
 #[derive(Debug, Default)]
 struct Check {
     is_running: bool,
+    /// Whether the check includes steps 2 and 3.
     is_full: bool,
     has_response: bool,
     /// Whether [`Event::Settled`] was emitted.
@@ -289,6 +290,7 @@ impl Client {
         None
     }
 
+    /// Reports a failed request of step 1. A failed test of a later step does not count against the server.
     fn fail(&mut self, transaction: &Transaction, cause: ServerFailure) {
         if let Purpose::Server = transaction.purpose {
             self.emit(Event::Failed { server: transaction.to, cause });
@@ -397,6 +399,7 @@ impl Client {
         }
     }
 
+    /// Queues a request to `to`, whose response is expected from `respond_from`.
     fn send_request(
         &mut self,
         purpose: Purpose,

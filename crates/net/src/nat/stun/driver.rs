@@ -2,6 +2,11 @@
 //! names of servers.
 //!
 //! [`new`] returns the task as a future to spawn, and a [`Handle`] for sending commands and receiving events.
+//!
+//! A *check* is one round of requests to the servers, and a *verdict* is the NAT behaviour that follows from
+//! it. A check's *depth* is light if it only learns the external addresses, and full if it also tests the
+//! NAT's mapping and filtering. A *survey* is a further series of requests that finds the set of ports from
+//! which a carrier's NAT chooses. *Named* servers are those that the user configured.
 
 mod alternates;
 mod findings;
@@ -50,8 +55,7 @@ pub struct Config {
     /// The servers to query. Only the first [`limits::STUN_SERVER_NAMES`] are used. Without any, there are no
     /// checks.
     pub servers: Vec<ServerName>,
-    /// How many of the first `servers` the operator configured. A failure of one of these is logged as a
-    /// warning.
+    /// How many of the first `servers` the user configured. A failure of one of these is logged as a warning.
     pub named: usize,
     /// The STUN server of this node, if it has one.
     pub serve: Option<Serve>,
@@ -157,13 +161,13 @@ impl Handle {
         }
     }
 
-    /// Requests a verdict, and keeps its ports fresh for [`limits::STUN_REQUEST_TTL`]. Call this shortly
-    /// before using the external ports.
+    /// Requests a verdict, and for [`limits::STUN_REQUEST_TTL`] repeats the checks often enough that the
+    /// observed ports do not become stale. Call this shortly before using the external ports.
     pub fn request_fresh(&self) {
         self.send(DriverCommand::Fresh);
     }
 
-    /// Replaces the list of servers. The first `named` ones are those that the operator configured.
+    /// Replaces the list of servers. The first `named` ones are those that the user configured.
     pub fn set_servers(&self, servers: Vec<ServerName>, named: usize) {
         self.send(DriverCommand::Servers(servers, named));
     }
@@ -220,14 +224,17 @@ pub fn new(datagrams: Datagrams, config: Config) -> Result<(impl Future<Output =
 struct StunDriver {
     client: Client,
     server: Option<Server>,
+    /// Decides when the next check begins.
     schedule: Schedule,
     /// The results of each family, indexed by [`Family`].
     findings: [Findings; 2],
     /// The depth of the latest check.
     depth: Depth,
+    /// The servers that failed recently, which are tried last.
     unresponsive: Unresponsive,
     /// The resolution of the servers' names, and the depth of the check that follows it.
     resolving: Option<(Depth, BoxFuture<'static, Vec<Lookup>>)>,
+    /// Sends and receives STUN datagrams on QUIC's listening sockets.
     datagrams: Datagrams,
     /// The server's sockets other than those of QUIC.
     alternates: Vec<SideSocket>,
@@ -355,6 +362,8 @@ impl StunDriver {
         let mut found: Vec<Target> = found.collect();
         self.unresponsive.sort_last(&mut found);
         self.depth = depth;
+        // If the NAT may use one port for all destinations, the client skips tests that could change that
+        // port.
         self.client.keeps_port = self.findings[Family::V4 as usize].may_be_independent();
         logs::debug!("checking the NAT with {} STUN servers: {depth:?}", found.len());
         for family in Family::ALL {
@@ -439,6 +448,7 @@ impl StunDriver {
         }
     }
 
+    /// Updates the list of configured servers whose health is tracked.
     fn set_named(&self, now: Instant) {
         let Config { servers, named, .. } = &self.config;
         self.named.set(servers.get(..*named).unwrap_or(servers), now);
@@ -461,6 +471,7 @@ impl StunDriver {
         if conclusion.has_other_mapping && self.depth == Depth::Light {
             self.schedule.on_change(now);
         }
+        // The earliest time at which observed ports become stale, or `None` if no server has responded.
         let fresh = self.findings.iter().filter_map(Findings::fresh_until).min();
         let all_done = self.findings.iter().all(|findings| findings.is_done);
         match fresh {

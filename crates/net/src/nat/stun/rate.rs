@@ -5,8 +5,8 @@
 //! count responses by destination.
 //!
 //! Forged addresses can come from any network, and could exhaust the global bucket. Hosts with a connected
-//! peer therefore share a second bucket. They also get an allowance for the many responses of a
-//! [survey](super::survey).
+//! peer therefore share a second bucket. They also get an allowance for a [survey](super::survey), the burst
+//! of requests by which a client finds the set of ports that its carrier's NAT uses.
 
 use std::{
     net::IpAddr,
@@ -25,7 +25,9 @@ use crate::{nat::limits, scope::Prefix};
 
 const OWNER: Rate = per_second(limits::STUN_OWNER_RATE, limits::STUN_OWNER_BURST);
 const ALL: Rate = per_second(limits::STUN_RATE, limits::STUN_BURST);
+/// The survey allowance of one host.
 const SURVEY: Rate = per_second(1, limits::SURVEY_ANSWERS);
+/// The survey allowances of all hosts together.
 const SURVEYS: Rate = per_second(limits::SURVEY_HOSTS, limits::SURVEY_HOSTS * limits::SURVEY_ANSWERS);
 
 const fn per_second(responses: u32, burst: u32) -> Rate {
@@ -82,6 +84,7 @@ impl RateLimiter {
         let owner = Prefix::of_owner(ip);
         let of_owner = self.owners.get(&owner).copied();
         let Some(owner_used) = OWNER.take(of_owner, now) else { return self.take_for_survey(ip, now) };
+        // `has_share` keeps the last global tokens for the owners that have used the fewest.
         if let Some(all) = ALL.take(Some(self.all), now)
             && rate_limit::has_share((&OWNER, of_owner), (&ALL, Some(self.all)), now)
         {

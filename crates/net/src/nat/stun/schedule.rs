@@ -3,6 +3,10 @@
 //! A check is due at startup and when addresses change. While a caller needs fresh ports for a hole punch,
 //! one is also due before the ports of the last check become stale. Otherwise an idle node checks once in
 //! several minutes.
+//!
+//! A *check* is one round of requests to the STUN servers. A *light* one only learns the external addresses,
+//! and a *full* one also tests the NAT's mapping and filtering. The observed ports are *fresh* until the NAT
+//! may have forgotten their mappings, and *stale* afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -82,7 +86,7 @@ impl Schedule {
     /// Records the start of a check, and returns its depth. `random`, from 0 to 1, spreads the checks of many
     /// nodes over time.
     pub fn begin(&mut self, now: Instant, random: f64) -> Depth {
-        // Repeat the full check long before the verdict expires, so that there is always a valid one.
+        // Repeat the full check long before its result expires, so that there is always a valid one.
         let is_overdue = self.last_full.is_none_or(|at| now.duration_since(at) >= limits::STUN_BEHAVIOUR / 2);
         let depth = if self.is_full || is_overdue { Depth::Full } else { Depth::Light };
         if depth == Depth::Full {

@@ -1,5 +1,6 @@
-//! Connects the STUN [`driver`] to the node: starts it, chooses its servers, and keeps the latest verdicts on
-//! the NAT. On a relay, it also configures the STUN server.
+//! Connects the STUN [`driver`], the task that runs client and server, to the node: starts it, chooses its
+//! servers, and keeps the latest *verdicts*, which classify the NAT's behaviour. On a relay, it also
+//! configures the STUN server.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -37,7 +38,7 @@ pub use super::driver::Event;
 pub struct StunService {
     /// The client and, on a relay, the server. `None` without QUIC.
     driver: Option<Handle>,
-    /// The servers that the operator configured.
+    /// The servers that the user configured.
     named: Vec<ServerName>,
     /// All servers in use: the configured ones, followed by peers.
     current: Vec<ServerName>,
@@ -125,7 +126,7 @@ impl StunService {
         }
     }
 
-    /// Returns the status of the servers that the operator configured.
+    /// Returns the status of the servers that the user configured.
     pub fn named_servers(&self, now: Instant) -> Vec<NamedHost> {
         let unused = |name: &ServerName| {
             let host = Health::new(now).report(HostKind::Stun, name.to_string(), None, now);
@@ -158,7 +159,8 @@ impl StunService {
     }
 }
 
-/// Spawns the driver. If that fails, records a fault and returns `None`.
+/// Spawns the driver. If that fails, records a fault, which the node reports in its status, and returns
+/// `None`.
 fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Option<Handle> {
     let config = driver::Config {
         servers: settings.stun_servers.to_vec(),
@@ -198,6 +200,8 @@ fn server_config(settings: &Settings<'_>) -> Serve {
             continue;
         }
         let Some(beside) = port.checked_add(1) else { continue };
+        // `beside` lists the server's extra sockets, and `seen` pairs each bound address with the address
+        // that clients use.
         serve.beside.push((bound, beside).into());
         serve.seen.extend([port, beside].map(|port| ((bound, port).into(), (ip, port).into())));
     }

@@ -1,13 +1,15 @@
 //! The *survey*: finds out whether a NAT that uses a new port for each destination takes its ports from a
-//! [`Block`], and whether it reuses them. The STUN driver starts a survey if a check's results suggest a
+//! [`Block`], the small set of ports that some carriers give each customer, and whether it reuses them. The
+//! STUN driver starts a survey if the results of its regular requests, summed up in a `Verdict`, suggest a
 //! block.
 //!
 //! In each round, new sockets send a request to each of two servers. The first round is small, and ends the
 //! survey unless it shows a block. Later rounds continue until two sockets get the same external port, or
 //! until that has become unlikely.
 //!
-//! A survey also replaces the mapping test that the [client](super::client) withholds to keep its external
-//! port.
+//! The [client](super::client) *withholds* its mapping test, a request to a server's alternate port, if that
+//! could change the external port of the listening socket. A survey then makes that test from its own
+//! sockets.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
@@ -92,7 +94,7 @@ pub fn socket(to: IpAddr) -> std::io::Result<UdpSocket> {
     socket_by(to, &UplinkTable::default())
 }
 
-/// Like [`socket`], but binds the socket to the uplink that `uplinks` selects for `to`.
+/// Like [`socket`], but binds the socket to the network interface that `uplinks` selects for `to`.
 pub(crate) fn socket_by(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     if let Egress::Uplink(exit) = uplinks.lookup(to, None) {
@@ -111,6 +113,7 @@ struct Samples {
     external: Vec<u16>,
     /// Number of requests sent, whether answered or not.
     sent: usize,
+    /// Whether two sockets were seen with the same external port.
     reuses_ports: bool,
 }
 

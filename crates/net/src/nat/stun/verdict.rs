@@ -84,10 +84,12 @@ pub enum Allocation {
         step: i32,
         spread: u16,
     },
+    /// Ports that are too far apart to be sequential. `spread` is the largest port less the smallest.
     Random {
         spread: u16,
     },
-    /// Random ports of a block. Only a survey finds this.
+    /// Random ports from a *block*, the small set that some carriers give each customer. Only the module
+    /// `survey` finds this.
     Block(Block),
 }
 
@@ -168,7 +170,9 @@ struct EarlierResults {
     local: SocketAddr,
     /// Another external IP address means another NAT, or the same one at another place.
     external: IpAddr,
+    /// The mapping behaviour, and when it was determined.
     mapping: Option<(Mapping, Instant)>,
+    /// The filtering behaviour, and when it was determined.
     filtering: Option<(Filtering, Instant)>,
 }
 

@@ -1,5 +1,8 @@
 //! Network probes for [`super::Uplinks`]: finds the best uplink that reaches the configured relays and
 //! bootstrap peers, and discovers a NAT64.
+//!
+//! An *uplink* is a network interface with an IPv4 default route. One run of these probes is an
+//! *examination*.
 
 use std::{
     io,
@@ -89,6 +92,7 @@ impl Examination {
             return;
         }
         let mut sockets = Vec::new();
+        // Clear the flag, so that the check below sees only packets that arrive from now on.
         uplinks.take_received();
         for interface in &self.interfaces {
             for target in &self.targets {

@@ -1,19 +1,19 @@
 //! Hole punching without a relay, called an *approach*. The peers have learnt each other's NATs in another
-//! way, such as through the mainline DHT, so they cannot agree on a moment to dial. Instead, the caller first
-//! only opens its NAT ([`Stage::Open`]), and each peer dials once it knows that the other's NAT is open
-//! ([`Stage::Go`]).
+//! way, such as through BitTorrent's mainline DHT, so they cannot agree on a moment to dial. Instead, the
+//! *caller*, which is the peer that asks for the connection, first only opens its NAT ([`Stage::Open`]). Each
+//! peer dials once it knows that the other's NAT is open ([`Stage::Go`]).
 //!
 //! ```text
 //!   caller  Open: openers ─▶ ╳                         Go: dials ──────▶
 //!   callee                      ◀────── Go: dials
 //! ```
 //! A Linux gateway with only a `masquerade` rule records an unsolicited packet as a connection to itself. For
-//! the next 30 s, packets from the home to that sender leave from a different port. So nothing may arrive at
-//! a gateway before its home has sent a packet. An *opener* is a packet whose TTL lets it pass this node's
-//! NATs, but expires before the peer's.
+//! the next 30 s, packets from the home network to that sender leave from a different port. So nothing may
+//! arrive at a gateway before the node behind it has sent a packet. An *opener* is a packet whose TTL lets it
+//! pass this node's NATs, but expires before the peer's.
 //!
-//! A TTL of 2 passes one NAT. A *scout* tests whether a higher TTL is safe. It is sent from another port, so
-//! its arrival does no harm, and a gateway that it reaches responds that the port is closed.
+//! A TTL of 2 passes one NAT. A *scout* is a packet that tests whether a higher TTL is safe. It is sent from
+//! another port, so its arrival does no harm, and a gateway that it reaches responds that the port is closed.
 //!
 //! If one NAT uses a new port for each destination, the peers also *guess* ports; see the module `guess`.
 
@@ -222,8 +222,9 @@ impl Approaches {
                 attempt.approach = approach;
                 return attempt.schedule.enter(approach.stage);
             }
-            // An untrusted request does not replace a trusted one. A trusted peer may also call in the way
-            // that strangers do, and the addresses of such a call may have been dropped as unverified.
+            // An untrusted request does not replace a trusted one. A trusted peer may also send the kind of
+            // request that any peer can send, and the addresses in that request may have been dropped as
+            // unverified.
             if attempt.approach.may_guess && !approach.may_guess {
                 return;
             }
@@ -351,8 +352,8 @@ impl Schedule {
                 self.is_caller = true;
             }
             Stage::Go if self.go.is_some_and(|ticks| ticks < APPROACH_GO) => {}
-            // Stop the openers when the dials stop. If the dials fail, only silence lets both gateways forget
-            // an occupied port.
+            // Stop the openers when the dials stop. If the dials failed because a packet arrived too early
+            // and occupied a port, the gateways free that port only after a time without packets.
             Stage::Go => {
                 self.open_ticks = APPROACH_GO;
                 self.go = Some(0);

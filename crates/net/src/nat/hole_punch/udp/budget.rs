@@ -1,5 +1,6 @@
-//! Limits the mappings that UDP punches create if this node's NAT has only a small block of ports, so that
-//! punches do not exhaust the block. It does no I/O and takes the time as an argument.
+//! Limits the NAT mappings that UDP hole punches create. Some carrier NATs give each customer only a small
+//! *block* of external ports, and punches must not exhaust that block. This module does no I/O and takes the
+//! time as an argument.
 //!
 //! A *search*, the punch between two such NATs, needs far more mappings than other punches, and has its own
 //! allowance.
@@ -18,8 +19,8 @@ pub(super) struct PunchBudget(Vec<Spent>);
 struct Spent {
     mappings: usize,
     expiry: Instant,
-    /// If the punch was a failed search: the peer's attested IP address, and the end of its backoff. The
-    /// backoff is by address, because a new peer ID costs nothing.
+    /// If the punch was a failed search: the peer's IP address as a relay confirmed it, and the end of the
+    /// backoff for that address. The backoff is by address, because a new peer ID costs nothing.
     missed: Option<(Ipv4Addr, Instant)>,
 }
 
@@ -67,7 +68,8 @@ impl PunchBudget {
             }
         }
         let left = block.spare().saturating_sub(held);
-        // A peer gets only one search, so do not waste it while more than half of the mappings are held.
+        // A failed search is not repeated for a long time. So do not start one with few probes, while earlier
+        // punches hold more than half of the mappings.
         allowance.search = if left < held { 0 } else { left };
         if !block.reuses_ports {
             allowance.search = allowance.search.saturating_sub(limits::PUNCH_SEARCH_RESERVE);

@@ -1,5 +1,9 @@
 //! Runs a node's UDP punches for [`HolePunch`]: proposes and accepts them, applies backoffs and the budget of
 //! NAT mappings, and dials over the punched path.
+//! In a *punch*, two relayed peers agree on a plan, and send datagrams to predicted or guessed ports of each
+//! other's NATs until one gets through. A *search* is the most expensive plan, for two NATs that each take
+//! random ports from a small block. A *guess* is a punch without a relay, which the module `approach` starts.
+//!
 //!
 //! Only one punch runs at a time, because each needs the punch datagrams of the listening sockets, and loads
 //! the uplink.
@@ -54,8 +58,10 @@ pub struct UdpPunch {
     /// When the latest guess must yield to another peer's, and the channel that cancels the guess when
     /// closed.
     pub(super) turn: Option<(Instant, async_channel::Receiver<()>)>,
+    /// The NAT mappings that recent punches have used up.
     pub(super) budget: PunchBudget,
-    /// Selects the uplink for the sockets of scouts, as it does for the listening sockets.
+    /// Selects the network interface for scouts, the packets with which `approach` tests a TTL. The listening
+    /// sockets use the same table.
     pub(super) uplinks: UplinkTable,
 }
 
@@ -74,7 +80,7 @@ pub struct Punched {
 }
 
 impl HolePunch {
-    /// Handles an external address or a verdict on the NAT from STUN.
+    /// Handles an external address from STUN, or its verdict, which is the classification of the NAT.
     pub(crate) fn on_stun(&mut self, event: &stun::Event, view: &View<'_>) {
         match event {
             stun::Event::External { addr, .. } => self.on_observed(quic_addr(*addr)),
@@ -188,6 +194,7 @@ impl UdpPunch {
             Ok(PunchedPath::Inbound(from)) => logs::debug!("{peer} has a path to this node, from {from}"),
             Ok(PunchedPath::Outbound(to, socket) | PunchedPath::Accepting(to, socket)) => {
                 logs::debug!("there is a path to {peer}, at {to}");
+                // The QUIC transport keeps the punched socket, and uses it for the dial below.
                 datagrams.adopt(to, socket);
                 let addr = Multiaddr::from(to.ip()).with(Part::Udp(to.port())).with(Part::QuicV1);
                 let opts = DialOpts::peer_id(peer).addresses(vec![addr]);
@@ -201,8 +208,9 @@ impl UdpPunch {
                     self.backed_off.insert(peer, view.now + PUNCH_SEARCH_BACKOFF);
                     retry = (mappings == PUNCH_SEARCH).then_some((peer, None));
                 } else if let Error::Io(_) | Error::Busy = e {
-                    // No packet was sent: the relayed connection closed, a peer declined, or both proposed at once
-                    // and neither answered. One of them has to wait for the other.
+                    // No packet was sent: the relayed connection closed, a peer declined, or both proposed at
+                    // once and neither answered. So that they do not collide again, the peer with the greater
+                    // ID waits longer.
                     self.backed_off.remove(&peer);
                     let delay = limits::DCUTR_POSTPONE * if view.local < peer { 1 } else { 4 };
                     retry = Some((peer, Some(view.now + delay)));
@@ -241,8 +249,8 @@ impl UdpPunch {
     }
 
     /// Returns a function that asks the relay between the two peers whether `peer` really has an IP address.
-    /// Otherwise a peer could make this node send a thousand packets to a victim. Only relays that the
-    /// operator configured are trusted.
+    /// Without this *attestation*, a peer could make this node send a thousand packets to a victim. Only
+    /// relays that the user configured are trusted.
     fn attestation_of(
         &self,
         peer: PeerId,

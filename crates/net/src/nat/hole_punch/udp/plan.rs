@@ -1,5 +1,9 @@
 //! Derives the plan of a UDP punch from the two NATs: which peer sends which packets where. Both peers
 //! compute matching plans from the same inputs. The parent module executes them.
+//!
+//! A *punch* opens a direct path between two peers: they send small datagrams, the *probes*, to predicted or
+//! guessed ports of each other's NATs. A *block* is the small set of external ports that some carrier NATs
+//! give each customer.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
@@ -56,7 +60,8 @@ pub enum Part {
     Open { sockets: usize, to: SocketAddr },
     /// Send from one new socket to these ports, in this order.
     Sweep { ip: Ipv4Addr, ports: Vec<u16> },
-    /// Send to these ports from one new socket after the other. One of the two peers dials.
+    /// Send to these ports from one new socket after the other. `is_dialer` is true for the one peer that
+    /// dials once a path is open.
     Search { ip: Ipv4Addr, ports: Vec<u16>, is_dialer: bool },
 }
 
@@ -74,7 +79,8 @@ impl Nat {
         }
     }
 
-    /// Converts STUN's verdict on IPv4. Returns `None` without an external address.
+    /// Converts STUN's verdict, its classification of the IPv4 NAT. Returns `None` without an external
+    /// address.
     pub fn of(verdict: &Verdict) -> Option<Self> {
         let v4 = |addr: SocketAddr| match addr {
             SocketAddr::V4(addr) => Some(addr),
@@ -127,6 +133,7 @@ pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
         }
         (Nat::Sequential { last: own_last, .. }, Nat::Sequential { last, step }) => {
             let ip = *last.ip();
+            // The two peers need different parts, so the one with the lower address probes.
             let is_probe = own_last < last;
             let ports = sweep(last.port(), step, is_probe);
             if is_probe { Part::Probe { ip, ports } } else { Part::Sweep { ip, ports } }

@@ -1,10 +1,13 @@
-//! The *search*: a UDP punch between two NATs that take random ports from blocks of `A` and `B` ports.
+//! The *search*: a UDP hole punch between two carrier NATs, each of which takes random ports from a small
+//! *block* of ports. The two blocks have `A` and `B` ports.
 //!
-//! Each probe makes a new mapping, which is one of the `A B` pairs of ports. A path is a pair that both NATs have: after
-//! `N` probes of each peer there is one with the probability `1 - exp(-N² / (A B))`.
+//! Both peers send *probes*, which are small datagrams with a shared token, to the ports of the other's
+//! block. Each probe makes a new NAT mapping, which is one of the `A B` pairs of ports. A path is a pair that
+//! both NATs have: after `N` probes of each peer there is one with the probability `1 - exp(-N² / (A B))`.
 //!
-//! Several paths may open at once, so the dialer chooses: the other peer answers each probe with a probe, and takes the
-//! path on which the dialer's acknowledgement arrives.
+//! Several paths may open at once, so the *dialer*, the peer that will start the QUIC connection, chooses:
+//! the other peer answers each probe with a probe, and takes the path on which the dialer's acknowledgement
+//! arrives.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
@@ -21,7 +24,8 @@ use crate::{
 };
 
 /// Probes all of `ports` from one new socket after another, until a path opens. Each probe decrements
-/// `spare`. When that reaches 0, this node stops probing but still waits for the peer's probes.
+/// `spare`, the number of mappings that this node's NAT can spare. When that reaches 0, this node stops
+/// probing but still waits for the peer's probes. `uplinks` selects the network interface of the sockets.
 pub(super) async fn search(
     ip: Ipv4Addr,
     ports: &[u16],

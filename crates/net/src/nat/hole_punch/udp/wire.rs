@@ -1,13 +1,16 @@
 //! Encodes the messages by which two peers negotiate a UDP punch (`/warren/punch/1.0.0`). Each message is
 //! prefixed with its length as one byte.
 //!
+//! Each peer sends a *hello*, which describes how its NAT assigns external ports. The initiator then sends
+//! *go*, and both begin to send datagrams that contain the token.
+//!
 //! ```text
 //! hello: kind (1 endpoint-independent, 2 sequential, 3 random), IPv4 address (4), port (2, big-endian),
 //!        step (2, big-endian, signed), token (16)
 //! go:    empty
 //! ```
-//! Port blocks use fields that version 0.1 sends as 0 and ignores, so that version treats a block as the
-//! whole range:
+//! A *block* is the small set of ports that some carrier NATs give each customer. Blocks use fields that
+//! version 0.1 of warren sends as 0 and ignores, so that version treats a block as the whole range:
 //! - kind 1: step is 1 if the node probes within blocks;
 //! - kind 3: a nonzero step holds the [`Block`]'s offset (4 bits) and its size minus one (12 bits), and port
 //!   is the block's first port.

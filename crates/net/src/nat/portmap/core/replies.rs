@@ -1,5 +1,9 @@
 //! The part of [`GatewayCore`] that handles PCP and NAT-PMP responses: it matches them to mappings, and
 //! records grants, refusals and deletions.
+//!
+//! A *method* is one of the port mapping protocols, which are tried in turn. An *unwanted* mapping is one
+//! that this node is deleting. The *epoch* in a response is the gateway's count of seconds since its start,
+//! which reveals a restart.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -54,6 +58,7 @@ impl GatewayCore {
     pub(super) fn on_natpmp(&mut self, response: &natpmp::Reply, now: Instant) {
         match *response {
             natpmp::Reply::Address { epoch, ip } => {
+                // No request for the address is outstanding.
                 if self.address.tries == 0 {
                     return;
                 }
@@ -93,6 +98,7 @@ impl GatewayCore {
             return;
         }
         let why = natpmp::name(code);
+        // Opcode 0 is the request for the external address.
         if opcode == 0 && self.address.tries > 0 {
             if !self.is_supported {
                 return self.next_method(Support::Refused(why.into()), now);

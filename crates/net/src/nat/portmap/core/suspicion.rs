@@ -1,5 +1,5 @@
-//! The part of [`GatewayCore`] that handles signs that the gateway has lost mappings early. The signs are
-//! unreliable, so they only cause a renewal.
+//! The part of [`GatewayCore`] that handles *suspicions*: signs that the gateway has lost port mappings
+//! early. The signs are unreliable, so they only cause a renewal.
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,8 @@ impl GatewayCore {
             _ => return,
         };
         let soon = 2 * limits::PORTMAP_ANNOUNCED;
+        // `resume` is set while this node pauses because no protocol has worked. The epoch counts the seconds
+        // since the gateway's start, so a jump in it reveals a restart.
         let suggests_restart = self.resume.is_some() || !self.epoch.is_consistent(epoch, now);
         if self.announced.is_some_and(|at| now < at + soon) || !suggests_restart {
             return;
@@ -35,11 +37,13 @@ impl GatewayCore {
     /// Schedules a renewal of all mappings. Other hosts can cause suspicions, so these renewals back off.
     pub(in super::super) fn handle_suspicion(&mut self, suspicion: Suspicion, now: Instant) {
         match suspicion {
+            // A peer could not dial a mapped port. That matters only if the address is this gateway's.
             Suspicion::Unreached(ip) if Some(ip) != self.report.external => return,
             Suspicion::Unreached(_) => self.on_lost_early(),
             Suspicion::Relayed | Suspicion::Restarted => {}
         }
-        // Relayed peers are common, and must not delay the reaction to better evidence.
+        // A peer that connects through a relay is weak evidence, and is common. It has a backoff of its own,
+        // so that it does not delay the reaction to better evidence.
         let spacing = if suspicion == Suspicion::Relayed { &mut self.relayed } else { &mut self.restarts };
         let at = spacing.schedule(now);
         self.renew_all(at, None);

@@ -1,5 +1,8 @@
 //! The I/O for one gateway: executes the actions of a [`GatewayCore`], and feeds it the gateway's responses,
 //! its multicast announcements and the results of UPnP jobs.
+//!
+//! The *core* is the state machine that decides which port mappings to request, and when. A *job* adds or
+//! deletes one mapping by UPnP, which takes several HTTP requests.
 
 use std::{
     io,
@@ -30,6 +33,7 @@ pub(super) struct GatewayLink {
     gateway: IpAddr,
     /// The socket for the gateway's SSDP notifications, once UPnP has worked.
     notifications: Option<Receiver>,
+    /// The contents of the latest SSDP notifications. A change in them suggests a restart of the gateway.
     last_notifications: upnp::LastNotifications,
     /// The network in which to search for UPnP.
     network: upnp::Network,

@@ -74,6 +74,7 @@ impl Url {
         Self { own: self.own, host: self.host, path: "/".into() }
     }
 
+    /// Percent-encodes the path. Returns `None` if it has a control character or is too long.
     fn new(own: IpAddr, host: SocketAddr, path: &str) -> Option<Self> {
         use std::fmt::Write;
 
@@ -139,6 +140,7 @@ fn fields(url: &Url) -> String {
     format!("Host: {host}\r\nConnection: close\r\nUser-Agent: warren UPnP/1.1\r\n")
 }
 
+/// Sends a request on a new connection, and reads the response as far as it arrives in time.
 async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
     let end = Instant::now() + limits::UPNP_HTTP;
     let begin = async {

@@ -34,8 +34,8 @@ const TARGETS: [&str; 7] = [
 /// respond to the others.
 const SPECIFIC: usize = 5;
 
-/// Extra wait for a search without responses, if an earlier search had none either. Devices that ignore `MX`
-/// may wait up to 5 s.
+/// Extra wait for a search without responses, if an earlier search had none either. Devices that ignore `MX`,
+/// the header field with the longest allowed delay, may wait up to 5 s.
 const UPNP_SEARCH_LATE: Duration = Duration::from_secs(5);
 
 /// A search in progress. It yields the URLs of the gateway's descriptions. Most of them have no service that
@@ -137,9 +137,9 @@ impl Search {
 
     /// Queues the description that a response points to.
     ///
-    /// A gateway with two addresses may respond from the other one. Such a response only provides a port and
-    /// a path to try at the gateway, must have no query, and cannot crowd out responses from the gateway's
-    /// known address.
+    /// A gateway with two addresses may respond from the other one, but so may any other host. From such a
+    /// response, only the port and the path are used, and they are tried at the gateway. Its URL must have no
+    /// query. A lower limit keeps such responses from crowding out those from the gateway's known address.
     fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
         let Some(location) = location(datagram) else { return };
         let most = if from == self.network.gateway.ip() {
@@ -169,7 +169,7 @@ impl LastNotifications {
     pub(in super::super) fn suggests_restart(&mut self, datagram: &[u8]) -> bool {
         let Some(kind) = gateway_type(datagram, "NT") else { return false };
         let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
-        // A goodbye has no location.
+        // A goodbye (`ssdp:byebye`) has no location.
         if latest[0].is_none() {
             *self = Self::default();
             return false;

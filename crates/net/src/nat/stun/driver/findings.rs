@@ -1,7 +1,9 @@
 //! The STUN driver's results for one IP family.
 //!
-//! [`Findings`] turns the client's observations into a verdict, runs a [`survey`] of the NAT's ports if one
-//! is needed, and tracks which results still have to be reported to the node.
+//! A *check* is one round of STUN requests, and each response yields an *observation* of the external
+//! address. [`Findings`] turns the observations into a *verdict*, which classifies the NAT, and tracks which
+//! results still have to be reported to the node. If needed, it runs a [`survey`]: further requests from new
+//! sockets, which find the *block*, the small set of ports from which a carrier's NAT chooses.
 
 use std::{
     net::SocketAddr,
@@ -28,6 +30,7 @@ use crate::{
 
 pub(super) struct Findings {
     family: Family,
+    /// The observations and tests from which the verdict is derived.
     evidence: Evidence,
     /// Whether the latest check has a server in this family.
     has_server: bool,
@@ -41,7 +44,8 @@ pub(super) struct Findings {
     external: Option<SocketAddr>,
     /// The external address that was last reported.
     reported: Option<SocketAddr>,
-    /// The alternate address for which the client withheld its mapping test. A survey makes up for that test.
+    /// The alternate server address to which the client sent no mapping test, because that test could have
+    /// changed the external port. A survey makes up for the test.
     pub(super) withheld: Option<SocketAddr>,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
@@ -49,7 +53,7 @@ pub(super) struct Findings {
     survey_started: Option<Instant>,
     /// The running survey. The verdict is not reported until it finishes.
     running_survey: Option<BoxFuture<'static, Option<Survey>>>,
-    /// Selects the uplink for a survey's sockets.
+    /// Selects the network interface for a survey's sockets.
     uplinks: UplinkTable,
 }
 
@@ -95,6 +99,7 @@ impl Findings {
         self.set_external(&self.evidence.verdict(now));
     }
 
+    /// Records the result of a filtering test.
     pub(super) fn test(&mut self, test: FilterTest) {
         self.evidence.test(test);
     }
@@ -186,6 +191,7 @@ impl Findings {
         self.is_unreported |= self.latest.as_ref().is_some_and(|latest| latest.is_fresh(now));
     }
 
+    /// Returns until when the observed ports can be used to predict others, or `None` without observations.
     pub(super) fn fresh_until(&self) -> Option<Instant> {
         self.evidence.fresh_until()
     }

@@ -1,4 +1,6 @@
-//! Tracks the health of the STUN servers that the operator configured ("named" servers), for status reports.
+//! Tracks the health of the STUN servers that the user configured ("named" servers), for status reports.
+//!
+//! The *driver* is the task that runs the STUN client. A *check* is one round of its requests to all servers.
 
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
@@ -26,9 +28,11 @@ struct ServerState {
 #[derive(Debug)]
 struct NamedServer {
     name: ServerName,
+    /// The addresses from the latest successful lookup of the name.
     addrs: Vec<SocketAddr>,
     /// Whether any of the server's addresses has responded in the latest check.
     has_answered: bool,
+    /// Whether the server works, since when, and the cause of its failure.
     health: Health,
 }
 
@@ -81,6 +85,7 @@ impl NamedServers {
                     };
                     server.health.on_failure(HostError::new(outcome, failure), now);
                 }
+                // Another address of this server has responded, so the server works.
                 Some(_) => {}
             }
         }

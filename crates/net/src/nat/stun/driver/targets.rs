@@ -1,5 +1,5 @@
-//! Chooses the targets of a STUN check for the driver: resolves the servers' names, orders the addresses, and
-//! finds the local address of requests to each.
+//! Chooses the targets of a *check*, which is one round of STUN requests: resolves the servers' names, orders
+//! the addresses, and finds the local address of requests to each.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -43,7 +43,8 @@ pub(super) fn resolve(config: &Config) -> BoxFuture<'static, Vec<Lookup>> {
 /// Returns the addresses to query: the first address of each name and family, followed by the second ones.
 pub(super) fn in_order(found: &[Lookup]) -> Vec<SocketAddr> {
     let of_rank = |rank| found.iter().flatten().flat_map(move |of_name| of_rank(of_name, rank));
-    // A name with two addresses may be one server with two, which is enough to find out the mapping.
+    // A name with two addresses may be one server with both. Two destinations are enough to find out whether
+    // the NAT's mapping depends on the destination.
     of_rank(0).chain(of_rank(1)).collect()
 }
 
@@ -65,7 +66,7 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
     let ips = match name.host.parse::<IpAddr>() {
         Ok(ip) => vec![ip],
         Err(_) => dns::addresses(&name.host, config.dns.clone()).await.map_err(|error| {
-            // Only configured servers have host names, so the operator should see this.
+            // Only configured servers have host names, so the user should see this.
             logs::warn!("STUN server: {error}");
             error.to_string()
         })?,
@@ -91,6 +92,7 @@ pub(super) fn local(bound: SocketAddr, server: SocketAddr, uplinks: &UplinkTable
     if !bound.ip().is_unspecified() {
         return Some(bound);
     }
+    // The node may send by another interface than the kernel would choose, or through a NAT64.
     match uplinks.lookup(server.ip(), None) {
         Egress::Uplink(exit) => return Some((exit.ip, bound.port()).into()),
         // The socket has no IPv4 address.

@@ -1,9 +1,11 @@
 //! Port guessing for an approach (a punch without a relay), where the two peers start seconds apart, in
 //! either order.
 //!
-//! The peer with random ports opens many sockets. It sends low-TTL openers from them first, and real probes
-//! in later rounds. The other peer probes in two rounds, with different ports each time. Whichever peer sends
-//! second hits the mappings of the first.
+//! A *guess* is needed if one peer's NAT takes a random port for each destination. That peer opens many
+//! sockets. From them it first sends *openers*, whose low TTL lets them open its own NAT without reaching the
+//! other one. In later rounds it sends *probes*, which are datagrams that do reach the other NAT. The other
+//! peer probes in two rounds, with different ports each time. Whichever peer sends second hits the mappings
+//! of the first.
 
 use std::time::{Duration, Instant};
 
@@ -24,9 +26,9 @@ pub(super) const GUESS_ROUND: Duration = Duration::from_secs(12);
 /// Timeout of a guess. Enough for two rounds of probes, and three rounds from the opened sockets.
 const GUESS_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Time limit of a guess while another peer waits for one. The second round is over by then, and the other
-/// guess can still start. Peers repeat their calls in step, so a guess that always misses would otherwise
-/// starve the others.
+/// Time limit of a guess while another peer waits for one, since only one guess runs at a time. The second
+/// round is over by then, and the other guess can still start. Peers repeat their requests for an approach at
+/// the same intervals, so a guess that always misses would otherwise starve the others.
 pub(super) const GUESS_TURN: Duration = Duration::from_secs(14);
 
 const _: () = assert!(
@@ -42,6 +44,8 @@ const _: () = assert!(
 impl UdpPunch {
     /// Starts a guess, if there is a plan for the two NATs and the budgets allow it now. The guess is
     /// cancelled when the returned sender is dropped, or when its turn is over and another peer is waiting.
+    ///
+    /// `hops` is the TTL of the openers.
     pub(super) fn guess(
         &mut self,
         approach: &Approach,
@@ -53,7 +57,10 @@ impl UdpPunch {
         let own = approach.own?;
         let other = approach.other?;
         let draw = move || plan(own, other, fastrand::u64(..));
+        // A search, the plan for two NATs that both have random ports, is not tried without a relay.
         let Plan { kind, part } = draw().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
+        // This fails if another punch is running, the peer is backed off, or the NAT has no mappings to
+        // spare.
         let Some(datagrams) = self.take_datagrams(peer, now) else {
             // If a guess for another peer has used up its turn, cancel it, so that this peer can start at a
             // later tick.
