@@ -2,7 +2,8 @@
 //! it through a *circuit*: a stream that the relay forwards.
 //!
 //! [`client`] and [`reservations`] use relays, and [`server`] makes this node one. A relay also offers
-//! [`attestation`] of its peers' addresses, and a [`rendezvous`] point.
+//! [`attestation`], by which it confirms the IP address of a peer, and a [`rendezvous`] point, at which peers
+//! find each other's addresses.
 //!
 //! Source: libp2p/specs, relay/circuit-v2.md.
 

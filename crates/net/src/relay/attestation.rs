@@ -2,8 +2,9 @@
 //!
 //! A UDP hole punch sends up to a thousand packets to the address that the peer stated, and a hostile peer
 //! could state the address of a victim. The relay between the two peers knows the peer's real address, so
-//! this node asks it first. It trusts only relays that the operator configured, since any other may belong to
-//! the peer. The relay responds only to the two ends of a circuit, and only with yes or no.
+//! this node asks it first. This node trusts only relays that the user configured, since any other may belong
+//! to the peer. The relay responds only to the two ends of a circuit (a connection that it relays), and only
+//! with yes or no.
 //!
 //! ```text
 //!   client                                    relay

@@ -64,7 +64,9 @@ crate::debug_as_display!(Error);
 
 /// A request from the transport to the behaviour. The behaviour rejects it by dropping its sender.
 enum TransportRequest {
+    /// Make a reservation for this listener, and report its events on `to`.
     Listen { listener: ListenerId, relay: Relay, to: mpsc::Sender<ListenerEvent> },
+    /// Make a circuit to `peer`, and send the result on `reply`.
     Dial { relay: Relay, peer: PeerId, reply: DialReply },
 }
 

@@ -1,6 +1,8 @@
 //! Limits and timing of the relay client and the relay server.
 //!
-//! A *network* or *owner* is an IPv4 /24 or IPv6 /48.
+//! A *reservation* lets a peer be reached through a relay, and a *circuit* is a stream that the relay
+//! forwards between two peers. In an *attestation*, a relay confirms the IP address of a peer before a hole
+//! punch. A *network* or *owner* is an IPv4 /24 or IPv6 /48.
 
 use std::time::Duration;
 
@@ -27,8 +29,8 @@ pub const ATTESTATIONS_AT_ONCE: usize = 32;
 /// Number of relays at which an unreachable node keeps a reservation, so that one of them may fail.
 pub const RESERVATIONS: usize = 2;
 
-/// Maximum number of known relays, at about 160 bytes each: all that the operator can configure, plus others
-/// in use.
+/// Maximum number of known relays, at about 160 bytes each: all that the user can configure, plus others in
+/// use.
 pub const RELAYS: usize = ADDRESSES + RESERVATIONS;
 
 /// Maximum time until a reservation is renewed.
@@ -127,8 +129,8 @@ pub const RELAY_NETWORK_MIB: u64 = 128;
 /// Maximum configurable hourly budget of a network in MiB: a tebibyte.
 pub const RELAY_NETWORK_MIB_MOST: u64 = 1 << 20;
 
-/// Factor by which the budget of a network's members exceeds that of its strangers; see
-/// [`Standing`](super::server::Standing).
+/// Factor by which a network's budget for *members*, the peers that are in a room of the relay's node,
+/// exceeds its budget for other peers; see [`Standing`](super::server::Standing).
 pub const RELAY_MEMBER_PART: u32 = 4;
 
 /// Burst in KiB that a throttled circuit may carry: one chat message of the maximum length.

@@ -1,5 +1,8 @@
 //! The protobuf messages of circuit relay v2, shared by client and server. Source: libp2p/specs,
 //! relay/circuit-v2.md.
+//!
+//! A client uses HOP to ask a relay for a reservation, or for a circuit to another peer. The relay uses STOP
+//! to offer that circuit to the other peer.
 
 use std::fmt;
 
@@ -8,8 +11,10 @@ use crate::CircuitLimit;
 /// A message on a stream of [`super::HOP`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::relay) struct Hop {
+    /// `RESERVE`, `HOP_CONNECT` or `HOP_STATUS`.
     #[prost(uint32, required, tag = "1")]
     pub(in crate::relay) kind: u32,
+    /// The target of a `HOP_CONNECT`.
     #[prost(message, optional, tag = "2")]
     pub(in crate::relay) peer: Option<Peer>,
     #[prost(message, optional, tag = "3")]
@@ -27,8 +32,10 @@ pub(in crate::relay) const HOP_STATUS: u32 = 2;
 /// A message on a stream of [`super::STOP`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::relay) struct Stop {
+    /// `STOP_CONNECT` or `STOP_STATUS`.
     #[prost(uint32, required, tag = "1")]
     pub(in crate::relay) kind: u32,
+    /// The peer that requested the circuit, in a `STOP_CONNECT`.
     #[prost(message, optional, tag = "2")]
     pub(in crate::relay) peer: Option<Peer>,
     #[prost(message, optional, tag = "3")]

@@ -78,18 +78,24 @@ pub struct RendezvousPoint {
     first: u64,
     /// The number of the next registration.
     next: u64,
+    /// The token buckets of the rate limit per peer.
     peers: FlatMap<PeerId, Bucket>,
+    /// The token buckets of the rate limit per network (IPv4 /24 or IPv6 /48).
     owners: FlatMap<Prefix, Bucket>,
     /// Numbers of registrations and of discoveries that were rejected by a limit. They wrap around.
     refused: [u32; 2],
 }
 
 struct Registration {
+    /// The position in the order of all registrations, to which cookies refer.
     number: u64,
+    /// The registered peer, and the IP address under which it counts for the limits per network.
     caller: Caller,
     namespace: Box<[u8]>,
+    /// The signed peer record, as received.
     record: Box<[u8]>,
-    /// Whether the record is signed in rust-libp2p's own domain, instead of that of go-libp2p and js-libp2p.
+    /// Whether the record is signed with rust-libp2p's own domain string, instead of that of go-libp2p and
+    /// js-libp2p.
     is_legacy: bool,
     until: Instant,
 }
@@ -97,11 +103,17 @@ struct Registration {
 /// The statuses other than OK.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rejection {
+    /// The namespace is too long or not UTF-8, or a registration has none.
     Namespace = 100,
+    /// The signed peer record is too long or invalid.
     Record = 101,
+    /// The requested lifetime is too long.
     Ttl = 102,
+    /// The cookie is malformed, or belongs to another namespace.
     Cookie = 103,
+    /// Another peer than the caller has signed the record.
     NotAuthorized = 200,
+    /// A rate limit, or a limit on the number of registrations, is reached.
     Unavailable = 400,
 }
 
@@ -125,6 +137,7 @@ impl RendezvousPoint {
     /// the maximum total number of registrations.
     pub fn on_request(&mut self, caller: Caller, bytes: &[u8], most: usize, now: Instant) -> Vec<u8> {
         self.registrations.retain(|entry| now < entry.until);
+        // `Fields` reads protobuf fields by their tags, which the module's header lists.
         let kind = Fields(bytes).number(1).unwrap_or(REGISTER);
         let request = Fields(Fields(bytes).bytes(kind.saturating_add(2)));
         let mut response = Vec::new();
@@ -167,8 +180,8 @@ impl RendezvousPoint {
         }
         let others = || self.registrations.iter().filter(|entry| !entry.matches(&caller.peer, namespace));
         let own = others().filter(|entry| entry.caller.peer == caller.peer).count();
-        // A renewal from the same address always fits. One from another address needs a slot in that
-        // network's share.
+        // A renewal from the same address always fits. One from another address needs a slot, and `has_slot`
+        // grants that only while more are free than the address's network holds.
         let has_room = self
             .registrations
             .iter()
@@ -212,7 +225,8 @@ impl RendezvousPoint {
             next = self.first;
         }
         let mut left = request.number(2).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
-        // rust-libp2p rejects a whole response for one record of the other domain.
+        // rust-libp2p rejects a whole response if one record is signed with the other domain string. So a
+        // caller whose own record is a legacy one gets only legacy records.
         let needs_legacy =
             self.registrations.iter().any(|entry| entry.caller.peer == caller.peer && entry.is_legacy);
         for entry in self.registrations.iter().filter(|entry| entry.is_legacy || !needs_legacy) {

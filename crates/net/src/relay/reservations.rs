@@ -2,8 +2,9 @@
 //! client's behaviour executes the [`ReservationAction`]s.
 //!
 //! A node that peers cannot dial keeps reservations at two relays, so that one still works if the other
-//! fails. Relays that the operator configured ("named" relays) are preferred to discovered ones. At most one
-//! discovered relay in use is a relay for members, since other peers cannot use such a relay.
+//! fails. Relays that the user configured ("named" relays) are preferred to discovered ones. A *relay for
+//! members* is an ordinary node that serves only the members of its private rooms. At most one discovered
+//! relay in use is of that kind, since other peers cannot use such a relay.
 //!
 //! Renewals are timed by a monotonic clock, from the reservation's lifetime if that is known, and otherwise
 //! from the usual lifetime.
@@ -36,13 +37,14 @@ pub struct Reservations {
 struct KnownRelay {
     /// The relay's address, with its peer ID at the end.
     addr: Multiaddr,
-    /// The address that the operator configured. `None` for a discovered relay.
+    /// The address that the user configured. `None` for a discovered relay.
     named: Option<Multiaddr>,
     /// Whether the relay serves only its members.
     is_for_members: bool,
     state: ReservationState,
     /// The delay before the next request, if this one fails.
     delay: Duration,
+    /// Whether the relay works, since when, and the cause of its failure, for status reports.
     health: Health,
 }
 
@@ -83,7 +85,7 @@ pub enum ReservationAction {
 }
 
 impl Reservations {
-    /// Creates the table with the relays that the operator configured. Each address ends with the peer ID.
+    /// Creates the table with the relays that the user configured. Each address ends with the peer ID.
     pub fn new(named: impl IntoIterator<Item = (PeerId, Multiaddr)>, now: Instant) -> Self {
         let mut relays = Reservations::default();
         for (peer, addr) in named {
@@ -170,7 +172,7 @@ impl Reservations {
         self.known.get(peer).is_some_and(|relay| relay.named.is_some())
     }
 
-    /// Returns the relays that the operator configured.
+    /// Returns the relays that the user configured.
     #[doc(hidden)]
     pub fn named_peers(&self) -> impl Iterator<Item = PeerId> {
         self.known.iter().filter(|(_, relay)| relay.named.is_some()).map(|(peer, _)| *peer)
@@ -309,7 +311,7 @@ impl Reservations {
         Some((*peer, relay.back_off(now, jitter)))
     }
 
-    /// Returns the status of the relays that the operator configured.
+    /// Returns the status of the relays that the user configured.
     pub fn named(&self, now: Instant) -> impl Iterator<Item = NamedHost> {
         let is_needed = self.used() < self.wanted;
         self.known.values().filter_map(move |relay| {

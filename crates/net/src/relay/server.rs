@@ -11,8 +11,10 @@
 //! client checks, are omitted.
 //!
 //! An ordinary node can be a *relay for members*. It serves only the peers that the caller marks as members,
-//! and only while it has an external address. Other peers do not see the protocol; a member learns through
-//! identify when it appears.
+//! which are those that the node's private rooms list, and only while it has an external address. Other peers
+//! do not see the protocol; a member learns through identify when the protocol appears.
+//!
+//! Many limits apply per *network*, which is an IPv4 /24 or IPv6 /48.
 
 mod budget;
 mod circuit;
@@ -60,9 +62,11 @@ pub struct Behaviour {
     limits: Limits,
     /// Whether the relay serves only the peers marked by [`Self::set_member`].
     is_for_members: bool,
+    /// The current reservations and circuits, and the rules for granting more.
     quota: Quota,
     /// Numbers of reservations and of circuits that were rejected by a limit. They wrap around.
     refused: [u32; 2],
+    /// The hourly data budget of each network.
     budgets: SharedBudgets,
     /// Connected peers.
     peers: HashMap<PeerId, PeerState>,
@@ -88,7 +92,9 @@ pub struct Behaviour {
 struct PeerState {
     /// The direct connections, each with its remote IP address.
     connections: HashMap<ConnectionId, Option<IpAddr>>,
+    /// The token buckets that limit the rate of the peer's requests.
     buckets: PeerBuckets,
+    /// Which data budget the peer's circuits use: that of strangers, that of members, or none.
     standing: Standing,
     /// Whether the caller has marked the peer as a member.
     is_member: bool,
@@ -197,7 +203,8 @@ impl Behaviour {
         }
     }
 
-    /// Raises the standing of a connected peer. A standing is never lowered.
+    /// Raises the standing of a connected peer, which selects the data budget of its circuits. A standing is
+    /// never lowered.
     pub fn set_standing(&mut self, peer: &PeerId, standing: Standing) {
         if let Some(known) = self.peers.get_mut(peer) {
             known.standing = known.standing.max(standing);
@@ -246,6 +253,8 @@ impl Behaviour {
         self.expire(now);
         let Some(known) = self.peers.get_mut(&peer) else { return };
         let ip = known.connections.get(&connection).copied().flatten();
+        // The IP address under which the peer counts for the limits per network. A peer in a local network is
+        // exempt, and has none.
         let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
         let allowed = if self.is_for_members && !known.is_offered {
             Err(QuotaRefusal::NotServed)
@@ -306,6 +315,7 @@ impl Behaviour {
         let Some([(peer, connection), _]) = self.quota.ends(circuit) else { return };
         if let Some(source) = self.pending.remove(&circuit) {
             let standing = self.peers.get(&peer).map(|known| known.standing).unwrap_or_default();
+            // The meter charges the circuit's data to the budget of the source's network.
             let meter = Box::new(self.budgets.meter(self.quota.origin(circuit), standing));
             self.notify_handler(peer, connection, HandlerCommand::Forward { circuit, source, target, meter });
         }

@@ -1,7 +1,8 @@
 //! The configurable limits of the relay server, and their defaults.
 //!
-//! A *relay for members* is an ordinary node that relays for a few trusted peers. It has smaller, fixed
-//! limits.
+//! A *reservation* lets a peer be reached through the relay, and a *circuit* is a stream that the relay
+//! forwards between two peers. A *network* is an IPv4 /24 or IPv6 /48. A *relay for members* is an ordinary
+//! node that relays only for the members of its private rooms. It has smaller, fixed limits.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ const MEMBER_RESERVATIONS: usize = 16;
 /// Number of circuits through a relay for members. With two [`limits::RELAY_BUFFER`]s each, they take half a
 /// megabyte.
 ///
-/// Data that their ends do not read counts against `UNREAD_BYTES`, which is not raised for them.
+/// Data that their ends do not read counts against `UNREAD_BYTES`, the node's memory budget for unread data,
+/// which is not raised for these circuits.
 const MEMBER_CIRCUITS: usize = 16;
 
 /// Number of circuits from one member, and also to one member, at a relay for members.
@@ -26,7 +28,7 @@ const MEMBER_CIRCUITS_PER_PEER: usize = 8;
 /// Hourly budget in MiB for one network at a relay for members. Enough for chat, ssh and some photos.
 const MEMBER_NETWORK_MIB: u64 = 64;
 
-// Connections of served peers are never pruned, so they must leave room for others.
+// Connections of served peers are never closed as surplus, so they must leave room for others.
 const _: () = assert!(MEMBER_RESERVATIONS + MEMBER_CIRCUITS <= limits::CONNECTIONS as usize / 3);
 
 /// Limits on the reservations and circuits that a relay grants.

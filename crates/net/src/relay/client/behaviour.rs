@@ -1,7 +1,9 @@
 //! The relay client's `NetworkBehaviour`. It dials relays, passes requests for reservations and circuits to
 //! the connections' handlers, and publishes the resulting addresses.
 //!
-//! Requests come from the client's transport. [`Reservations`] decides at which relays to listen.
+//! A *reservation* lets peers reach this node through a relay, and belongs to a swarm listener at that relay.
+//! A *circuit* is a stream that a relay forwards between two peers. Requests come from the client's
+//! transport. [`Reservations`] decides at which relays to listen.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -61,6 +63,7 @@ pub struct Behaviour {
     dialing: Box<LinearMap<PeerId, Dialing, { PENDING_OUTBOUND as usize }>>,
     listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
     reservations: Reservations,
+    /// The IP addresses that answered when DNS names were dialled.
     resolved: ResolvedNames,
     /// The circuit limits that each connected relay last announced.
     #[doc(hidden)]
@@ -84,8 +87,8 @@ struct Dialing {
     /// The dial to a private IP address. A relay at home also announces its LAN address, which must not block
     /// the dial to its public address from other networks.
     by_private_ip: Option<ConnectionId>,
-    /// The dial to a DNS name. An invitation has both a name and an IP address. If the relay has moved since,
-    /// only the name works.
+    /// The dial to a DNS name. An invitation to a room gives both a name and an IP address of the relay. If
+    /// the relay has moved since, only the name works.
     by_name: Option<ConnectionId>,
     requests: Vec<HopRequest>,
 }
@@ -141,7 +144,7 @@ impl Behaviour {
         &self.reservations
     }
 
-    /// Replaces the relays that the operator configured.
+    /// Replaces the relays that the user configured.
     pub fn set_named(&mut self, relays: impl IntoIterator<Item = (PeerId, Multiaddr)>) {
         let closed = self.reservations.set_named(relays, Instant::now());
         self.actions.extend(closed.into_iter().map(|id| ToSwarm::RemoveListener { id }));
@@ -165,7 +168,8 @@ impl Behaviour {
     /// Switches a listener from the relay's IP address to its DNS name.
     ///
     /// After a restart, a saved IP address may connect before the name is resolved. The reservation is then
-    /// published again with the name, so that invitations contain it.
+    /// published again with the name, so that the invitations which this node creates for its rooms contain
+    /// it.
     fn adopt_name(&mut self, relay: PeerId, named: &Multiaddr) {
         let lacks_name =
             |entry: &RelayListener| entry.relay.peer == relay && !scope::has_name(&entry.relay.addr);
@@ -178,7 +182,7 @@ impl Behaviour {
         }
     }
 
-    /// See `Reservations::set_for_members`.
+    /// Records whether a relay serves only the members of its own private rooms, instead of all peers.
     #[doc(hidden)]
     pub fn set_for_members(&mut self, relay: &PeerId, is_for_members: bool) {
         self.reservations.set_for_members(relay, is_for_members);
@@ -212,6 +216,7 @@ impl Behaviour {
         }
     }
 
+    /// Requests the reservation of this listener again.
     pub(super) fn renew(&mut self, listener: ListenerId) {
         if let Some(entry) = self.listeners.get(&listener) {
             let relay = entry.relay.clone();
@@ -225,7 +230,7 @@ impl Behaviour {
         if let Some((relay, delay)) =
             self.reservations.on_listener_closed(listener, Instant::now(), fastrand::f64())
         {
-            // The operator should know if a configured relay is unavailable.
+            // The user should know if a configured relay is unavailable.
             let is_named = self.reservations.is_named(&relay);
             let level = if is_named { log::Level::Warn } else { log::Level::Info };
             let delay = delay.as_secs_f64();

@@ -1,5 +1,8 @@
 //! The relay client's `ConnectionHandler`. It sends the behaviour's requests for reservations and circuits
 //! (HOP), and accepts the circuits that the relay offers (STOP).
+//!
+//! HOP and STOP are the two stream protocols of circuit relay v2. A *reservation* lets peers reach this node
+//! through the relay, and a *circuit* is a stream that the relay forwards between two peers.
 
 use std::{
     collections::VecDeque,
@@ -45,7 +48,9 @@ pub struct Handler {
 /// A request to send to the relay.
 #[derive(Debug)]
 pub enum HopRequest {
+    /// Make or renew the reservation of this listener.
     Reserve(ListenerId),
+    /// Make a circuit to this peer, and send its stream or the error on the channel.
     Connect(PeerId, DialReply),
 }
 
@@ -85,6 +90,7 @@ impl HopRequest {
         }
     }
 
+    /// Runs the exchange on a new HOP stream. Returns the event for the behaviour, if any.
     async fn run(self, mut stream: Stream) -> Option<HandlerEvent> {
         match self {
             HopRequest::Reserve(listener) => {

@@ -1,5 +1,8 @@
 //! The relay client's `Transport`, which handles addresses that contain `/p2p-circuit`. It does no networking
 //! itself: it sends each dial and listen request over a channel to the behaviour, which talks to the relay.
+//!
+//! A dial makes a *circuit*, a stream that a relay forwards to a peer. Listening makes a *reservation* at a
+//! relay, through which peers can then reach this node.
 
 use std::{
     collections::VecDeque,

@@ -1,8 +1,8 @@
 //! The relay server's hourly data budget for each network (an IPv4 /24 or IPv6 /48).
 //!
-//! Each circuit has a [`Meter`], which charges its data to the network of its source. Once the budget is
-//! spent, the circuits are throttled to a rate that is enough for chat, but too low for strangers to use the
-//! relay as a tunnel.
+//! Each circuit (a stream that the relay forwards between two peers) has a [`Meter`], which charges its data
+//! to the network of its *source*, the peer that requested it. Once the budget is spent, the circuits are
+//! throttled to a rate that is enough for chat, but too low for strangers to use the relay as a tunnel.
 
 use std::{
     pin::Pin,
@@ -36,13 +36,13 @@ const SLOW: Rate = Rate { burst: limits::RELAY_SLOW_BURST, interval: limits::REL
 /// How a relay treats the circuits of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// Any other peer.
+    /// A peer that is neither a member nor configured.
     #[default]
     Stranger,
-    /// The caller has marked the peer as a member. The members in a network have a separate, larger budget,
+    /// The peer is a member of a room of this node. The members in a network have a separate, larger budget,
     /// which strangers cannot use up. It is still limited, since anybody can become a member.
     Member,
-    /// The operator configured the peer, so no budget applies.
+    /// The user configured the peer, so no budget applies.
     Named,
 }
 
@@ -51,6 +51,7 @@ pub enum Standing {
 struct Budgets {
     /// The hourly budget, as a rate of KiB.
     rate: Rate,
+    /// The token bucket of each account that has been charged.
     used: FlatMap<Account, Bucket>,
 }
 
@@ -97,7 +98,8 @@ impl SharedBudgets {
         self.0.lock().rate = rate(limits);
     }
 
-    /// Creates the meter for a circuit that a peer at `origin` requested.
+    /// Creates the meter for a circuit that a peer requested. `origin` is the peer's IP address, or `None` if
+    /// the peer is exempt from the limits per network.
     pub(super) fn meter(&self, origin: Origin, standing: Standing) -> Meter {
         let account = if standing == Standing::Named { None } else { origin };
         Meter {
@@ -120,6 +122,7 @@ pub struct Meter {
     slow: Option<Bucket>,
     /// Bytes that are not charged yet, because they make less than one unit of the account.
     rest: usize,
+    /// Fires when a throttled circuit may carry more.
     pause: Delay,
 }
 
@@ -148,6 +151,8 @@ impl Meter {
         if budgets.rate.take_many(used, whole, now).is_some() {
             return Ok(most);
         }
+        // The budget is spent, so allow as much as the throttling bucket has. A bucket is stored as the time
+        // at which it is full again, from which the time of its next token follows.
         match (1..=SLOW.burst).rev().find(|kib| SLOW.take_many(self.slow, *kib, now).is_some()) {
             Some(kib) => Ok(most.min(kib as usize * KIB)),
             None => Err(self.slow.map_or(now, |full| full - SLOW.interval * (SLOW.burst - 1))),

@@ -1,5 +1,8 @@
-//! Forwards the data of one circuit: copies bytes between the source's stream and the target's, within the
-//! circuit's limits. The handler of the source's connection runs this.
+//! Forwards the data of one relayed circuit: copies bytes between the stream of the *source*, which requested
+//! the circuit, and that of the *target*, within the circuit's limits. The handler of the source's connection
+//! runs this.
+//!
+//! The circuit's `Meter` charges its data to an hourly budget, and throttles it once that budget is spent.
 
 use std::{
     cell::RefCell,
@@ -88,12 +91,13 @@ struct Direction {
     offset: usize,
     /// Whether bytes were written since the last flush.
     needs_flush: bool,
-    /// Whether the source has reached its end.
+    /// Whether the stream that is read has reached its end.
     is_eof: bool,
-    /// Whether the destination has been closed after the source's end.
+    /// Whether the destination has been closed after that end.
     is_closed: bool,
     /// The timer that runs while the destination accepts no bytes.
     stall: Option<Delay>,
+    /// The number of bytes read so far.
     forwarded: u64,
 }
 

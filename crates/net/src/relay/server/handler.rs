@@ -1,5 +1,8 @@
 //! The relay server's `ConnectionHandler`. It reads the peer's requests, offers inbound circuits to the peer,
 //! and forwards the circuits whose source is this peer. The behaviour decides which requests are granted.
+//!
+//! A *circuit* is a stream that the relay forwards between a *source*, which requests it on a HOP stream, and
+//! a *target*, to which the relay offers it on a STOP stream.
 
 use std::{
     collections::VecDeque,
@@ -62,7 +65,8 @@ pub enum HandlerCommand {
     Respond(Stream, Vec<u8>),
     /// Offer the peer a circuit.
     Offer(CircuitOffer),
-    /// The target accepted the circuit: report that to the source, and forward.
+    /// The target accepted the circuit: report that to the source, and forward. `meter` charges the data to
+    /// the hourly budget of the source's network.
     Forward { circuit: CircuitId, source: Stream, target: Stream, meter: Box<Meter> },
 }
 
@@ -134,6 +138,8 @@ impl Handler {
 
     /// Confirms a circuit to its source, and forwards its data until it ends.
     fn forward(&mut self, circuit: CircuitId, mut source: Stream, mut target: Stream, meter: Meter) {
+        // Only the circuits of room members and of peers that are exempt from budgets become bulk streams,
+        // which may use larger windows and thus more memory.
         if !meter.is_of_stranger() {
             crate::unread::bulk::mark_bulk(&mut source);
             crate::unread::bulk::mark_bulk(&mut target);

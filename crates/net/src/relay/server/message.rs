@@ -1,5 +1,8 @@
 //! The messages of circuit relay v2, as the relay reads and writes them.
 //!
+//! A client reserves a place at the relay so that others can reach it, or asks for a *circuit*: a stream that
+//! the relay forwards from this client, the *source*, to another one, the *target*.
+//!
 //! ```text
 //!   HOP, client ──▶ relay:   RESERVE, or CONNECT with the target's peer ID
 //!   HOP, relay ──▶ client:   STATUS, with the reservation or the limits of the circuit

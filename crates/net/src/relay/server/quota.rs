@@ -1,6 +1,9 @@
 //! Tracks the relay server's reservations and circuits, and decides whether a peer gets another. It does no
 //! I/O and takes the time as an argument.
 //!
+//! Each reservation and each circuit takes a *slot*. A peer counts under its *origin*, which is its IP
+//! address, or `None` if it is exempt. The *network* or *owner* of an origin is its IPv4 /24 or IPv6 /48.
+//!
 //! Networks share the slots ([`crate::shares`]): a network gets another slot only while more are free than it
 //! holds. So a peer from another network still finds one. Of 256 slots, one hostile network leaves half, and
 //! five in succession leave 8. A reservation is never evicted for a later peer.
@@ -40,7 +43,8 @@ pub(super) enum QuotaRefusal {
     Itself,
     /// The peer or its network sent too many requests lately.
     RateLimited,
-    /// The relay is for members, and the peer is no longer one, or the relay is no longer dialable.
+    /// The relay serves only the members of its node's private rooms, and the peer is no longer one, or the
+    /// relay is no longer dialable.
     NotServed,
 }
 
