@@ -5,8 +5,8 @@
 //! peers compete for a limited number of slots. Tasks that this node starts are counted separately, so peers
 //! cannot starve them.
 //!
-//! A protocol that transfers much data calls `mark_bulk` on its stream, at both ends, once the peer is
-//! authorised.
+//! A protocol that transfers much data calls `unread::bulk::mark_bulk` on its stream, at both ends, once the
+//! peer is authorised. The stream then gets a lower priority and may use larger windows.
 
 mod exchanges;
 pub mod frame;
@@ -43,7 +43,9 @@ use crate::limits;
 /// Opens streams, and runs the tasks that handle them.
 #[derive(Clone)]
 pub struct Streams {
+    /// The handle to the swarm's behaviour that opens and accepts streams.
     control: Control,
+    /// The table of the peers that subsystems want to stay connected to; see `Self::lease`.
     pub leases: Leases,
     executor: Arc<Executor<'static>>,
 }
@@ -107,10 +109,12 @@ type Erased = Box<dyn Any + Send>;
 struct Runner {
     name: StreamProtocol,
     streams: Streams,
+    /// Whether inbound streams are accepted.
     is_offered: bool,
     /// Signals that a result or an inbound stream is ready. The node polls all protocols in each iteration of
     /// its loop, so an idle poll must be cheap.
     bell: Bell,
+    /// Each task sends its result here, with its slot if it served a peer.
     sender: Sender<(Option<SlotId>, Erased)>,
     results: Receiver<(Option<SlotId>, Erased)>,
     /// Number of running tasks that this node started itself.
@@ -201,8 +205,8 @@ impl<T: Send + 'static> Protocol<T> {
         self.serve_for(limits::STREAM_PATIENCE, caller, task, displaced);
     }
 
-    /// Like [`Self::serve`], but the task counts as slow, and can be evicted for any other one, only after
-    /// `patience`.
+    /// Like [`Self::serve`], but with the timeout `patience`. After it, the task counts as slow, and may be
+    /// evicted for any other stream if no slot is free.
     pub fn serve_for(
         &mut self,
         patience: Duration,
@@ -266,6 +270,7 @@ impl Runner {
         self.start(None, task);
     }
 
+    /// Spawns a task that sends its result to `results`. `slot` is `None` for a task that this node began.
     fn start(&self, slot: Option<SlotId>, task: BoxFuture<'static, Erased>) {
         self.streams.control.set_busy(&self.name, true);
         let sender = self.sender.clone();

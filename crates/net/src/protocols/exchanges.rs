@@ -1,4 +1,5 @@
-//! Tracks which connections may be carrying an unfinished exchange.
+//! Tracks which connections may be carrying an unfinished *exchange*: a conversation on one stream, which a
+//! task of the stream's protocol runs.
 //!
 //! libp2p does not report the end of a stream. So a connection counts as used from the opening of a stream until the
 //! stream's protocol has no task left.
@@ -10,6 +11,7 @@ use libp2p::{StreamProtocol, swarm::ConnectionId};
 pub(super) struct Exchanges(Vec<(StreamProtocol, Vec<ConnectionId>)>);
 
 impl Exchanges {
+    /// Records whether a protocol has tasks. When it has none left, its connections are forgotten.
     pub(super) fn set_busy(&mut self, name: &StreamProtocol, is_busy: bool) {
         match self.0.iter().position(|(other, _)| other == name) {
             None if is_busy => self.0.push((name.clone(), Vec::new())),
@@ -34,6 +36,7 @@ impl Exchanges {
         }
     }
 
+    /// Whether an exchange may still be running on this connection.
     pub(super) fn uses(&self, connection: ConnectionId) -> bool {
         self.0.iter().any(|(_, used)| used.contains(&connection))
     }

@@ -1,8 +1,8 @@
 //! Leases, by which a subsystem asks for a connection to a specific peer, whether or not gossip needs that
 //! peer.
 //!
-//! The connection manager reads the [`LeaseTable`]. It dials the leased peers, exempts them from pruning, and
-//! records the best connection to each.
+//! The connection manager reads the [`LeaseTable`]. It dials the leased peers, keeps their connections when
+//! it closes surplus ones, and records the best connection to each.
 
 use std::{
     future::poll_fn,
@@ -24,8 +24,11 @@ const REDIAL: Backoff = Backoff { first: limits::REDIAL_FIRST, most: limits::LEA
 /// Keeps a peer connected until the lease is dropped.
 pub struct Lease {
     peer: PeerId,
+    /// Whether the peer is dialled while it is not connected. Otherwise the lease only keeps a connection
+    /// open.
     dials: bool,
     leases: Leases,
+    /// The handle for opening streams.
     control: Control,
 }
 
@@ -39,6 +42,7 @@ pub struct LeaseTable {
     pub peers: Vec<Leased>,
     /// Whether there is a change that the connection manager has not seen yet.
     is_changed: bool,
+    /// Wakes the connection manager after a change.
     manager: Option<Waker>,
 }
 
@@ -48,6 +52,7 @@ pub struct Leased {
     leases: usize,
     /// Number of leases that want the peer to be dialled.
     dialing_leases: usize,
+    /// The best connection to the peer, if it is connected.
     connection: Option<ConnectionId>,
     /// The relay's limit on the latest connection.
     pub circuit_limit: CircuitLimit,

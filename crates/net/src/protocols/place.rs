@@ -1,5 +1,5 @@
-//! Determines the IP address to which a connection is charged when networks share a resource (see
-//! [`crate::shares`]).
+//! Determines a connection's *origin*: the IP address against which it is counted when remote networks share
+//! a limited resource (see [`crate::shares`]).
 
 use std::net::IpAddr;
 
@@ -15,6 +15,7 @@ use crate::{
 /// the relay knows the address of a relayed peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NextHop {
+    /// `None` if the address has a DNS name in place of an IP address.
     ip: Option<IpAddr>,
     is_relayed: bool,
 }

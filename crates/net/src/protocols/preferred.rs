@@ -13,7 +13,8 @@ use warren_base::flat::FlatMap;
 use super::place::NextHop;
 use crate::{scope::Networks, shares::Origin};
 
-/// The connections of each peer. The preferred connection is last in its list.
+/// The connections of each peer, each with the machine from which its packets come. The preferred connection
+/// is last in its list.
 #[derive(Default)]
 pub struct Preferred(FlatMap<PeerId, Vec<(ConnectionId, NextHop)>>);
 
@@ -55,8 +56,9 @@ impl Preferred {
         self.0.get(peer)?.last().map(|(id, _)| *id)
     }
 
-    /// Returns the origin of a connected peer. Only the `v0_2` compatibility layer calls this, and unit tests
-    /// are built without it.
+    /// Returns the *origin* of a connected peer: the IP address under which it counts for the limits per
+    /// network, or `None` if it is exempt. Only the `v0_2` compatibility layer calls this, and unit tests are
+    /// built without it.
     #[cfg_attr(test, allow(dead_code))]
     pub fn origin(&self, peer: &PeerId, networks: &Networks) -> Origin {
         self.0.get(peer)?.last()?.1.origin(networks)

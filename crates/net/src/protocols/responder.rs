@@ -1,5 +1,8 @@
 //! The server side of a request-response protocol with length-prefixed messages. The owner takes requests
 //! from [`Responder::next`] and answers them with [`Responder::respond`].
+//!
+//! Each step on a stream runs as a task of a `Protocol`, which has a limited number of *slots* for such
+//! tasks. The relay's rendezvous server is one user, and some of the limits are sized for it.
 
 use std::{io, time::Duration};
 
@@ -14,8 +17,8 @@ use super::{Caller, Protocol, StreamEvent, Streams, frame};
 /// holds its slot for seconds if a NAT drops the dial.
 const RESPONSES: usize = 128;
 
-/// Maximum number of concurrent requests from one peer. A client registers in all its namespaces at once, and
-/// must receive the refusal if it has one too many.
+/// Maximum number of concurrent requests from one peer. A rendezvous client registers in all its namespaces
+/// at once, and must receive the refusal if it has one too many.
 const RESPONSES_PER_PEER: usize = 48;
 
 /// Maximum size of a request: enough for the addresses of a host with many containers.
@@ -56,7 +59,9 @@ pub struct Request {
 
 /// The step that a task has completed on a stream that is still open.
 enum Step {
+    /// A request was read completely.
     Received(Request),
+    /// The response was written.
     Answered(Caller, Box<Stream>),
     /// The first byte of a further request has arrived.
     Resumed(Caller, Box<Stream>, u8),
@@ -124,6 +129,8 @@ impl Responder {
         self.serve(caller, read.boxed());
     }
 
+    /// After a response, waits for a further request if streams are kept and a slot is free. Otherwise closes
+    /// the stream.
     fn keep_or_close(&mut self, caller: Caller, mut stream: Box<Stream>) {
         if let Some(idle) = self.idle.as_mut().filter(|idle| idle.has_slot(caller)) {
             let wait = io_timeout(IDLE_TIMEOUT, wait_for_request(caller, stream));

@@ -15,7 +15,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub peer: PeerId,
-    /// The IP address to which the stream is charged. For a relayed peer, this is the relay's address.
+    /// The IP address under which the stream counts for the limits per network, or `None` if the peer is
+    /// exempt. For a relayed peer, this is the relay's address.
     pub origin: Origin,
 }
 
@@ -45,7 +46,8 @@ impl<T> Slots<T> {
         Slots { most, share: limits::STREAMS_PER_PEER, taken: Vec::new(), next: 0 }
     }
 
-    /// Takes a slot. `None`: there is none for this peer, and `content` is dropped. `patience`: see [`Protocol::serve_for`].
+    /// Takes a slot. Returns `None`, and drops `content`, if there is no slot for this peer. After the
+    /// timeout `patience`, the stream counts as slow and may be evicted; see [`Protocol::serve_for`].
     ///
     /// [`Protocol::serve_for`]: super::Protocol::serve_for
     pub(super) fn take(
@@ -85,6 +87,7 @@ impl<T> Slots<T> {
         if self.taken.len() < self.most {
             return Some(None);
         }
+        // `displaced` picks a stream of the network that has the most. Each stream counts with size 1.
         let taken = self.taken.iter().enumerate().map(|(at, taken)| (at, taken.caller.origin, 1));
         let is_slow = |taken: &Taken<T>| now >= taken.due;
         displaced((caller.origin, 1), taken).or_else(|| self.taken.iter().position(is_slow)).map(Some)

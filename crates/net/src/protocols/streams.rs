@@ -103,13 +103,15 @@ struct Offered {
     protocols: Vec<OfferedProtocol>,
     /// The networks of this machine. Peers in them are exempt from per-network limits.
     networks: Networks,
-    /// Connected peers that the operator configured. They are exempt too.
+    /// Connected peers that the user configured. They are exempt too.
     named: FlatSet<PeerId>,
+    /// Tracks which connections may be carrying an unfinished stream.
     exchanges: Exchanges,
 }
 
 struct OfferedProtocol {
     name: StreamProtocol,
+    /// The inbound streams that the subsystem has not accepted yet.
     waiting: Slots<Stream>,
     /// Woken when a stream is waiting.
     signal: Waker,
@@ -151,6 +153,7 @@ impl Control {
         self.offers.lock().exchanges.set_busy(name, is_busy);
     }
 
+    /// Whether a protocol that still has tasks has used this connection.
     pub(super) fn has_exchange_on(&self, connection: ConnectionId) -> bool {
         self.offers.lock().exchanges.uses(connection)
     }
@@ -166,6 +169,7 @@ pub struct Behaviour {
     requests: mpsc::Receiver<(StreamTarget, OpenStream)>,
     control: Control,
     connections: Preferred,
+    /// The IP addresses that answered when DNS names were dialled.
     resolved: ResolvedNames,
 }
 
@@ -187,7 +191,7 @@ impl Behaviour {
         self.connections.on_identified(peer, connection);
     }
 
-    /// Exempts a connected peer that the operator configured from per-network limits.
+    /// Exempts a connected peer that the user configured from per-network limits.
     pub fn on_named(&mut self, peer: PeerId) {
         self.control.offers.lock().named.insert(peer);
     }
@@ -255,7 +259,7 @@ impl NetworkBehaviour for Behaviour {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Infallible, OpenStream>> {
         while let Poll::Ready(Some((target, request))) = self.requests.poll_next_unpin(cx) {
-            // Otherwise the request is dropped, which its caller notices.
+            // If there is no such connection, the request is dropped, which its caller notices.
             if let Some((peer_id, id)) = self.find(target) {
                 self.control.offers.lock().exchanges.on_stream(&request.name, id);
                 let handler = NotifyHandler::One(id);
@@ -270,6 +274,7 @@ impl NetworkBehaviour for Behaviour {
 pub struct Handler {
     peer: PeerId,
     connection: ConnectionId,
+    /// The machine from which the packets come: the peer, or its relay.
     next_hop: NextHop,
     offers: Offers,
     requests: VecDeque<OpenStream>,
@@ -282,6 +287,7 @@ impl Handler {
 
     fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
         let mut offers = self.offers.lock();
+        // The IP address under which the stream counts for the limits per network; `None` is exempt.
         let origin =
             if offers.named.contains(&self.peer) { None } else { self.next_hop.origin(&offers.networks) };
         let caller = Caller { peer: self.peer, origin };
