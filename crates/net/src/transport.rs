@@ -161,12 +161,17 @@ impl From<libp2p::noise::Error> for BuildError {
 #[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct Outbound {
+    /// Selects the network interface or NAT64 by which packets leave, where the kernel's choice does not
+    /// work.
     pub uplinks: egress::UplinkTable,
+    /// The HTTP proxy for TCP dials, if there is one.
     pub proxy: proxy::Proxy,
+    /// The remote addresses of connections that the node considers dead and has not dropped yet.
     pub given_up: tcp::DeadConnections,
 }
 
 impl Outbound {
+    /// Creates the state for one node, with a table of uplinks (routes to the Internet) of its own.
     pub fn of_node(proxy: proxy::Proxy) -> Self {
         Outbound {
             uplinks: egress::UplinkTable::separate(),
@@ -186,9 +191,10 @@ pub struct Built {
     pub circuits: circuit::Behaviour,
     /// The other users of the QUIC sockets. `None` without QUIC.
     pub side: Option<Side>,
-    /// The inbound handshakes, which admission may abort.
+    /// The inbound handshakes, which the behaviour that enforces the connection limits may abort.
     #[doc(hidden)]
     pub handshakes: Handshakes,
+    /// Counts the bytes exchanged with each peer.
     #[doc(hidden)]
     pub traffic: traffic::Traffic,
     /// Limits the bytes that this node has not read.
@@ -210,18 +216,19 @@ impl Side {
         self.stun.clone()
     }
 
-    /// For the datagrams of forwarded UDP ports.
+    /// Returns the registry through which forwarded UDP ports send and receive QUIC datagrams.
     #[doc(hidden)]
     pub fn carriers(&self) -> Arc<Carriers> {
         self.stun.carriers()
     }
 
-    /// The connections that carry little of much.
+    /// Returns the reports on QUIC connections that have much data to carry but deliver little.
     #[doc(hidden)]
     pub fn strains(&self) -> gauge::PathReports {
         self.stun.strains()
     }
 
+    /// Returns the handles for the datagrams of STUN and of hole punching, in this order.
     pub fn split(side: Option<Side>) -> (Option<Datagrams>, Option<Datagrams>) {
         side.map(|side| (side.stun, side.punch)).unzip()
     }
@@ -234,7 +241,8 @@ pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildErro
     build_for(key, transports, false, &Outbound::default())
 }
 
-/// Like [`build`], with the uplinks and the proxy of a node, whose link may be metered.
+/// Like [`build`], but the sockets use a node's routing table and proxy from `outbound`. On a metered link,
+/// where traffic costs money, the node asks its peers for rare keep-alives.
 #[doc(hidden)]
 pub fn build_for(
     key: &Keypair,
@@ -268,7 +276,7 @@ pub fn beside(
     beside_node(key, transports, &Outbound::default())
 }
 
-/// Like [`beside`], with the uplinks and the proxy of a node.
+/// Like [`beside`], but the sockets use a node's routing table and proxy from `outbound`.
 #[doc(hidden)]
 pub fn beside_node(
     key: &Keypair,
@@ -279,8 +287,8 @@ pub fn beside_node(
         .map(|(stack, driver, _)| (stack.boxed(), driver))
 }
 
-/// Combines QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold
-/// together.
+/// Combines QUIC, circuits and TCP, in that order. `unread` is the number of received bytes that their
+/// connections may hold together until they are read.
 fn stack(
     key: &Keypair,
     transports: TransportSet,

@@ -108,6 +108,7 @@ pub struct Transport<T> {
     /// calls only.
     inner: Arc<Mutex<T>>,
     resolver: Resolver,
+    /// Records the address at which each dial by name connects.
     resolved: ResolvedNames,
 }
 

@@ -1,5 +1,5 @@
-//! Chooses how IPv4 packets leave this machine where the kernel's choice does not work: by another uplink, or
-//! through a NAT64.
+//! Chooses the *egress*, the way by which IPv4 packets leave this machine, where the kernel's choice does not
+//! work: by another *uplink* (an interface with a default route), or through a NAT64.
 //!
 //! The TCP and UDP sockets look up each destination in their node's [`UplinkTable`], so everything above them
 //! sees plain IPv4. `nat::uplinks` fills the table, and probes the uplink when the sockets report that
@@ -120,8 +120,9 @@ struct Shared {
 #[derive(Clone)]
 pub struct UplinkTable(Arc<Shared>);
 
-/// Returns the process-wide table for transports and sockets that are created without a node. Their released
-/// constructors accept no table, and their sockets still have to follow the program's `Uplinks`.
+/// Returns the process-wide table for transports and sockets that are created without a node. Their
+/// constructors were published without a parameter for a table, but their sockets still have to follow the
+/// choice of the program's `Uplinks`.
 impl Default for UplinkTable {
     fn default() -> Self {
         static STANDALONE: LazyLock<UplinkTable> = LazyLock::new(UplinkTable::separate);

@@ -23,8 +23,8 @@ const GAUGE_PERIOD: Duration = Duration::from_secs(2);
 /// Minimum amount of data from which a path is judged, in bytes. Less than two full packets prove nothing.
 const GAUGE_BYTES: u32 = 2000;
 
-/// Number of slow periods in a row after which a trickle is reported. The peer's own probe of the path is
-/// shorter, and must not trigger another probe.
+/// Number of slow periods in a row after which a trickle is reported. A peer may measure the path with test
+/// traffic of its own. That takes less time, so it does not make this node measure the path in turn.
 const GAUGE_TRICKLE_PERIODS: u8 = 5;
 
 /// Longest gap between slow periods that still count as a row. A throttled sender pauses for seconds after

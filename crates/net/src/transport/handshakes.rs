@@ -1,4 +1,5 @@
-//! State about handshakes that the transports share with each other and with admission control.
+//! State about handshakes that the transports share with each other and with *admission control*, the
+//! behaviour that enforces the connection limits. A *network* here is an IPv4 /24 or IPv6 /48.
 //!
 //! A handshake costs a signature, and some memory afterwards, so TCP and QUIC check a common rate limit
 //! before they begin an inbound one. The swarm cannot cancel a pending handshake, so each is made abortable
@@ -61,6 +62,7 @@ struct State {
     /// The addresses, with `/ws` or `/webtransport`, of the latest handshakes that turned out to come from
     /// browsers.
     browsers: Vec<Multiaddr>,
+    /// WebSockets that the node's HTTP server has accepted, and that wait for the transport.
     handover: Handover,
     /// Addresses with which QUIC has performed far worse than TCP. QUIC handshakes with them are refused in
     /// both directions.
@@ -72,7 +74,7 @@ struct State {
 }
 
 impl Handshakes {
-    /// Sets the networks of this machine. Neighbours in them are exempt from the limits per network.
+    /// Sets the networks of this machine. Hosts in the private ones are exempt from the limits per network.
     pub fn set_networks(&self, networks: Networks) {
         self.0.lock().networks = networks;
     }
@@ -82,6 +84,7 @@ impl Handshakes {
         self.0.lock().shunned = ips;
     }
 
+    /// Whether QUIC handshakes with this address are refused.
     pub(super) fn is_shunned(&self, ip: IpAddr) -> bool {
         self.0.lock().shunned.contains(&ip.to_canonical())
     }
@@ -109,6 +112,7 @@ impl Handshakes {
         }
     }
 
+    /// Whether QUIC dials of `peer` offer rare keep-alives.
     pub(crate) fn is_patient(&self, peer: &PeerId) -> bool {
         self.0.lock().patient.contains(peer)
     }

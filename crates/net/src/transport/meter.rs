@@ -42,6 +42,7 @@ pub(super) fn count(direction: Direction, peer: IpAddr, header: usize, bytes: us
 /// The traffic since midnight UTC, or since the start of the process if that was later.
 #[derive(Default)]
 pub struct Today {
+    /// The bytes received and the bytes sent.
     pub bytes: Bytes,
     /// The day that `bytes` belongs to, counted from 1970.
     day: u64,

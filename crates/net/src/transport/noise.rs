@@ -60,6 +60,7 @@ struct Yielding {
     io: Unsecured,
     /// The number of reads since the last one that returned `Pending`.
     reads: usize,
+    /// Pauses reading if Noise's buffer is about to grow while memory is exhausted.
     growth: Growth,
 }
 

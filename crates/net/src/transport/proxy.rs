@@ -192,7 +192,8 @@ pub fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
     let own_port = format!(":{port}");
     let covers_port =
         |entry: &str| covers(entry.strip_suffix(&own_port).unwrap_or(entry).trim_matches(['[', ']']));
-    // The name may come from an invitation, so it must not be able to inject anything into the request.
+    // The name may come from another peer's invitation to a room, so it must not be able to inject anything
+    // into the request.
     host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || ip.is_some())
         && ip.is_none_or(scope::is_public)
         && !exempt.split([',', ' ', '\t', '\n']).any(|entry| !entry.is_empty() && covers_port(entry))

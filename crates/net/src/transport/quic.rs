@@ -14,7 +14,8 @@
 //!
 //! `core` is the state machine, without clock, socket or task, and `socket` makes the system calls. `driver`
 //! is the loop between the two, and `demux` separates other protocols from QUIC. `connection` and `stream`
-//! are the interface to libp2p.
+//! are the interface to libp2p. An `Endpoint` is a socket with its connections, and a `Lease` keeps an
+//! endpoint open for a listener or for dials.
 //!
 //! ```
 //! use futures::future::poll_fn;
@@ -100,6 +101,7 @@ type Event = TransportEvent<Connecting, Error>;
 
 /// The QUIC transport. The [module](crate::transport::quic) describes its behaviour.
 pub struct Transport {
+    /// The keys and the configuration that all sockets share.
     setup: Setup,
     /// Passes new sockets to the driver.
     driver: async_channel::Sender<Arc<Endpoint>>,
@@ -128,7 +130,7 @@ impl Transport {
     }
 
     /// Like [`Self::new`], but shares the budget of unread bytes, the rate limit for handshakes and the
-    /// uplinks with the node's other transports.
+    /// choice of the outgoing network interface with the node's other transports.
     pub(super) fn with_budget(
         key: &Keypair,
         budget: Arc<Budget>,
@@ -160,6 +162,7 @@ impl Transport {
         self.sockets.register(kind)
     }
 
+    /// Starts listening at `addr`. Reuses the socket of a removed listener there, if it is still open.
     fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
         self.former.retain(|endpoint| endpoint.strong_count() > 0);
         let former = self.former.iter().filter_map(Weak::upgrade).find(|former| former.local() == addr);
@@ -261,9 +264,12 @@ impl libp2p::Transport for Transport {
             return Err(TransportError::MultiaddrNotSupported(addr));
         };
         let no_socket = |source| TransportError::Other(Error::Socket { addr: target.to_string(), source });
+        // QUIC is blocked for addresses with which it has performed far worse than TCP.
         if self.setup.handshakes.is_shunned(target.ip) {
             return Err(no_socket(io::Error::other("it has carried far less than TCP")));
         }
+        // This node's part of a hole punch is to wait for the peer's dial: on a socket that has already
+        // punched a path, or else on a listener's socket, while it opens the NAT.
         if let Role::Listener = opts.role {
             if let Some(punched) = self.punched(&target, true).map_err(no_socket)? {
                 return Ok(dial::accept(punched, target).boxed());

@@ -52,7 +52,8 @@ where
     }
 
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Self::Error>> {
-        // A circuit needs no lookup while its relay is connected. Otherwise the relay client dials the relay by its name.
+        // A relayed address needs no lookup while its relay is connected. If the relay is not connected, the
+        // relay client dials it by name, and the lookup happens then.
         if scope::is_circuit(&addr) || !has_name(&addr) {
             return match self.transport.with_inner(|inner| inner.dial(addr, opts)) {
                 Ok(dial) => Ok(dial.map_err(Error::Transport).boxed()),

@@ -157,6 +157,7 @@ impl Query {
     /// Returns the requested records of the name, following aliases. Returns `None` if the reply is malformed
     /// or the aliases form a cycle.
     fn records(&self, reply: &[u8]) -> Option<Vec<Record>> {
+        // Work on a copy whose header announces only a limited number of entries.
         let mut reply = dns::bounded(reply)?;
         // The sections after the answers are not needed, so errors in them are ignored.
         reply[COUNTS + 4..HEADER].fill(0);

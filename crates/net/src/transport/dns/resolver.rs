@@ -147,8 +147,8 @@ impl Resolver {
         Err(failure)
     }
 
-    /// Asks each server in turn, for several rounds, until one answers or the time `until` is reached. A late
-    /// answer to an earlier turn's query counts too.
+    /// Asks each server in turn, for several rounds, until one answers or the time `until` is reached. A
+    /// *turn* is one query to one server. A late answer to an earlier turn's query counts too.
     async fn ask_servers(
         &self,
         conf: &ResolvConf,
@@ -179,6 +179,8 @@ impl Resolver {
             } else {
                 None
             };
+            // Handle replies until the server of this turn has failed or timed out. A failure of another
+            // server is recorded, but does not end the turn.
             while send_error.is_some() || exchanges.iter().any(Option::is_some) {
                 let received = match send_error.take() {
                     Some(error) => Some((asked, Err(error))),

@@ -1,6 +1,7 @@
 //! Replaces the module `websocket` in a build without the feature `web`.
 //!
-//! TCP is added to the stack as it is, and MQTT clients that ask for WebSocket get an error.
+//! Plain TCP is added to the node's list of transports (the `Stack`), and MQTT clients that ask for WebSocket
+//! get an error.
 
 use super::{
     stack::{PendingConnection, Stack},

@@ -1,7 +1,7 @@
 //! Replaces the module `with_quic` in a build without the feature `quic`.
 //!
-//! Callers compile against the same names. Most types are empty enums, so no value of them can exist and
-//! their methods are never called.
+//! Callers compile against the same names, which `with_quic.rs` and the module `quic` document. Most types
+//! are empty enums, so no value of them can exist and their methods are never called.
 
 use std::{sync::Arc, task::Context, time::SystemTime};
 
@@ -10,6 +10,7 @@ use libp2p::{Multiaddr, identity::Keypair};
 
 use super::{BuildError, Side, TransportSet, stack::Stack};
 
+/// Stands for the handle that sends and receives other protocols' datagrams on the QUIC sockets.
 #[derive(Clone)]
 pub enum Datagrams {}
 
@@ -23,8 +24,10 @@ impl Datagrams {
     }
 }
 
+/// Stands for the registry in which a `Carrier` finds the QUIC connections of its peer.
 pub enum Carriers {}
 
+/// Stands for the sender and receiver of the QUIC datagrams of one forwarded UDP flow.
 pub enum Carrier {}
 
 pub struct Route<'a> {

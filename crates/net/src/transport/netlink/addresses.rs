@@ -69,6 +69,7 @@ impl Watch {
             }
             match self.changes.poll(cx)? {
                 Poll::Ready(Some(changes)) => self.addresses.update(&changes),
+                // Notifications were lost.
                 Poll::Ready(None) => self.is_outdated = true,
                 Poll::Pending if self.is_outdated => {
                     self.addresses.replace(&dump_addresses()?);

@@ -16,8 +16,8 @@ use warren_base::{
 
 use crate::transport::limits;
 
-/// Noise messages of more bytes than this may have to wait for free memory. An envelope or a yamux frame is
-/// always smaller.
+/// Noise messages of more bytes than this may have to wait for free memory. A signed room message or a yamux
+/// frame is always smaller.
 const NOISE_LARGE_BYTES: usize = 2 * limits::YAMUX_FRAME_BYTES;
 
 /// Parses the two-byte lengths in front of the received messages, to notice when Noise's buffer is about to
@@ -33,6 +33,7 @@ pub(super) struct Growth {
     /// Whether a large message has arrived completely. The buffer has then grown, and nothing is delayed any
     /// more.
     has_grown: bool,
+    /// The wait until memory is measured again.
     pause: Option<Delay>,
 }
 

@@ -3,6 +3,10 @@
 //!
 //! A transport has one [`Setup`], from which its sockets get their keys and server configuration, and each
 //! dial gets its client configuration.
+//!
+//! A `Rhythm` is a keep-alive schedule: the usual one, a slower one for hole-punched paths, or a much slower
+//! one for metered links. Each end *offers* a schedule through the idle timeout in its handshake; see
+//! `rhythm.rs`.
 
 use std::{
     fmt,
@@ -57,7 +61,9 @@ pub(super) struct Setup {
     pub(super) keys: Keys,
     credentials: tls::Credentials,
     server: Arc<ServerConfig>,
+    /// Creates the congestion controller of each path.
     congestion: Arc<Factory>,
+    /// The state shared with the other transports, which includes the settings for keep-alives.
     pub(super) handshakes: Handshakes,
     /// Limits the bytes that this node has not read.
     pub(super) budget: Arc<Budget>,
@@ -108,6 +114,7 @@ impl Setup {
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(Error::tls)?));
         let offer = match expected {
             _ if self.handshakes.is_metered() => Rhythm::Metered,
+            // The node has chosen to offer this peer rare keep-alives.
             Some(peer) if self.handshakes.is_patient(&peer) => Rhythm::Punched,
             _ => Rhythm::Usual,
         };
@@ -163,8 +170,8 @@ pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast
     config
 }
 
-/// Returns the receive window of each stream, in bytes. It depends on the memory budget, because a small
-/// machine has to afford this much unread gossip for each peer.
+/// Returns the receive window of each stream, in bytes. It depends on the memory budget, because each peer
+/// can make a small machine hold this many unread bytes on its gossip stream.
 pub(super) fn stream_window() -> u32 {
     match memory::budget() {
         budget @ ..memory::limits::AMPLE_BYTES => (budget / memory::limits::STREAM_PART) as u32,
@@ -206,7 +213,8 @@ fn server_config(
         .transport_config(Arc::new(transport))
         .migration(true)
         .time_source(time_source)
-        // The core decides about each handshake at once, so neither handshakes nor their next packets are queued.
+        // The transport's state machine (`core`) decides about each handshake at once, so neither handshakes
+        // nor their next packets are queued.
         .max_incoming(1)
         .incoming_buffer_size(0)
         .incoming_buffer_size_total(0);
@@ -281,8 +289,8 @@ fn derive(secret: &[u8; 32], purpose: &[u8]) -> [u8; 32] {
     derived
 }
 
-/// The clock for Retry tokens, which the core advances. It holds the first time that was set, and the time
-/// that has elapsed since.
+/// The clock for Retry tokens, which the transport's state machine (`core`) advances. It holds the first time
+/// that was set, and the time that has elapsed since.
 ///
 /// The wall clock is unsuitable: on a router it jumps by decades when NTP sets it, which would make recent
 /// tokens look old.
