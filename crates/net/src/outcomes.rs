@@ -6,14 +6,19 @@ use std::ops::DerefMut;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DialOutcome {
     Connected,
+    /// The dial timed out.
     NoAnswer,
+    /// The remote host refused the connection.
     Refused,
+    /// There is no route to the host or its network.
     Unreachable,
+    /// Another peer than the expected one answered, or this node itself.
     WrongPeer,
     /// The name in the address does not resolve.
     UnknownName,
     /// Refused by one of this node's own limits.
     Denied,
+    /// Any other error.
     Failed,
 }
 
@@ -38,11 +43,15 @@ impl DialOutcome {
 /// The technique used to replace a relayed connection by a direct one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PunchMethod {
+    /// Both peers dial the other's known addresses, as in libp2p's DCUtR.
     Dcutr,
+    /// One NAT assigns ports in sequence, and the other peer predicts the next ones.
     Prediction,
+    /// A NAT assigns random ports, and the other peer tries many of them.
     Guessing,
+    /// Both NATs assign ports in sequence, and both peers send to a run of consecutive ports.
     Walk,
-    /// The peers did not agree on a plan.
+    /// The peers did not agree on a plan, that is, on one of the last three techniques.
     Unplanned,
 }
 
@@ -69,7 +78,8 @@ impl PunchCounter for Uncounted {
     fn punched(&mut self, _: PunchMethod, _: PunchOutcome) {}
 }
 
-/// Released methods took `&mut impl PunchCounter`, so their callers may pass a box or a guard.
+/// Earlier releases had methods that took `&mut impl PunchCounter`, so their callers may pass a box or a
+/// guard.
 impl<T: DerefMut<Target: PunchCounter>> PunchCounter for T {
     fn punched(&mut self, method: PunchMethod, outcome: PunchOutcome) {
         (**self).punched(method, outcome);

@@ -26,6 +26,7 @@ impl Outward {
         Outward(far.map(|ip| Some(super::connect_udp(SocketAddr::new(ip, 9)).ok()?.local_addr().ok()?.ip())))
     }
 
+    /// Whether `ip` is the source address of packets to the Internet.
     pub(crate) fn has(&self, ip: IpAddr) -> bool {
         self.0.contains(&Some(ip))
     }
@@ -48,6 +49,7 @@ impl OuterAddresses {
         !is_same
     }
 
+    /// Returns the outer addresses from the last update.
     pub(crate) fn all(&self) -> &[Multiaddr] {
         &self.0
     }

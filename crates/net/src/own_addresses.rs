@@ -34,7 +34,7 @@ struct OwnAddress {
     rank: (u8, bool),
     /// Whether the node listens at the address.
     is_listener: bool,
-    /// Whether the address is confirmed as external, or was configured by the operator.
+    /// Whether the address is confirmed as external, or was configured by the user.
     is_external: bool,
     /// Whether the protocol has been notified of the address.
     is_advertised: bool,
@@ -42,12 +42,13 @@ struct OwnAddress {
 
 /// Returns a sort key for an address of this node. Addresses that more peers can reach sort first.
 pub fn rank(addr: &Multiaddr) -> u8 {
+    // The circuit address at which this node made a reservation ends with this node's peer ID.
     let is_whole = || matches!(addr.iter().last(), Some(Protocol::P2p(_)));
     match scope::ip_of(addr) {
         Some(ip) if scope::is_public(ip) => 0,
         Some(ip) if scope::is_local(ip) => 2,
         Some(_) => 4,
-        // A name, which the operator has given.
+        // A DNS name, which the user has configured.
         None if !scope::is_circuit(addr) => 0,
         None if is_whole() => 1,
         // A circuit address that a relay lists in addition to the one at which this node made its

@@ -1,7 +1,9 @@
-//! Methods that releases of `warren` published on the types of this crate, and that name types of the main crate.
+//! Keeps methods working that earlier releases of the main crate, `warren`, published on types which now live
+//! in this crate.
 //!
-//! Rust allows inherent methods only in the crate of their type. So these are generic over traits that `warren` implements,
-//! and programs that call them compile as before.
+//! These methods take or return types of the main crate, which this crate cannot name. But Rust allows
+//! inherent methods only in the crate of their type. So the methods are generic over traits that `warren`
+//! implements, and programs that call them compile as before.
 
 use std::{collections::BTreeSet, ops::Deref, path::PathBuf, time::Instant};
 
@@ -29,10 +31,13 @@ use crate::{
 
 /// Stands for `warren::config::Config`.
 pub trait NodeConfig {
+    /// Returns the configured lists that decide which peers may connect.
     fn access_lists(&self) -> AccessLists;
 
+    /// Returns the path of the address book, the file with the addresses of known peers, if there is one.
     fn book_file(&self) -> Option<PathBuf>;
 
+    /// Calls `call` with the settings for NAT traversal.
     fn with_nat_settings<T>(&self, call: impl FnOnce(&nat::Settings<'_>) -> T) -> T;
 }
 
@@ -72,14 +77,14 @@ impl RoomKey {
 }
 
 impl AccessLists {
-    /// As the configuration says.
+    /// Creates the lists from the node's configuration.
     pub fn new(config: &impl NodeConfig) -> Self {
         config.access_lists()
     }
 }
 
 impl Store {
-    /// Fills the book from its file, and returns the peers to dial.
+    /// Fills the address book from its file, and returns the store with the peers to dial.
     pub fn open(config: &impl NodeConfig, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
         Self::load(config.book_file().as_deref(), book, now, &Default::default())
     }
@@ -103,7 +108,8 @@ impl ConnectionTable {
 }
 
 impl Traversal {
-    /// As the configuration says.
+    /// Creates the subsystems of NAT traversal from the node's configuration. `side` gives STUN and hole
+    /// punching access to the QUIC sockets.
     pub fn new(config: &impl NodeConfig, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
         config.with_nat_settings(|settings| {
             Self::from_settings(settings, key, side, streams, &Default::default())
@@ -112,26 +118,26 @@ impl Traversal {
 }
 
 impl AutoNat {
-    /// As the configuration says.
+    /// Creates the AutoNAT client and server from the node's configuration.
     pub fn new(config: &impl NodeConfig, key: &Keypair, streams: &Streams) -> Self {
         config.with_nat_settings(|settings| Self::from_settings(settings, key, streams, &Default::default()))
     }
 
-    /// A peer may be a server.
+    /// Adds a peer as an AutoNAT server if its identify information lists the protocol.
     pub fn on_identified(&mut self, peer: PeerId, info: &identify::Info, view: &View<'_>) {
         self.on_introduced(peer, &Introduction::from(info), view);
     }
 }
 
 impl PortMapping {
-    /// As the configuration says.
+    /// Starts port mapping, if the node's configuration enables it.
     pub fn new(config: &impl NodeConfig, streams: &Streams) -> Self {
         config.with_nat_settings(|settings| Self::from_settings(settings, None, streams))
     }
 }
 
 impl StunService {
-    /// As the configuration says.
+    /// Starts STUN with the servers in the node's configuration.
     pub fn new(config: &impl NodeConfig, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
         config.with_nat_settings(|settings| Self::from_settings(settings, datagrams, streams))
     }
@@ -155,7 +161,8 @@ impl StunService {
 }
 
 impl Uplinks {
-    /// As the configuration says.
+    /// Starts monitoring the uplinks, which are the machine's IPv4 default routes. Returns `None` in a build
+    /// that leaves routing to the kernel, or if the node does not listen on the IPv4 wildcard address.
     pub fn of_node(config: &impl NodeConfig) -> Option<Self> {
         config.with_nat_settings(|settings| Self::from_settings(settings, &Default::default()))
     }

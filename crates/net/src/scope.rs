@@ -1,8 +1,8 @@
 //! The policy for addresses from other peers: which of them may be dialled.
 //!
-//! An attacker that can make a node dial any address can use it to attack hosts inside its home, and third parties. So
-//! an address from another peer must be public, or belong to a network that this machine is in, or that the operator
-//! named with `--lan`.
+//! An attacker that can make a node dial any address can use the node to attack hosts inside the node's home
+//! network, and third parties. So an address from another peer must be public, or belong to a network that
+//! this machine is in, or to one that the user allowed with `--lan`.
 
 #[cfg(test)]
 mod tests;
@@ -51,7 +51,7 @@ enum AddressKind {
 
 impl Networks {
     /// Creates the policy from `local_networks`, the addresses on which the node listens with their prefix
-    /// lengths, the most useful first; and from `lan`, the additional networks given by the operator.
+    /// lengths, the most useful first; and from `lan`, the additional networks given by the user.
     ///
     /// Without any address, only public addresses may be dialled. If all are loopback addresses, those of this machine
     /// may be dialled too: this is a test, or a node that connects only to others on the same machine.
@@ -138,6 +138,8 @@ impl Networks {
         ip.is_loopback() || self.prefixes.iter().any(|prefix| prefix.contains(ip))
     }
 
+    /// Whether `ip` is a host address in one of this machine's networks, and not a network or broadcast
+    /// address.
     fn is_ours(&self, ip: IpAddr) -> bool {
         self.prefixes.iter().any(|prefix| prefix.contains(ip))
             && !self.prefixes.iter().any(|prefix| prefix.is_network_or_broadcast(ip))
@@ -219,6 +221,7 @@ pub fn relay_of(addr: &Multiaddr) -> Option<PeerId> {
 /// A parsed address of one of our transports.
 struct TransportAddress {
     target: DialTarget,
+    /// Whether the address has an IPv6 zone, which names an interface.
     zone: bool,
 }
 

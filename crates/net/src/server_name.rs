@@ -72,6 +72,7 @@ impl FromStr for ServerName {
 
     fn from_str(text: &str) -> Result<Self, NameError> {
         let bad_host = || NameError::Host(text.into());
+        // Strip the white space, quotes and punctuation that come along when a value is pasted.
         let plain = spelling::bare(text);
         if plain.starts_with('/') {
             return spelling::multiaddr(text)

@@ -72,6 +72,7 @@ struct Shares {
 
 #[derive(Default)]
 struct Share {
+    /// The total size of the network's holders.
     sum: usize,
     /// The size and index of the holder that would be evicted.
     largest: (usize, usize),
