@@ -14,7 +14,7 @@ use crate::{
 
 /// The settings from which [`Rooms`](super::Rooms) is created.
 pub(crate) struct Settings<'a> {
-    /// Whether to send bare text instead of envelopes.
+    /// Whether to send bare text instead of *envelopes*, warren's own format for signed messages.
     pub(crate) plain: bool,
     /// The maximum age and size of the history.
     pub(crate) keep: Keep,
@@ -26,9 +26,12 @@ pub(crate) struct Settings<'a> {
     pub(crate) disk_file: Option<std::path::PathBuf>,
     /// The file with the upper bound of this node's timestamps.
     pub(crate) clock_file: Option<&'a Path>,
-    /// The file that records how this node's runs of numbered lines have ended.
+    /// The file that records how this node's runs have ended. A *run* is the sequence of messages that the
+    /// node has numbered since one start.
     pub(crate) runs_file: Option<std::path::PathBuf>,
+    /// The file of the chat messages that no other member has yet.
     pub(crate) outbox_file: Option<std::path::PathBuf>,
+    /// The file of the peers that the user has muted.
     pub(crate) muted_file: Option<&'a Path>,
     /// The file of this user's private rooms. A node reads it even if another node owns it.
     pub(crate) private_file: Option<&'a Path>,
@@ -42,6 +45,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) deny: &'a [PeerId],
     /// Maximum number of messages per second that are accepted from each author.
     pub(crate) author_rate: Option<u32>,
+    /// The time after which a silent member counts as offline, if heartbeats are used.
     pub(crate) offline_after: Option<OfflineAfter>,
     /// Whether typing indicators are sent and shown.
     pub(crate) has_typing: bool,
@@ -55,8 +59,9 @@ pub(crate) struct Settings<'a> {
     pub(crate) mqtt_room: Option<&'a Room>,
     /// Texts to send to the first room as soon as another member is there.
     pub(crate) publish: &'a [String],
-    /// The rooms in which texts share envelopes.
+    /// The rooms in which several text messages may share one envelope.
     pub(crate) batch_texts: &'a [Room],
+    /// The list in which the node reports its current problems.
     pub(crate) faults: FaultList,
 }
 

@@ -1,5 +1,7 @@
 //! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back
 //! to continue. There is no index, since that would hold the words of private rooms in the clear.
+//!
+//! An *entry* of the history stores one *envelope*, which is a signed message with one or more chat lines.
 
 use async_channel::Sender;
 
@@ -25,6 +27,7 @@ use crate::{
 /// Queries the next page of the history. `Rooms` passes the page to `scan_page`, and then answers the client.
 pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
     let room = match shared.membership.named(search.room.take()) {
+        // This node cannot read a private room that it only stores for others, or whose key it lacks.
         Ok(room)
             if shared.membership.privacy().is_kept(&room)
                 || shared.membership.privacy().is_keyless(&room) =>
@@ -54,9 +57,12 @@ pub(super) fn scan_page(
             && may_match(room, entry, &search.words, shared)
             && !shared.log.is_expired(room, entry, &shared.clocks)
         {
+            // The argument `true` includes attachments, since their file names are searched too.
             let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared);
+            // Skip the latest lines of this entry if an earlier command has scanned them already.
             lines.truncate(lines.len().saturating_sub(next.lines as usize));
             while let Some(line) = lines.pop() {
+                // `take` adds the line to the hits if it matches, and returns `false` if it does not fit.
                 if !search.take(line) {
                     return Some(next);
                 }

@@ -1,10 +1,14 @@
-//! Sends this node's messages. A client's lines are checked, sealed and given to gossip, and then enter the
-//! log like received lines. `Sending` decides when a line is sent, waits or is refused, and `Publisher`
-//! builds the envelopes.
+//! Sends this node's messages. A client's *lines* (single texts or values) are checked, sealed and given to
+//! gossip. Then they enter the *log*, which holds a room's lines in the order of delivery, like received
+//! lines. `Sending` decides when a line is sent, waits or is refused. `Publisher` builds the *envelopes*, the
+//! signed messages that carry one or more lines. A *post* is an envelope on its way to this node's readers.
 //!
 //! To *seal* a message is to number and sign it, and in a private room to encrypt it. A *run* is the sequence
 //! of lines that this node has numbered from 0 in a room. A line is *queued* if it is accepted although no
 //! member receives it now, so that members fetch it from the history later.
+//!
+//! A *leaf* is a node that is no member of the room, and exchanges its lines with one member, its *hub*. A
+//! node *stays* in a room that the user has joined, and only *visits* one while a client is connected.
 
 mod announcements;
 mod dispatch;
@@ -65,8 +69,9 @@ pub(super) struct Sending {
     endings: Endings,
     /// The typed lines that wait until a member has them.
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
+    /// Finds the version that a new retained value has to exceed to replace the room's current value.
     writers: Writers,
-    /// The lines from a hub or a leaf that wait for their commit.
+    /// The lines from a hub or a leaf that have to be committed to the disk before they are published.
     staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
 }
 
@@ -124,6 +129,7 @@ impl Sending {
         if features::PRIVATE.is_built && !is_dropped {
             refusal = self.refuse_codes(&room, &mut lines, answer.is_some(), shared);
         }
+        // `is_kept` marks text that a person has typed. The outbox keeps it until another member has it.
         if features::OUTBOX.is_built && mode.is_kept && refusal.is_none() && may_keep(&room, &lines, shared) {
             for (content, answer) in lines {
                 if let Some(answer) = answer {
@@ -170,8 +176,9 @@ impl Sending {
         self.retry(shared, cx);
     }
 
-    /// Removes the lines that have parts of recovery codes. If all lines share an answer, the later lines are
-    /// removed too, and the refusal is returned.
+    /// Removes the lines that contain parts of recovery codes, the secrets that make any node an owner of a
+    /// private room. If all lines share an answer, the later lines are removed too, and the refusal is
+    /// returned.
     fn refuse_codes(
         &mut self,
         room: &Room,
@@ -236,6 +243,7 @@ impl Sending {
             batch.refusal = None;
         }
         if batch.lines.is_empty() {
+            // The batch is finished. If it had a line of the outbox that was not sent, that line waits again.
             self.outbox.with(|outbox| outbox.take_back(shared.clocks.now()));
             let Batch { room, answer, ids, refusal, is_brief, .. } = *batch;
             let is_empty = ids.is_empty();
@@ -262,6 +270,7 @@ impl Sending {
         if lines.is_empty() {
             return Ok(());
         }
+        // The reason why this node may not write in the private room, if there is one.
         let exclusion = shared.membership.exclusion(room, &shared.clocks);
         let is_asking = self.writers.awaits_version(room, &lines[0].0, shared);
         let may_resolve_soon = is_asking
@@ -279,8 +288,9 @@ impl Sending {
                 }
             }
         };
-        // Wait for a version, an owner or a change of the key. After a change the envelope is sealed again,
-        // since a removed device has the old key.
+        // Wait for the neighbours to tell the version of a retained value, for an owner to admit this node,
+        // or for a change of the key. After a change the envelope is sealed again, since a removed device has
+        // the old key.
         if may_resolve_soon && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
             *kept = Some(outgoing);
             return Ok(());
@@ -297,8 +307,8 @@ impl Sending {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
-            // Queued lines and the lines of a series need no peer now: peers fetch them from the history, and
-            // put them in order.
+            // Queued lines and the lines of a series (the numbered messages of an MQTT server) need no peer
+            // now: peers fetch them from the history, and put them in order.
             Err(error) if may_queue(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
                 // The outbox has a copy of its own lines.
@@ -328,8 +338,8 @@ impl Sending {
         Ok(())
     }
 
-    /// Handles a client's envelope that was published or queued. If it is a correction, it takes effect at
-    /// this node, too.
+    /// Handles a client's envelope that was published or queued. If it is a correction, which edits or
+    /// deletes an earlier line, it takes effect at this node, too.
     fn on_handed_over(
         &mut self,
         room: &Room,
@@ -390,17 +400,20 @@ impl Sending {
             self.endings.begin(room, &post, shared.log.is_synced());
         }
         if post.place.number == 0 {
-            // The IDs of this node's own runs can be out of order, too.
+            // The IDs of this node's own runs can be out of order, too. So the log is told of the new run,
+            // and of the goodbyes, which say where the earlier runs have ended.
             let goodbyes = endings::goodbyes(&post, &sealed.header.endings);
             shared.log.in_order(room, |order| order.note_runs(&post, &goodbyes), &shared.clocks);
         }
         if let Some(run) = self.runs.get_mut(room) {
             run.place = post.place.after(post.lines);
-            // A line that has waited for a slow peer can be sent after the goodbye.
+            // A line that has waited for a slow peer can be sent after the goodbye that ends the run.
             if shared.log.logged(room).is_some_and(|state| state.is_ending) {
                 self.endings.end(run.place, post.said.at);
             }
         }
+        // A retained value that is written without a neighbour is noted for `repeat_lone`. `taken` is empty
+        // unless the lines have come from a hub or a leaf.
         let is_alone = self.writers.is_alone(room) && sealed.header.taken.is_empty();
         let seen = self.writers.seen(room);
         shared.log.note_written(room, &post, is_alone, seen, &shared.clocks);
@@ -533,7 +546,9 @@ fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Ro
     Ok(room)
 }
 
-/// Whether messages can wait in the outbox. A keeper can never write, and receipts need a history.
+/// Whether messages can wait in the outbox. A keeper, which stores a private room without being able to read
+/// it, can never write. And the confirmation that a member has a line comes from comparing histories, so the
+/// node needs a history.
 fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
     lines.iter().all(|(content, answer)| content.is_chat() && answer.is_some())
         && shared.check_queue(room).is_ok()
@@ -557,8 +572,8 @@ fn queue(
     message_id(&sealed.data)
 }
 
-/// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and
-/// retains it.
+/// Whether a message needs no peer: another client or a leaf of this node reads the message, or it is a
+/// retained value and this node stays in the room.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.is_visited(room);
     shared.membership.event_bus().has_other_listener(client, room, is_visited)
@@ -571,6 +586,7 @@ fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
     if !features::LEAVES.is_built {
         return false;
     }
+    // `crossings` is the record of the lines that pass between this node and its leaves or its hub.
     let Some(crossings) = shared.log.crossings(room).filter(|all| all.has_leaves()) else { return false };
     let Body::Said(Content::Data(data)) = body else { return false };
     data.values().all(|value| crossings.has_leaf_for(value.subject))

@@ -1,6 +1,9 @@
 //! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations
 //! that touch several of its parts. A *post* is a validated message on its way to the readers, and an
 //! *exchange* is a stream on which this node compares its history with a neighbour's.
+//!
+//! The *log* holds a room's messages in the order of delivery. Before a post enters it, the *ordering stage*
+//! holds the post until its author's earlier messages have arrived or are given up.
 
 #[cfg(test)]
 mod tests;
@@ -24,6 +27,7 @@ use crate::{
 
 pub(crate) struct Shared {
     pub(super) clocks: Clocks,
+    /// The joined rooms, with their members and keys.
     pub(super) membership: Membership,
     pub(super) log: RoomLog,
     /// The schedule and the streams of history exchanges. Any part may request an exchange, and `Recovery`
@@ -51,8 +55,9 @@ impl Shared {
         }
     }
 
-    /// Hurries the deferred commit of a room's small values, unless the commit can safely wait. It can wait
-    /// if no reader's cursor counts the values, and a member besides their author has them too.
+    /// Hurries the deferred commit of a room's small values to the disk, unless the commit can safely wait.
+    /// It can wait if a member besides their author has the values too, and no reader is a *follower*. A
+    /// follower keeps a cursor, a record of how far it has read, which would count the values.
     pub(super) fn review_commit(&mut self, room: &Room) {
         if self.log.is_synced() {
             let state = self.membership.joined().get(room);
@@ -80,7 +85,7 @@ impl Shared {
             self.log.store_post(room, &post, Entry::new(key, None), &self.clocks);
         }
         // The emptied post still goes to the ordering stage, so that its author's next message does not wait
-        // for it.
+        // for this one.
         if !self.membership.moderation().denies(&post.author) {
             self.post(room, post, false, cx);
         }

@@ -5,6 +5,10 @@
 //! the author was restored from a backup or has lost its history, its list may lack some: the **stray
 //! edits**. Only the author can sign their replacements. So a node searches its history after it has deleted
 //! a line or has fetched a correction of its own, and repeats the deletion for the stray edits that it finds.
+//!
+//! A *line* is a chat message, and a *correction* is a message that edits or deletes one. A *replacement* is
+//! the signed new version that takes the place of a stored message. A *shown time* is the time of a line as
+//! readers see it, in milliseconds since 1970.
 
 use super::{
     Context, Requester,
@@ -40,6 +44,7 @@ use crate::{
 pub(super) struct StrayEdits {
     /// The rooms to search, each with the shown time of the earliest line in question.
     due: Vec<(Room, u64)>,
+    /// The search that is running.
     search: Option<Box<Search>>,
     /// Whether the history has yet to answer the search's query.
     is_asking: bool,
@@ -50,10 +55,12 @@ pub(super) struct StrayEdits {
 /// A pass through a room's chat, from the latest line back to a shown time.
 struct Search {
     room: Room,
+    /// The shown time at which the search ends.
     since_ms: u64,
-    /// The key of the entry before which the search continues.
+    /// The shown time, timestamp and ID of the history's entry before which the search continues.
     before: (u64, Timestamp, MessageId),
-    /// The edits whose original lines the search has not reached yet, each with its [`correction_item`].
+    /// The edits whose original lines the search has not reached yet. Each has the line that it edits, and
+    /// its own encoding for that line's list of corrections ([`correction_item`]).
     edits: Vec<(LineRef, Vec<u8>)>,
 }
 
@@ -132,6 +139,7 @@ impl StrayEdits {
         cx: &mut Context<'_>,
     ) {
         if !self.is_asking && !self.has_work() && !sending.is_blocked(shared) {
+            // The log stores the request for a search, so that it outlasts a crash. Clear that request.
             shared.log.on_searched();
         }
         if !self.is_due(sending, recovery, shared) {

@@ -1,6 +1,10 @@
 //! Finds the version that a new retained value has to exceed in order to replace the room's current value.
 //! `Sending` asks before it sends such a value. If this node has not yet fetched the room's values, it first
 //! asks some neighbours for the subject's version, which is an *inquiry*.
+//!
+//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
+//! `kitchen/temp`. Its *version* is a number that decides which of two values wins. A *neighbour* is a member
+//! to which this node is connected.
 
 use std::{io, time::Instant};
 
@@ -44,6 +48,7 @@ struct Writer {
 
 /// A question to some neighbours for the version of one subject's retained value.
 struct Inquiry {
+    /// The hash of the subject.
     subject: u64,
     began: Instant,
     /// The neighbours that have yet to answer. The wait for them ends at `until`.
@@ -114,6 +119,7 @@ impl Writers {
         writer.inquiry =
             Some(Inquiry { subject, began: now, awaited: peers.clone(), until, version: Version(0) });
         for peer in peers {
+            // The proof shows the neighbour that this node may share the room's messages.
             let proof = shared.membership.pass(room, &peer).proof().to_vec();
             self.inquiries.ask(peer, Question { room: topic.as_str().into(), subject, proof });
         }

@@ -1,6 +1,7 @@
 //! The methods of `Sending` for the messages that the node writes by itself: *announcements* that it is
-//! online, *marks* that it is typing or misses some members, goodbyes, and the texts of `--publish`. They
-//! also begin and end this node's *run* in a room, which is its sequence of numbered lines there.
+//! online, *marks* (messages that are never stored) that it is typing or misses some members, *goodbyes* when
+//! it leaves, and the texts of `--publish`. These methods also begin and end this node's *run* in a room,
+//! which is its sequence of numbered lines there. An *ending* is the record of how a run has ended.
 
 use std::time::Instant;
 
@@ -34,19 +35,23 @@ impl Sending {
     pub(crate) fn on_joined(&mut self, room: &Room, shared: &mut Shared) {
         let state = shared.log.logged(room);
         let own = author_of(&shared.membership.local());
+        // The ledger is the record of which lines of each run have arrived at this node.
         self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
+        // If this node was recently restored from a backup, an empty run reports that to the members.
         self.endings.add_restore_run(room, shared.clocks.hybrid().now(), shared.clocks.steady());
+        // Record the runs that a crash or a restore has cut short, for the links between hubs and leaves.
         self.note_cuts(room, shared);
         self.runs.insert(room.clone(), OwnRun::new(shared.clocks.now()));
         self.writers.on_joined(room);
     }
 
-    /// Sets the card of this node's mailbox, which announcements carry from now on.
+    /// Sets the card of this node's mailbox, the node that stores its direct messages while it is offline.
+    /// Announcements carry the card from now on.
     pub(crate) fn set_card(&mut self, card: Vec<u8>) {
         self.publisher.set_card(card);
     }
 
-    /// Announces this node in a room, if that is due.
+    /// Announces this node in a room, if that is due. The `Option` only serves to return early.
     pub(crate) fn announce(
         &mut self,
         room: &Room,
@@ -63,15 +68,21 @@ impl Sending {
             // Nobody would hear the announcement. The next newcomer makes it due again.
             shared.membership.announcer(room)?.postpone(now);
         } else if let Some(until) = shared.clocks.hybrid_mut().wait_for_time(now) {
+            // A neighbour or NTP may yet confirm the time, so the announcement waits for that.
             *shared.membership.announcer(room)? = Announcer::new(until);
         } else {
             match self.publish(room, &self.publisher.announcement(addrs), shared, cx) {
                 Ok((sealed, id)) => {
                     let was_cut_off = shared.membership.presence_mut(room)?.on_announced(now);
+                    // The announcement has carried this node's challenges and answers that guard against
+                    // replays.
                     shared.echoes.on_announced(room, &id, now);
                     if was_cut_off {
+                        // Ask who is still in the room.
                         self.publish_mark(room, marks::MISSING, &[], shared, cx);
                     }
+                    // The backlog is the number of this node's lines that no other member is known to have.
+                    // While there are any, the announcement is repeated.
                     if sealed.header.backlog > 0 {
                         shared.membership.announcer(room)?.answer(now, limits::BACKLOG_REPEAT);
                     }
@@ -91,8 +102,8 @@ impl Sending {
     /// Publishes the texts of `--publish` in the first room, once a member is there.
     pub(crate) fn publish_first(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
-        // An unsure clock delays the texts only until the first announcement, which calls this function
-        // again.
+        // A clock that is not sure of the time yet delays the texts only until the first announcement, which
+        // calls this function again.
         let is_ready = has_neighbour
             && !self.is_staging()
             && shared.membership.privacy().keys.is_confirmed(room)
@@ -160,6 +171,7 @@ impl Sending {
             is_exact: true,
             is_dated: shared.clocks.hybrid().is_confirmed(),
         };
+        // The endings travel with a *head*, which is a message without lines.
         let head = Post::head(
             shared.membership.local(),
             Some(shared.membership.nick().clone()),
@@ -195,7 +207,8 @@ impl Sending {
         self.endings.file.flush().await;
     }
 
-    /// Seals a message and gives it to gossip at once, without a second try.
+    /// Seals (numbers, signs and perhaps encrypts) a message and gives it to gossip at once, without a second
+    /// try.
     pub(crate) fn publish(
         &mut self,
         room: &Room,

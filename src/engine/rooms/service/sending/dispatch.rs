@@ -1,6 +1,10 @@
 //! The methods of `Sending` that put typed lines into the [outbox](crate::engine::rooms::outbox), and send
 //! them in order once the room can receive them. A *tray* holds the outbox's lines for one room. A sent line
 //! stays in its tray until `receipts.rs` finds that a member has it.
+//!
+//! The *outbox* keeps the chat messages (*lines*) that no other member has yet. A *receipt* is the evidence
+//! that a member has a line. A line gets its *envelope*, the signed form in which it travels, only when it is
+//! about to be sent. A *correction* is a line that edits or deletes an earlier one.
 
 use async_channel::Sender;
 
@@ -66,12 +70,13 @@ impl Sending {
         shared.membership.event_bus().emit(Event::Line(view.clone()));
         self.poll_outbox(shared, cx);
         let Some(outbox) = self.outbox.get_mut() else { return };
-        // A line that was signed at once is being written already.
+        // If the line was signed at once, the outbox is already writing it to the disk.
         if outbox.current != Some(id) || outbox.writing.is_none() {
             outbox.save();
             outbox.note_when_stored(id);
         }
-        // A line that is sent now does not depend on the disk.
+        // The answer reports a failed write only if the line has to wait. A line that is sent now does not
+        // depend on the disk.
         outbox.answer_when_written(Answer::Line(view), obstacle.is_some(), answer);
     }
 
@@ -103,7 +108,7 @@ impl Sending {
         Answer::Outbox(lines)
     }
 
-    /// Returns the number of lines for a room that are not sealed yet, so that only the outbox has them.
+    /// Returns the number of lines for a room that have no envelope yet, so that only the outbox has them.
     pub(crate) fn unsigned_lines(&self, room: &Room) -> usize {
         let trays = self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays);
         trays
@@ -149,8 +154,8 @@ impl Sending {
         outbox.answer_when_written(Answer::Line(view), true, answer);
     }
 
-    /// Drops the outbox's lines for a room that the user leaves, like its history. Returns whether there were
-    /// any.
+    /// Drops the outbox's lines for a room that the user leaves, just as the room's history is dropped.
+    /// Returns whether there were any.
     pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) -> bool {
         let Some(outbox) = self.outbox.get_mut() else { return false };
         let trays = outbox.trays.len();
@@ -208,7 +213,8 @@ impl Sending {
         Some(())
     }
 
-    /// Gives the publisher the next line of the tray at index `at`. Returns `None` if no line is due.
+    /// Gives the publisher the next line of the tray at index `at`. `is_alone` is whether no other member is
+    /// online. Returns `None` if no line is due.
     fn send_next(
         &mut self,
         at: usize,
@@ -218,6 +224,8 @@ impl Sending {
     ) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let event_bus = shared.membership.event_bus();
+        // While the disk fails, the unsigned lines in the outbox's file are held back, since a restart would
+        // send them a second time.
         let is_held = outbox.held.is_some();
         let is_due = |line: &Line| line.envelope().is_none() && !(is_held && line.is_in_file());
         let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
@@ -313,6 +321,7 @@ impl Sending {
             let sent = self.restore(&room, &data, shared, cx);
             let line = &mut self.tray(at)?.lines[index];
             if sent.is_none() {
+                // An empty envelope means that the line has to be signed again.
                 line.set_envelope(&[]);
             }
             line.sent = sent;
@@ -334,7 +343,8 @@ impl Sending {
         let envelope = message.trust();
         let entry = Entry::of(&envelope, &header, id, data);
         let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
-        // A neighbour reports a run only once, and the crash may have come just after that.
+        // A neighbour reports each run (an author's sequence of numbered lines) only once, and the crash may
+        // have come just after that. So this node reads its neighbours' records of runs again.
         shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
         if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
             let said = shared.clocks.date_by_time(entry.shown_ms());

@@ -1,9 +1,11 @@
-//! Finds out which sent lines another member has got, so that the outbox can drop them. An *exchange*, in
-//! which two neighbours compare their histories, serves as the receipt, and also brings the neighbour the
-//! lines that it lacks.
+//! Finds out which sent chat messages (*lines*) another member has got, so that the outbox, which keeps them
+//! until then, can drop them. An *exchange*, in which two neighbours compare their histories, serves as the
+//! receipt, and also brings the neighbour the lines that it lacks.
 //!
-//! A member that compares by numbers lists the lines that it has accepted. Keepers, member pages and older
-//! nodes compare by time: they have a line when an exchange that covers its time is complete.
+//! Each line has a number in a *run*, the sequence of lines since one start of its author. A member that
+//! compares by these numbers lists the lines that it has accepted. Keepers (nodes that store a private room
+//! without reading it), members in a browser and older nodes compare by time instead. They count as having a
+//! line when an exchange that covers the line's time is complete.
 
 use std::io::ErrorKind;
 
@@ -51,9 +53,11 @@ impl Sending {
             return None;
         }
         tray.asked += 1;
+        // `question` is the time of the next request for receipts. The interval doubles with each request.
         tray.question = Some(now + limits::FIRST_QUESTION * (1 << tray.asked.min(limits::DOUBLINGS)));
         let topic = shared.membership.joined().get(&tray.to.room)?.topic()?;
         let peer = mesh.receivers(topic).nth(fastrand::usize(..mesh.receivers(topic).count().max(1)))?;
+        // The exchange covers all timestamps.
         shared.exchanges.sweep(
             &tray.to.room,
             *peer,
@@ -92,8 +96,10 @@ impl Sending {
     pub(crate) fn note_exchanged(&mut self, ended: &Ended, has_served: bool, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let room = &ended.room;
+        // The terms come from the neighbour's greeting, and say which messages it keeps.
         let terms = ended.window.terms;
         let tray = outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.contact.is_some())?;
+        // The time since which a member has been reachable.
         let contact = tray.contact?;
         let oldest = tray.lines.iter().find_map(|line| line.sent)?;
         if ended.result.is_ok() && oldest.misses == 0 {
@@ -106,9 +112,10 @@ impl Sending {
             .get(room)
             .filter(|state| ended.sweep.is_some() && !state.is_sender(&ended.peer))?;
         // A neighbour without a history refuses the exchange. But it has then read the request, which was
-        // sent after the line.
+        // sent after the line, and so it has got the line too.
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members().is_neighbour(&ended.peer);
+        // A neighbour that only visits the room is no receipt. Such a node wants no retained values.
         let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
         if !(has_no_history || ended.result.is_ok() && has_served && stays) {
             return None;
@@ -157,6 +164,7 @@ fn review(
                     continue;
                 }
                 Finding::Received => drop(finish(tray, at, LineState::Delivered, event_bus)),
+                // Without an envelope (its signed form), the line is signed and sent again.
                 Finding::Lost if line.can_be_repeated() => line.set_envelope(&[]),
                 Finding::Lost => drop(finish(tray, at, LineState::Dropped, event_bus)),
             }

@@ -1,5 +1,7 @@
-//! Sends the user's replies, edits and deletions. A line that is still unsent is changed in the outbox. For
-//! any other line, this node publishes a *correction*, which carries the line's replacement.
+//! Sends the user's replies, edits and deletions. A *line* is a chat message, and the *outbox* keeps the
+//! lines that no other member has yet, in one *tray* for each room. A line that is still unsent is changed in
+//! the outbox. For any other line, this node publishes a *correction*, which carries the *replacement*, the
+//! new version of the line.
 
 use async_channel::Sender;
 
@@ -75,8 +77,8 @@ impl Sending {
             line.corrected = found.data.to_vec();
             return self.keep_line(&found.room, line, answer, shared, cx);
         }
-        // The correction is queued, so that the old text is removed from this node even if no member is
-        // online.
+        // The correction is queued, which means that it is accepted without a receiver. So the old text is
+        // removed from this node even if no member is online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
         let lines = vec![(Content::Action(words), Some(answer))];
         self.send_linked(room, (lines, draft), mode, (client, None), shared, cx);
@@ -89,10 +91,12 @@ impl Sending {
             shared.membership.event_bus().emit(Event::Withdrawn(text.clone()));
         }
         if change.is_first_deletion() {
+            // Search the history for earlier edits of the line that the deletion has missed.
             shared.log.suspect_stray_edits(room, change.line.time_ms);
         }
-        // A keeper cannot unpack a correction. An exchange gives it the replacement, so that latecomers get
-        // that with the line.
+        // A keeper, which stores a private room without being able to read it, cannot unpack a correction.
+        // Comparing histories gives the keeper the replacement, so that members who come later get the
+        // replacement together with the line.
         if shared.membership.has_keeper(room) {
             shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
         }

@@ -1,10 +1,15 @@
-//! Publishes the lines that have crossed between a hub and a leaf, each exactly once. A sender's *mark* is
-//! the position in its log up to which this node has its lines.
+//! Publishes the messages (*lines*) that have crossed between a hub and a leaf, each exactly once. A *leaf*
+//! is a node that is no member of the room, and exchanges its lines with one member, its *hub*. The *sender*
+//! is the other end of such a link. A sender's *mark* is the position in the sender's log up to which this
+//! node has its lines.
 //!
-//! The lines are first *staged*: their envelopes are sealed, and committed together with the senders' marks,
-//! before the log or gossip gets them. After a crash before that commit nobody has seen the envelopes, and
-//! the senders repeat the lines. After a later crash the same envelopes are published again, and members
-//! recognise them by their numbers.
+//! The lines are first *staged*: they are numbered and signed (*sealed*) in envelopes, which are committed to
+//! the disk together with the senders' marks, before the log or gossip gets them. After a crash before that
+//! commit nobody has seen the envelopes, and the senders repeat the lines. After a later crash the same
+//! envelopes are published again, and members recognise them by their numbers.
+//!
+//! A *run* is the sequence of lines that this node has numbered from 0. The *ledger* is a room's stored
+//! record of the lines that have arrived. Its `crossings` hold the marks and the staged envelopes.
 
 use async_channel::{Receiver, TryRecvError};
 
@@ -37,9 +42,9 @@ pub(crate) type Arrival = (BridgedLine, u64);
 pub(crate) struct Progress {
     pub(crate) peer: Author,
     pub(crate) mark: Mark,
-    /// The offsets just after the large values that the leaf lacks.
+    /// The positions in the hub's log just after the large values that the leaf lacks.
     pub(crate) missed: Vec<u64>,
-    /// The number of gaps among all lines of the sender.
+    /// The number of gaps (reports of lost lines) that this node has stored from the sender.
     pub(crate) gaps: u32,
 }
 
@@ -107,7 +112,7 @@ impl Sending {
     }
 
     /// Copies this node's latest crashed and restored runs into the ledger of a room that was just joined.
-    /// Hubs and leaves are owed a gap for those runs.
+    /// Lines of those runs may be lost, so hubs and leaves have to be sent a gap (a report of lost lines).
     pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
         if self.staging.get().is_some()
             && let Some(crossings) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.crossings)
@@ -132,6 +137,8 @@ impl Sending {
         let mut envelopes: Vec<(Body, SealedMessage)> = Vec::new();
         while let Some((data, count)) = pack(equally_muted_prefix(room, lines, shared)) {
             let body = Body::Said(Content::Data(data));
+            // A retained value has to exceed the version of its subject, which an envelope of this same call
+            // may have raised.
             let earlier = envelopes.iter().rfind(|(other, _)| other.retained() == body.retained());
             let seen: Version = earlier
                 .map_or(shared.log.history().version(room, body.retained()), |(_, sealed)| {
@@ -236,6 +243,7 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     }
     let is_of_mqtt = first.qos.is_some() || !first.properties.is_empty();
     if count > 1 || count == 1 && is_of_mqtt {
+        // The values travel as records in one message with the reserved subject `BATCH`.
         return Some((Data { series: vec![0], ..Data::new(BATCH.parse().ok()?, records, false) }, count));
     }
     let bytes = Large::decode(&first.large).map_or_else(|| first.bytes.clone(), |large| large.to_bytes());
