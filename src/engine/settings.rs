@@ -69,7 +69,7 @@ use libp2p::{Multiaddr, PeerId};
 /// Where a node's key comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IdentitySource {
-    /// A file that the user has named. If it cannot be used, the node does not start.
+    /// A file that the user has set explicitly. If it cannot be used, the node does not start.
     File(PathBuf),
     /// The file in the state directory. If another node uses that file, this node gets a temporary identity.
     State(PathBuf),
@@ -104,8 +104,8 @@ pub(crate) fn at_most(option: &'static str, count: usize, most: usize) -> Result
 pub(crate) struct Config {
     /// Addresses to listen on.
     pub(crate) listen: Vec<Multiaddr>,
-    /// Whether the user has named `listen`. Otherwise it covers all interfaces, and a lack of IPv6 is no
-    /// error.
+    /// Whether the user has set `listen` explicitly. Otherwise it covers all interfaces, and a lack of IPv6
+    /// is no error.
     pub(crate) is_listen_named: bool,
     /// The transports to use.
     pub(crate) transports: TransportSet,
@@ -115,15 +115,16 @@ pub(crate) struct Config {
     pub(crate) stun_servers: Vec<ServerName>,
     /// Relays at which to reserve a slot, with their addresses.
     pub(crate) relays: Vec<(PeerId, Multiaddr)>,
-    /// External addresses that the user has named.
+    /// External addresses that the user has set explicitly.
     pub(crate) external: Vec<Multiaddr>,
     /// Rooms to join. A message without a room goes to the first.
     pub(crate) rooms: Vec<Room>,
     /// The secrets of the private rooms among `rooms`.
     pub(crate) secrets: Vec<(Room, Secret)>,
-    /// The inviters of `rooms` that, according to their invitations, can be found in the mainline DHT.
+    /// The peers that have issued the invitations to `rooms`, if an invitation says that its issuer can be
+    /// found in BitTorrent's mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
-    /// The addresses among `bootstrap` that only invitations name.
+    /// The addresses among `bootstrap` that come only from invitations.
     pub(crate) invited: Vec<Multiaddr>,
     /// Whether the nickname and the rooms are remembered across a restart.
     pub(crate) remembers: bool,
@@ -151,7 +152,8 @@ pub(crate) struct Config {
     pub(crate) author_rate: Option<u32>,
     /// The time after which a silent member counts as offline, if heartbeats are used.
     pub(crate) offline_after: Option<OfflineAfter>,
-    /// The rooms in which several text messages may share one envelope.
+    /// The rooms in which several text messages may share one *envelope*, warren's format for a signed
+    /// message.
     pub(crate) batch_texts: Vec<Room>,
     /// gossipsub's D, D_low and D_high.
     pub(crate) mesh_sizes: [usize; 3],
@@ -177,8 +179,9 @@ pub(crate) struct Config {
     pub(crate) name_notes: name_notes::NameNotes,
     /// Where the key comes from.
     pub(crate) identity: IdentitySource,
-    /// Whether the node refuses to start without a key file, because others have its address or its directory
-    /// was named.
+    /// Whether the node refuses to start without a key file, instead of using a temporary identity. This is
+    /// set for a relay, whose peer ID is part of the address that others have, and if the user has set the
+    /// state directory explicitly.
     pub(crate) needs_key_file: bool,
     /// Where to write a copy of the key.
     pub(crate) identity_out: Option<PathBuf>,
@@ -200,7 +203,8 @@ pub(crate) struct Config {
     pub(crate) history: Option<PathBuf>,
     /// The options for the history on disk. `node/settings.rs` adds the defaults.
     pub(crate) disk: DiskKeep,
-    /// Whether the user has chosen when to sync. Otherwise the default depends on the file system.
+    /// Whether the user has set `--sync`, which says when the history is flushed to the disk. Otherwise the
+    /// default depends on the file system.
     pub(crate) is_sync_named: bool,
     /// Use mDNS, in a build that has it.
     pub(crate) mdns: bool,
@@ -224,14 +228,15 @@ pub(crate) struct Config {
     pub(crate) mqtt: Option<MqttConfig>,
     /// The files that control access to the MQTT server.
     pub(crate) mqtt_files: MqttFiles,
-    /// Persistent MQTT sessions get the messages of a gap if they arrive later.
+    /// Whether persistent MQTT sessions get messages that were reported as missing, if those arrive later.
     pub(crate) mqtt_late: bool,
-    /// At a leaf, the topics of MQTT clients are put under the leaf's name.
+    /// Whether a leaf puts the topics of its MQTT clients under its own name. A *leaf* is a node that is no
+    /// member of a room, and exchanges its messages with one member.
     pub(crate) mqtt_site: bool,
     /// The proxy for outgoing connections. Only the program sets one, from its environment.
     pub(crate) proxy: Proxy,
-    /// The node's faults, which can be reported before the node exists. Clones of the configuration share the
-    /// list.
+    /// The node's *faults*, the problems that it reports until their cause is gone. They can be reported
+    /// before the node exists. Clones of the configuration share the list.
     pub(crate) faults: FaultList,
 }
 

@@ -70,7 +70,8 @@ pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(
 /// The reason for rejecting an address of a browser transport, which shares the port of TCP or QUIC.
 const SAME_PORT: &str = "leave out /ws or /webtransport: each port serves browsers, too; only the --external of a relay can end with /tcp/PORT/wss";
 
-/// The reason for rejecting a link-local address without an interface. It means another machine on each link.
+/// The reason for rejecting a link-local address without an interface. Such an address means a different
+/// machine on each link.
 const NO_ZONE: &str = "its interface is missing: /ip6zone/eth0/ip6/fe80::1/... names it";
 
 pub(super) fn is_loopback(addr: &Multiaddr) -> bool {

@@ -55,6 +55,7 @@ impl CommonSettings {
     }
 
     /// Checks the settings, and returns the configuration of a node without files, rooms and frontends.
+    /// `keep` limits the age and the size of its history.
     ///
     /// The node listens at the addresses `everywhere` unless `listen` is set. `invited` are the addresses
     /// from its invitations, which are added to the bootstrap peers.

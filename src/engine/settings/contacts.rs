@@ -1,5 +1,9 @@
 //! The contacts and permissions ([`Right`]s) that a node stores, and the format of their file.
 //!
+//! A *contact* is a peer that the user has paired with, and knows by a name. A *grantee* is the peer or the
+//! private room whose members get a permission. A *roster* is the list in which a private room names its
+//! members.
+//!
 //! This module only converts between the list and its text. `directory/paired.rs` changes the list and writes
 //! it.
 //!
@@ -46,11 +50,12 @@ pub(crate) struct ContactList {
 /// A stored permission.
 #[derive(Clone)]
 pub(crate) struct Grant {
+    /// Who gets the permission.
     pub(crate) to: Grantee,
     pub(crate) right: Right,
     /// If the permission was given to a name in a roster: that name in each room that had it. The permission
-    /// needs all of these names, since an operator that one room has removed could otherwise keep reading
-    /// that room.
+    /// is valid only while all of these rooms give the peer its name. Otherwise an operator (a peer that may
+    /// control this node) that one room has removed could keep reading that room through this node.
     pub(crate) namings: Vec<Naming>,
     /// Whether the permission is suspended because a room has not confirmed its name. This is not stored.
     pub(crate) is_paused: bool,
@@ -94,7 +99,8 @@ impl ContactList {
         for (number, line) in
             crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEADER.trim_end())
         {
-            // A truncated line may name the wrong room. Any other line is complete if it can be parsed.
+            // A last line without a line end may be truncated. If it grants to `room NAME`, it may then name
+            // the wrong room. Any other line is complete if it can be parsed.
             let is_read = !(number == last && line.contains(" room ")) && list.add_line(line).is_some();
             let why = match (is_read, number == last) {
                 (true, false) => continue,
@@ -196,8 +202,9 @@ impl ContactList {
     }
 }
 
-/// Parses the name of a contact. It has to be a single word in `me@NAME`, `NAME:22` and a rule, and must not
-/// look like an option of a command.
+/// Parses the name of a contact. The name has to remain a single word where users write it: in `me@NAME`, in
+/// `NAME:22`, and in the rules of options such as `--allow-files`. It must not look like an option of a
+/// command.
 ///
 /// # Errors
 /// A sentence that quotes the word and says what a name consists of.

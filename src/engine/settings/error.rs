@@ -12,10 +12,13 @@ use crate::{
 /// An option that cannot be used. Each message quotes the value and says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
+    /// The value cannot be parsed as an address.
     #[error("--{option} {0}", AddressError::new(value, why))]
     Address { option: &'static str, value: String, why: String },
+    /// The value is an address, but does not suit the option.
     #[error("--{option} '{value}' cannot be used ({why}); write it like {}", example_of(option))]
     Unusable { option: &'static str, value: String, why: &'static str },
+    /// A nickname or the name of a room is invalid.
     #[error("{0}")]
     Name(#[from] NameError),
     #[error("{0}")]
@@ -36,6 +39,7 @@ pub enum ConfigError {
     Socket { option: &'static str, value: String, example: u16 },
     #[error("--web and --metrics cannot both be at '{0}'; give one of them another port")]
     OneAddress(SocketAddr),
+    /// The options of the MQTT server cannot be used. The text is the whole message.
     #[error("{0}")]
     Mqtt(String),
     #[error("--key-type '{0}' is not known; use secp256k1 or ed25519")]
@@ -44,6 +48,7 @@ pub enum ConfigError {
     Peer { option: &'static str, value: String },
     #[error("--allow and --deny both name '{0}'; leave one of them out")]
     AllowedAndDenied(PeerId),
+    /// The general variant for any option, not only for grants of permissions. `why` continues the sentence.
     #[error("--{option} {why}")]
     Grant { option: &'static str, why: String },
     #[error("--{0} and --{1} cannot be used together; give one of them")]
@@ -69,10 +74,12 @@ pub enum ConfigError {
     LogFormat(String),
     #[error("there is no configuration file to read: this node was started without --config")]
     NoFile,
+    /// A reload cannot read the configuration again, for example because it came from a pipe.
     #[error("the configuration '{}' is not a regular file, so it cannot be read again", .0.display())]
     Unrepeatable(PathBuf),
     #[error("cannot read the configuration file '{file}': {why}")]
     File { file: PathBuf, why: String },
+    /// A line of the configuration file is invalid.
     #[error("'{file}' line {line}: {why}")]
     Line { file: PathBuf, line: usize, why: String },
 }

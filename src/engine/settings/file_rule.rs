@@ -7,9 +7,11 @@ use crate::{
     engine::limits::FILE_BYTES,
 };
 
-/// A rule for incoming files. Written as `[SIZE from] GRANTEE [to DIR]`.
+/// A rule for incoming files. Written as `[SIZE from] GRANTEE [to DIR]`, for example `100M from room family
+/// to /srv/inbox`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileRule {
+    /// Who may send: one peer, or the members of a private room.
     pub from: Grantee,
     /// The maximum size of a file.
     pub most_bytes: u64,
@@ -35,10 +37,12 @@ pub(crate) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>
     Ok(rules)
 }
 
+/// Parses one rule. Returns `None` if it is malformed, or if its directory is not absolute.
 fn rule(value: &str, is_automatic: bool) -> Option<FileRule> {
     let (size, from, dir) = rule_parts(value);
     let most_bytes = match size {
         "" => FILE_BYTES,
+        // The 0 means that a size has no default unit.
         size => spelling::size(size, 0)?.min(FILE_BYTES),
     };
     let dir = dir.map(expanded);

@@ -22,8 +22,9 @@ pub enum Grantee {
 )]
 pub struct GranteeError(String);
 
-/// Splits a rule `[WHAT from] GRANTEE [to DIR]` into its three parts. The word `to` counts only if the
-/// directory after it begins with `/`, `~` or `$`.
+/// Splits a rule `[WHAT from] GRANTEE [to DIR]` into its three parts. `WHAT` is a port or a file size, as in
+/// `22 from PEER`, and is empty if it is left out. The word `to` counts only if the directory after it begins
+/// with `/`, `~` or `$`.
 pub(crate) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
     let mut what = "";
     let mut from = 0;

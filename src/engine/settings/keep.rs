@@ -48,6 +48,7 @@ pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
 /// limit of this process or its control groups. `read` returns the text of a system file, or an empty string.
 fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     let Machine { total, limit } = Machine::read(read);
+    // The shifts round down to whole MiB.
     let share = (total.min(limit) / HISTORY_MEMORY_SHARE) >> 20 << 20;
     share.clamp(limits::HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
 }

@@ -21,10 +21,10 @@ pub(crate) const KEEP_DISK_LEAST: u64 = 1024 * 1024;
 /// long salts of mosquitto 2.1.
 pub const MQTT_USERS_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Maximum number of PBKDF2 iterations for a password, since the node does nothing else meanwhile.
+/// Maximum number of PBKDF2 iterations for a password, since the node does nothing else while it checks one.
 /// `mosquitto_passwd` 2.0 uses 101.
 pub const MQTT_ITERATIONS: u32 = 20_000;
 
-/// Maximum number of rules in each of `--accept-files` and `--allow-files`. Each offer is compared with all
-/// of them.
+/// Maximum number of rules in each of `--accept-files` and `--allow-files`. Each file that a peer offers is
+/// compared with all of them.
 pub const FILE_RULES: usize = 256;

@@ -1,4 +1,5 @@
-//! The settings of the built-in MQTT server, which makes the subjects of one room available as topics.
+//! The settings of the built-in MQTT server, which makes the subjects of one room available as topics. A
+//! *subject* is the label of a message for programs, such as `kitchen/temp`.
 
 #[cfg_attr(not(feature = "mqtt"), path = "mqtt/inert.rs")]
 pub(crate) mod access;

@@ -1,7 +1,8 @@
 //! The paths of the *notes*: files outside a node's state directory that list the names of its private rooms.
 //!
-//! `pub` and `sub` read the notes to learn whether a room is private when they cannot ask the node. The node
-//! reads its own notes when its state is lost.
+//! The commands `warren pub` and `warren sub` read the notes to learn whether a room is private when they
+//! cannot ask the node. The node reads its own notes when its state is lost. A *file of names* is such a list
+//! beside the file of room keys.
 
 use std::{
     env, fs,
@@ -38,6 +39,7 @@ pub(crate) struct NameNotes {
 }
 
 impl NameNotes {
+    /// Returns the paths of the notes for a node with this configuration.
     pub(crate) fn of(config: &Config) -> Self {
         let Some(Ok(keys)) = config.private_rooms.as_ref().map(path::absolute) else {
             return Self::default();
@@ -52,6 +54,7 @@ impl NameNotes {
             _ => None,
         };
         let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
+        // Whether the note in the home directory would outlast a state in the temporary directory.
         let is_outlasted = is_temporary(&keys) && !in_home.as_ref().is_some_and(is_temporary);
         let beside_socket = match &config.control {
             _ if !features::CONTROL.is_built => None,

@@ -3,6 +3,9 @@
 //! A permission that the user gives to a name in the roster (member list) of a private room is revoked when
 //! that device is renamed or removed. The file of contacts stores a [`Naming`] with the permission for that
 //! purpose.
+//!
+//! A *device* is one member node. Its name has two parts, the person and the device, as in `ada/phone`. An
+//! *owner* is a member that may list, rename and remove the others.
 
 use std::fmt;
 

@@ -1,4 +1,6 @@
 //! Parses the values of options such as `--room`, each of which is the name of a room or an invitation.
+//!
+//! An *invitation* is a line that begins with `warren:`, and lets its holder find and join a room.
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -11,8 +13,10 @@ pub(crate) struct Named {
     pub(crate) rooms: Vec<Room>,
     /// The addresses of members, from the invitations.
     pub(crate) invited: Vec<Multiaddr>,
-    /// The inviters that, according to their invitations, can be found in the mainline DHT.
+    /// The peers that have issued the invitations, if an invitation says that its issuer can be found in
+    /// BitTorrent's mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
+    /// The secrets from the invitations to private rooms.
     pub(crate) secrets: Vec<(Room, Secret)>,
 }
 
@@ -24,6 +28,7 @@ pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<Named, 
     for name in names {
         let room: Room = if Invitation::is_meant(name) {
             let mut invitation: Invitation = name.parse()?;
+            // An address that is only a peer ID marks the inviter as findable in the mainline DHT.
             if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
                 named.inviters.push((invitation.room.clone(), inviter));
             }

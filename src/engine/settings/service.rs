@@ -5,10 +5,10 @@ use std::{net::SocketAddr, path::PathBuf};
 use super::{ConfigError, IdentitySource, path, state::usual_state_dir};
 use crate::base::{features, logs::Format, model::spelling};
 
-/// Where the control socket is.
+/// Where the control socket is: the Unix socket through which commands and other programs talk to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlSocket {
-    /// At a path that the user has named. If the socket cannot be created, the node does not start.
+    /// At a path that the user has set explicitly. If the socket cannot be created, the node does not start.
     At(PathBuf),
     /// At the default path. If the socket cannot be created, the node runs without it.
     Usual(PathBuf),
@@ -39,7 +39,7 @@ pub(crate) fn control(
 
 /// Returns the directories in which a client looks for a control socket, in the order of the search.
 pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
-    // cron and sudo do not pass the variable on.
+    // cron and sudo do not pass `XDG_RUNTIME_DIR` on, so its usual value is tried if it is unset.
     let of_login = std::env::var_os("XDG_RUNTIME_DIR")
         .is_none()
         .then(|| format!("/run/user/{}/warren", rustix::process::getuid().as_raw()).into());

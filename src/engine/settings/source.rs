@@ -7,19 +7,21 @@ use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
 use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 
-/// The subject of the fault of a node whose program was replaced or deleted since its start.
+/// The key of the fault (a problem that the node reports while it lasts) that says that the node's program
+/// was replaced or deleted since its start.
 pub(crate) const REPLACED_PROGRAM: &str = "program";
 
 /// Information about the options behind a node's `Config`. The default is for a node that is embedded in
 /// another program.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSource {
+    /// The program's options. `None` for an embedded node.
     pub(crate) options: Option<Arc<dyn Options>>,
     /// The configuration file, if there is one.
     pub(crate) file: Option<std::path::PathBuf>,
     /// Whether a reload has something to read: a configuration file, or the files of the MQTT server.
     pub(crate) is_reloadable: bool,
-    /// Whether the user has named the rooms, so that they are not just the default room.
+    /// Whether the user has set the rooms explicitly, so that they are not just the default room.
     pub(crate) names_rooms: bool,
     /// Whether the node joins private rooms only.
     pub(crate) forbids_public_rooms: bool,
@@ -30,7 +32,8 @@ pub struct ConfigSource {
     pub(crate) skipped: Vec<String>,
     /// Whether the web page may pair and grant permissions from any address.
     pub(crate) has_web_grants: bool,
-    /// The grants of ports that are written with the address 127.0.0.1, and so do not include ::1.
+    /// The permissions to reach a port that are written with the address 127.0.0.1, and so do not include
+    /// ::1. Each has the port, and the peers that may reach it.
     pub(crate) ipv4_grants: Vec<(Service, Grantee)>,
     /// Whether the node remembers nothing for its next start, even at a terminal.
     pub(crate) forbids_memory: bool,
@@ -51,13 +54,13 @@ pub(crate) trait Options: Any + Send + Sync + RefUnwindSafe {
     /// values again.
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges;
 
-    /// Resolves the names of contacts in the options with `list`, and updates `config`. Returns whether the
-    /// options have any such names.
+    /// Resolves the names of contacts (paired peers) in the options with `list`, and updates `config`.
+    /// Returns whether the options have any such names.
     fn set_contacts(&self, list: &ContactList, config: &mut Config) -> bool;
 }
 
-/// Prints no content, since the `Config` shows what the options mean. As a supertrait, `Debug` would be
-/// linked into every program, although none calls it.
+/// Prints no content, since the `Config` shows what the options mean. If `Debug` were a supertrait of
+/// `Options`, its code would be linked into every program, although none calls it.
 impl fmt::Debug for dyn Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options").finish_non_exhaustive()

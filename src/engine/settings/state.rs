@@ -32,8 +32,8 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Returns the paths for an identity. The files are in `state_dir` if the user has named one, and
-    /// otherwise beside the key. Without either, there are no files.
+    /// Returns the paths for an identity. The files are in `state_dir` if the user has set one explicitly,
+    /// and otherwise beside the key. Without either, there are no files.
     pub(crate) fn new(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<Self> {
         if let Some(dir) = state_dir {
             return Some(Kept::in_dir(&dir));
@@ -77,6 +77,7 @@ impl Kept {
     /// Returns the path of a further state file, `DIR/NAME` or `KEY.NAME`. The fields cover only the files of
     /// version 0.2.
     pub(crate) fn named(&self, name: &str) -> PathBuf {
+        // `peers` is either `KEY.peers` or `DIR/peers`, and so shows which form this node uses.
         match self.peers.extension() {
             Some(_) => self.peers.with_extension(name),
             None => self.peers.with_file_name(name),
@@ -120,8 +121,8 @@ pub(crate) fn home_state_dir() -> Option<PathBuf> {
 /// services that name them.
 pub(crate) fn user_file() -> Option<String> {
     let path = user_file_path()?;
-    // A broken link counts as an unreadable file and not as a missing one, since it may have named a private
-    // room.
+    // A broken link counts as an unreadable file and not as a missing one, since the file that it led to may
+    // have configured a private room.
     let is_there =
         !path.starts_with("/etc/warren") && (store::exists(&path) || store::has_broken_link(&path));
     is_there.then(|| crate::base::files::os_text::encode(path))

@@ -1,4 +1,5 @@
-//! Parses `--sync`, and detects raw flash, on which its default is different.
+//! Parses `--sync`, which says when the history is flushed to the disk. Also detects raw flash, which wears
+//! with each write, and on which the option has a different default.
 
 use std::path::{self, Path};
 

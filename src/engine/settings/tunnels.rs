@@ -1,5 +1,8 @@
 //! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may
 //! use here, and the *fleet* of nodes that this node controls.
+//!
+//! A *tunnel* carries byte streams, its *channels*, between two peers. A *grantee* is the peer, or the
+//! private room whose members get a permission. An *operator* is a peer that may control this node.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -31,10 +34,12 @@ pub struct Port {
 /// A value of `--forward`: a local port that leads to a port of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ForwardRule {
+    /// The local port.
     pub(crate) listen: Port,
     /// Whether `listen` was written without an IP address, and so means loopback in both IP families.
     pub(crate) is_localhost: bool,
     pub(crate) peer: PeerId,
+    /// The port at `peer`.
     pub(crate) port: Port,
 }
 
@@ -60,6 +65,7 @@ impl TunnelConfig {
         // A build without tunnels has already rejected these options.
         if features::HAS_TUNNELS {
             parse_each("allow-forward", allow_forward, &mut |value| {
+                // The rule has the form `PORT from GRANTEE`. Only the rules for files may have a directory.
                 let (port, peer, dir) = rule_parts(value);
                 if port.is_empty() || dir.is_some() {
                     return Err(format!("'{value}' is not like '22 from PEER'"));

@@ -86,8 +86,9 @@ impl std::fmt::Debug for MqttFiles {
 impl MqttFiles {
     /// Reads the files, and also returns the users.
     ///
-    /// An unusable certificate is not an error, only an [obstacle](Self::obstacle). Other programs replace
-    /// the certificate, and the node may be the only way into its machine.
+    /// An unusable certificate is not an error, only an [obstacle](Self::obstacle), so that the node still
+    /// starts. Other programs replace the certificate and may break it, and the node may be the only way to
+    /// reach its machine for a repair.
     pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
         let mut all = MqttFiles::default();
         let mut access = MqttAccess::default();
@@ -138,12 +139,14 @@ impl MqttFiles {
         self.replace(None)
     }
 
+    /// Sets the content that waits for the server, and returns the content that waited before.
     fn replace(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
         std::mem::replace(&mut *self.unread.access.lock(), access)
     }
 }
 
 impl CertificateFiles {
+    /// Reads the certificate and its key into a TLS configuration, and adds the files' hashes to `hashes`.
     pub(crate) fn read(&self, hashes: &mut Hashes) -> Result<Arc<ServerConfig>, String> {
         let chain = read_file("mqtt-cert", &self.cert, hashes, parse_certificates)?;
         let mismatch = "it is not the key of --mqtt-cert, in PEM and without a passphrase";
