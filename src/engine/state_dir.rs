@@ -3,6 +3,9 @@
 //!
 //! The directory belongs to the node that holds the lock of the key. If the default key cannot be used, the
 //! node may fall back to a temporary identity without any files.
+//!
+//! A *fault* is a problem that the node reports until its cause is gone. `Kept` has the paths of the state
+//! files.
 
 pub(crate) mod token_rights;
 
@@ -31,11 +34,11 @@ pub(crate) enum NoKey {
 }
 
 /// Returns the node's key and its lock. The lock keeps a second node from using the same identity and files,
-/// in which case each node would lose half of its peers to the other. `patience` is how long to wait for
-/// another node to release the lock.
+/// in which case each node would lose half of its peers to the other. `patience` is the timeout for waiting
+/// until another node releases the lock.
 ///
 /// If the node falls back to a temporary identity, this clears `config.kept`, since the files belong to
-/// another one.
+/// another identity.
 pub(crate) fn open_directory(
     config: &mut Config,
     patience: Duration,
@@ -47,12 +50,14 @@ pub(crate) fn open_directory(
         let _watch = watch(path);
         Disk::of(path);
     }
+    // `is_named` is whether the user has set the key file explicitly. Such a key has no fallback.
     let (path, is_named) = match &config.identity {
         IdentitySource::Seed(seed) => {
             logs::warn!(
                 "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
             );
             if let Some(kept) = &config.kept {
+                // Record which permissions the access token of the web page has.
                 token_rights::settle(kept, config.web.is_some(), &config.faults);
             }
             return Ok((identity::from_seed(*seed), None));
@@ -134,7 +139,7 @@ fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     store::has_broken_link(key) || has_run && is_bare
 }
 
-/// The subject of the fault of a node that runs without its own key.
+/// The key that identifies the fault of a node that runs with a temporary identity.
 pub(crate) const TEMPORARY_KEY: &str = "temporary key";
 
 fn report_temporary(faults: &FaultList, why: String) {

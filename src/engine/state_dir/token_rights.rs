@@ -1,8 +1,9 @@
 //! Decides which permissions the access token of the node's web page has.
 //!
 //! A token issued by version 0.2 could neither grant permissions nor read files, and one of 0.3 could not
-//! change messages. An upgrade must not widen that. A token does not show its age, so the first start after
-//! the upgrade decides, and stores the result in a file beside the token:
+//! change messages. An upgrade must not widen that. A token does not show which version issued it, so the
+//! first start after the upgrade decides by the state files that exist, and stores the result in a file
+//! beside the token:
 //!
 //! ```text
 //! warren token rights 1
@@ -52,6 +53,7 @@ pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
     if needs_write && let Err(e) = files::write_atomically(&path(kept), of(kept).text()) {
         logs::info!("'{}' cannot be written: {e}; the next start tries again", path(kept).display());
     }
+    // A file in the format of a later version does not count as damaged.
     let is_damaged = |bytes: Vec<u8>| bytes != of(kept).text() && !store::is_later(&bytes);
     if has_page
         && !needs_write
@@ -66,7 +68,8 @@ pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
     }
 }
 
-/// Returns the permissions of the existing token, or of the one that the node will create.
+/// Returns the permissions of the existing token, or of the one that the node will create. `kept` has the
+/// paths of the node's state files.
 pub(crate) fn of(kept: &Kept) -> TokenRights {
     if !store::exists(&kept.web_token) {
         return TokenRights::Editing;
@@ -81,6 +84,7 @@ pub(crate) fn of(kept: &Kept) -> TokenRights {
     wider.find(|rights| bytes == rights.text()).unwrap_or(TokenRights::Limited)
 }
 
+/// Returns the path of the file that stores the token's permissions.
 fn path(kept: &Kept) -> PathBuf {
     store::with_suffix(&kept.web_token, ".rights")
 }
