@@ -2,6 +2,9 @@
 //!
 //! An inbox may be on a disk that is not mounted. To recognise that, the node records where each inbox's disk
 //! was mounted. The checks block, so they run on threads.
+//!
+//! A *fault* is a problem that the node reports until its cause is gone. Its *subject* is the key that
+//! identifies it.
 
 use std::{
     fs, io,
@@ -18,6 +21,7 @@ use crate::base::{
 /// The checks for inboxes. Clones share the record of mount points.
 #[derive(Clone)]
 pub(super) struct Inboxes {
+    /// The record of where each inbox's disk was last mounted.
     note: Arc<Mutex<MountNote>>,
     faults: FaultList,
 }
@@ -44,7 +48,7 @@ impl Inboxes {
         })
     }
 
-    /// Clears the fault of a directory that no rule names any more. This does not block.
+    /// Clears the fault of a directory that no rule for incoming files uses any more. This does not block.
     pub(super) fn forget(&self, dir: &Path) {
         faults!(self.faults, Kind::Unavailable).end(&subject(dir));
     }
@@ -66,6 +70,7 @@ impl Inboxes {
     /// Fails unless files can be received in a directory. A missing directory is not created yet, because its
     /// disk may be mounted later.
     pub(super) fn check(&self, dir: &Path) -> io::Result<()> {
+        // While this guard lives, a disk that hangs raises a fault.
         let _watch = Watch::new(dir, faults!(self.faults, Kind::Unavailable));
         self.check_disk(dir)?;
         let nearest = dir.ancestors().find(|dir| store::exists(dir)).unwrap_or(Path::new("/"));
@@ -78,8 +83,8 @@ impl Inboxes {
     }
 }
 
-/// Returns the subject of the fault for a missing disk. The bare path is taken: it is the subject of the
-/// fault for a disk that hangs.
+/// Returns the subject of the fault for a missing disk. The path alone cannot serve, because it is already
+/// the subject of the fault for a disk that hangs.
 fn subject(dir: &Path) -> String {
     format!("disk of {}", dir.display())
 }

@@ -1,4 +1,7 @@
 //! Limits of file transfers between two peers.
+//!
+//! The sender *offers* a file, again after each interruption. The receiver answers with a *verdict*, and gets
+//! the data in *pieces*, which it verifies one by one.
 
 use std::time::Duration;
 
@@ -26,8 +29,8 @@ pub const TRANSFERS_OPEN: usize = 24;
 /// Maximum number of unfinished transfers in each direction with one peer. Each may hold a stream.
 pub const TRANSFERS_PER_PEER: usize = 8;
 
-/// Once a peer has this many inbound transfers in a full list, its new transfers replace its own, so that it
-/// cannot erase those of other peers.
+/// Once a peer has this many inbound transfers in a full list, a new transfer first replaces a finished one
+/// from that peer. So one peer cannot push the transfers of other peers out of the list.
 pub const TRANSFERS_LISTED_PER_PEER: usize = 2 * TRANSFERS_PER_PEER;
 
 /// Number of new offers that a peer without automatic acceptance may make in a burst. Each costs two writes

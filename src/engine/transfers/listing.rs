@@ -3,6 +3,9 @@
 //! A folder is sent as an [archive](crate::base::files::archive). The list keeps the archive's offsets the
 //! same in each attempt, whatever happens to the folder. Its file is beside the transfer's record, and has
 //! [`MAGIC`] followed by the archive without the contents of its files. All functions block.
+//!
+//! The *record* is the saved state of a transfer. An entry's *head* has its type, time, size and path, and
+//! precedes its contents in the archive. A *packer* generates the archive's bytes.
 
 use std::{
     fs::{self, File},
@@ -49,6 +52,7 @@ pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
             let file = part::create(&path)?;
             file.set_len(0)?;
             let summary = write(record, &file, &|_| part::check_space(&file, 0))?;
+            // Sync the file and its directory.
             durable::settle(&file, &path).map(|()| summary)
         };
         match store() {

@@ -3,6 +3,11 @@
 //! An incomplete file is accompanied by the hashes of its pieces, and an incomplete folder by a checkpoint.
 //! All of these are hidden files in the destination directory. All functions block.
 //!
+//! A *piece* is a block of the data with a hash of its own. A folder, or a *bundle* of loose files, arrives
+//! as one archive, in which each entry begins with a *head* (its type, time, size and path). The *exceptions*
+//! are the entries that were left out or renamed. The first ones are *named* in a text, and the others are
+//! only counted. The *record* is the saved state of the transfer.
+//!
 //! A checkpoint is written once everything before it is synced. It has [`CHECKPOINT`], and six big-endian
 //! numbers of 8 bytes. The first is the offset. The others are the state of the [`Unpacker`]: the bytes
 //! written, the length of the head, the reason to drop the file or 0, the count of unnamed exceptions, and
@@ -50,7 +55,9 @@ const FILE_SPARE_INODES: u64 = 20_000;
 /// Number of bytes between two syncs.
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
 
+/// The first line of a checkpoint.
 const CHECKPOINT: &[u8] = b"warren folder 2\n";
+/// The first line of a checkpoint of version 1, which is still read.
 const CHECKPOINT_1: &[u8] = b"warren folder 1\n";
 
 /// An incompletely received file or folder.
@@ -69,6 +76,7 @@ pub(super) struct PartialFile {
     pub(super) begun: usize,
 }
 
+/// What is being received, with the file that allows it to be resumed.
 enum Contents {
     /// A single file, with the file that has the hashes of its pieces.
     File(File),
@@ -112,6 +120,8 @@ impl PartialFile {
                 files::owner::inherit(&path);
             }
             unpacker.placer = Placer::new(record.token, record.traits.kind == Kind::Bundle);
+            // An earlier attempt may have stored entries under substitutes for names that the file system
+            // refused.
             unpacker.placer.has_substitutes = unpacker.is_resuming;
             let flags = (OFlags::NOFOLLOW | OFlags::DIRECTORY).bits().cast_signed();
             (
@@ -154,7 +164,8 @@ impl PartialFile {
         self.data.set_len(self.offset)
     }
 
-    /// Appends a verified piece.
+    /// Appends a verified piece. `marks` point to the files in an archive that have changed or vanished at
+    /// the sender, and have to be dropped.
     pub(super) fn append(&mut self, hash: &[u8], data: &[u8], marks: &[Mark]) -> io::Result<()> {
         if self.offset > 0 && self.offset.is_multiple_of(SYNC_BYTES) {
             self.sync(&[])?;
@@ -169,7 +180,7 @@ impl PartialFile {
             }
             Contents::Archive(unpacker, _) => {
                 unpacker.write_piece(&self.data, self.group, data, marks)?;
-                // An earlier run cannot have written anything beyond the next checkpoint.
+                // An earlier attempt cannot have written anything beyond the next checkpoint.
                 unpacker.is_resuming &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
@@ -234,6 +245,7 @@ impl PartialFile {
                     let (from, is_folder) =
                         entry.and_then(|entry| Ok((entry.path(), entry.file_type()?.is_dir())))?;
                     let name = from.file_name().unwrap_or_default().to_string_lossy();
+                    // In a bundle, each name is preceded by a unique number and a space.
                     let name = name::safe(name.split_once(' ').unwrap_or_default().1);
                     rename(&from, &dir, &name, is_folder, &mut |_| {})?;
                 }

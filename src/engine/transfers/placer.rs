@@ -7,6 +7,8 @@
 //!
 //! Each component of a path is opened relative to the one before it, and none may be a symbolic link. So
 //! nothing is created outside the folder.
+//!
+//! A *run* is one attempt to receive the archive. A resumed transfer may find entries of an earlier run.
 
 use std::{
     fs::File,
@@ -29,16 +31,16 @@ use crate::base::{
 /// Maps the paths of one archive to files and folders on the disk.
 #[derive(Default)]
 pub(super) struct Placer {
-    /// The token of the transfer. It keeps substitutes distinct from those of an earlier transfer that are in
-    /// the folder.
+    /// The random number that identifies the transfer. It keeps substitutes distinct from those of an earlier
+    /// transfer that are in the folder.
     token: u64,
     /// Whether the archive is a bundle: loose files, each named with a unique number, a space and its own
     /// name.
     is_bundle: bool,
     /// Whether any entry may have a substitute. Until then, none is looked for.
     pub(super) has_substitutes: bool,
-    /// The path and the sorted hashes of the names in each folder along the current path in which a name
-    /// already existed.
+    /// A cache for `is_listed`. It covers each folder along the current path in which a name already existed,
+    /// and has the folder's path and the sorted hashes of the names in it.
     listings: Vec<(Vec<u8>, Vec<u64>)>,
     hasher: RandomState,
 }
@@ -47,6 +49,7 @@ pub(super) struct Placer {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Created {
     No,
+    /// The entry may exist, as after a crash. An existing name counts only in exactly the same spelling.
     Perhaps,
     Yes,
 }
@@ -114,8 +117,8 @@ impl Placer {
         Ok(OpenEntry { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
     }
 
-    /// Whether a folder contains a name in exactly this spelling. A name that exists but is not listed
-    /// belongs to another entry.
+    /// Whether a folder contains a name in exactly this spelling. If a name exists but is not listed, the
+    /// file system treats it as the name of another entry.
     fn is_listed(&mut self, folder: &File, path: &[u8], name: &[u8]) -> io::Result<bool> {
         self.listings.retain(|(listed, _)| path.starts_with(listed));
         // One listing of a folder is enough, because only the entries that an earlier run has created matter.
@@ -165,6 +168,7 @@ impl Placer {
 
     /// Returns the two possible substitutes for a name. The one that is closer to the name comes first.
     fn substitutes(&self, name: &[u8], depth: usize) -> [Vec<u8>; 2] {
+        // The name as text, with `%` marking each byte that is not UTF-8.
         let text = os_text::with_mark(name, "%");
         if self.is_bundled(depth)
             && let Some((number, rest)) = text.split_once(' ')
@@ -180,8 +184,9 @@ impl Placer {
         })
     }
 
-    /// Whether an entry at this depth is a file of a bundle. Its number makes it unique, and like a single
-    /// file it finally gets a safe name on any file system.
+    /// Whether an entry at this depth is a file of a bundle. Its number already makes its name unique. Like a
+    /// file that is sent alone, it finally gets a safe name on any file system, so a substitute is not
+    /// reported.
     fn is_bundled(&self, depth: usize) -> bool {
         self.is_bundle && depth == 0
     }

@@ -2,6 +2,10 @@
 //!
 //! Each slot in the list of transfers has one small file, which is written when a transfer begins, is
 //! accepted, and ends. The progress is not in it, but follows from the incomplete file.
+//!
+//! A *bundle* is several loose files in one transfer. The *verdict* is the receiver's reply to an offer, and
+//! the *exceptions* of a folder are the entries that were left out or renamed. A transfer's *cause* is the
+//! text that explains its state. A *fault* is a problem that the node reports until it is gone.
 
 use std::{
     fs::{self, File},
@@ -32,14 +36,16 @@ pub(super) const NOT_ALLOWED: &str = "the peer takes no files from this node, or
 /// A transfer, with the details that frontends do not see.
 #[derive(Clone)]
 pub(crate) struct Record {
+    /// The part that frontends see.
     pub(super) transfer: Transfer,
     /// The number that the transfer had before [`Self::renumber`]. Its hidden files keep that number.
     pub(super) first_number: Option<u64>,
     /// Identifies the transfer between the two peers.
     pub(super) token: u64,
-    /// The modification time of the file to send in nanoseconds, or the fingerprint of a folder. If it
-    /// changes, the source counts as a different file.
+    /// The modification time of the file to send in nanoseconds, or a hash of the list of a folder's entries.
+    /// If it changes, the source counts as a different file.
     pub(super) modified: u64,
+    /// The type (file, executable, folder or bundle) and the modification time that are sent with the offer.
     pub(super) traits: FileMetadata,
     /// A description of what is skipped in a folder to send.
     pub(super) skipped: String,
@@ -55,8 +61,8 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Loads a record after a restart. If there is no readable record, the error has the state file, which
-    /// must not be overwritten if it still exists.
+    /// Loads a record after a restart. If there is no readable record, the error is the handle to its file.
+    /// If that file still exists, it must not be overwritten.
     pub(super) fn load(file: String, faults: &FaultList) -> Result<Self, StateFile> {
         let (stored, bytes) =
             StateFile::open(Some(&os_text::decode(&file)), 8 * limits::FILE_PATH_BYTES as u64, faults);
@@ -95,6 +101,7 @@ impl Record {
     /// Resumes the transfer if the node stopped before the received file got its final name. This blocks on
     /// the disk of the destination directory.
     pub(super) fn check_arrival(&mut self) {
+        // While this guard lives, a disk that hangs raises a fault.
         let _watch =
             Watch::new(&os_text::decode(self.dir()), faults!(self.faults, faults::Kind::Unavailable));
         if self.is_in_place() {
@@ -220,6 +227,7 @@ impl Record {
     pub(super) fn clean(&self) {
         // The files may never have been created.
         let remove = |path: PathBuf| drop(fs::remove_file(path));
+        // An outbound transfer without a path is an upload from a client, whose copy has to be removed.
         match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
             (true, false) => {
                 if self.traits.kind.is_archive() {
@@ -262,7 +270,7 @@ impl Record {
     }
 
     /// Returns the path of a hidden file with the extension `kind` in [`Self::dir`]. No received file has
-    /// such a name.
+    /// such a name. `part` is the incomplete data, and `hashes` has what is needed to resume it.
     pub(super) fn hidden_path(&self, kind: &str) -> PathBuf {
         let number = self.first_number.unwrap_or(self.transfer.number);
         os_text::decode(format!("{}/.warren-{number}-{}.{kind}", self.dir(), self.token))

@@ -3,6 +3,10 @@
 //! [`Transfers`] keeps the list of transfers, each in a [`Slot`]. It handles the commands of frontends and
 //! the offers of peers, and starts a [`Worker`] thread for each job that blocks. Rules from the configuration
 //! decide which peers may send files, and whether the user has to accept them.
+//!
+//! The sender *offers* a file, again after each interruption, and the receiver replies with a *verdict*. A
+//! *record* is the saved state of one transfer. An *upload* is a file whose bytes a client passes to this
+//! node for sending. A *lane* is a kind of job (disk, inbound or outbound) with its own limit of threads.
 
 mod saved;
 mod slot;
@@ -60,6 +64,7 @@ const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::F
 
 /// All file transfers of a node.
 pub(crate) struct Transfers {
+    /// The listener for each version of the protocol.
     protocols: [(Protocol<()>, Version); 3],
     streams: Streams,
     event_bus: EventBus,
@@ -68,6 +73,7 @@ pub(crate) struct Transfers {
     dirs: Option<[String; 2]>,
     /// At most [`limits::TRANSFERS`] transfers. A slot keeps its index and its file when it is reused.
     slots: Vec<Slot>,
+    /// The saved records that have no slot yet, because their file or their disk is not available.
     pending: PendingRecords,
     /// Inbound streams of permitted peers whose offers are being read or refused.
     callers: Vec<(PeerId, Wait)>,
@@ -141,6 +147,7 @@ impl Transfers {
             }
         }
         for (protocol, _) in &mut self.protocols {
+            // Accept inbound streams only if some peer could be allowed to send.
             protocol.offer(features::PAIRING.is_built || !rules.is_empty());
         }
         for (index, rule) in rules.iter().enumerate() {
@@ -173,8 +180,9 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Cancels the inbound transfers from `grantee` that are past acceptance, unless a rule still accepts
-    /// them automatically. With `is_all`, cancels all transfers from and to `grantee`.
+    /// Cancels the inbound transfers from `grantee` (a peer, or the members of a private room) that are past
+    /// acceptance, unless a rule still accepts them automatically. With `is_all`, cancels all transfers from
+    /// and to `grantee`.
     pub(crate) fn cancel(&mut self, grantee: &Grantee, is_all: bool, rooms: &Rooms) {
         for slot in &mut self.slots {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
@@ -264,7 +272,8 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Sets the nicknames of leaves in their transfers, because the rooms do not know those names.
+    /// Sets the nicknames of leaves in their transfers. A *leaf* is a node that is linked to one member
+    /// without being a member itself, so the rooms do not know its name.
     fn name_leaves(&mut self, directory: &Directory<'_>) {
         for slot in &mut self.slots {
             slot.record.transfer.nick = directory.leaf_name(&slot.record.transfer.peer);
@@ -357,6 +366,7 @@ impl Transfers {
                 open += 1;
                 with_peer += usize::from(transfer.peer == peer);
             }
+            // The lowest `age` is replaced. For a peer with many transfers, its own come before all others.
             let is_protected = has_many && !is_of_peer(&slot);
             let age = (is_protected, slot.changed, transfer.number);
             if slot.is_free() && free.is_none_or(|(_, oldest)| age < oldest) {
@@ -498,8 +508,9 @@ impl Transfers {
         }
     }
 
-    /// Starts the next job of a slot, unless its lane is filled by running jobs and those of earlier
-    /// transfers. Each running transfer holds a piece in memory, so fewer run when memory is short.
+    /// Starts the next job of a slot, unless its lane is full. Running jobs count towards that, and so do the
+    /// waiting jobs of earlier transfers. Each running transfer holds a piece of its file in memory, so fewer
+    /// run when memory is short.
     fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let number = self.slots[index].record.transfer.number;
         let is_in_lane = |slot: &&Slot| match &slot.worker {
@@ -580,8 +591,8 @@ fn warn_unless_writable(dir: &str, inboxes: &Inboxes, event_bus: &EventBus) {
 /// Finds the first rule that lets a peer send `size` bytes. Returns its directory and whether it accepts
 /// files automatically, or `None` if the peer may not send such a file.
 ///
-/// Without a rule, a contact or a member of a private room may still offer any file, unless a rule names that
-/// peer and so limits the size, or `--allow-files` lists who may send.
+/// Without a rule, a contact (a paired peer) or a member of a private room may still offer any file, unless a
+/// rule names that peer and so limits the size, or `--allow-files` lists who may send.
 fn find_rule<'a>(
     rules: &'a [FileRule],
     peer: &PeerId,

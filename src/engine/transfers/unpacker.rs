@@ -2,6 +2,10 @@
 //!
 //! `part` feeds it the verified pieces and saves its state in checkpoints, and `placer` chooses the names on
 //! the disk. All functions block.
+//!
+//! A *piece* is a block of the archive with a hash of its own. Each *entry* of the archive is a file or a
+//! folder, and begins with a *head*: a part of fixed size that ends with the length of the path, and then the
+//! path. An entry's *traits* are its type and its modification time.
 
 use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt};
 
@@ -33,7 +37,7 @@ pub(super) struct Unpacker {
     pub(super) drop_reason: Option<Reason>,
     /// The earlier entries that were left out or renamed.
     pub(super) exceptions: Exceptions,
-    /// Whether an earlier run may have created the next files already.
+    /// Whether an earlier attempt of this transfer may have created the next files already.
     pub(super) is_resuming: bool,
     pub(super) placer: Placer,
     /// The current file, while its contents are incomplete.
@@ -41,7 +45,8 @@ pub(super) struct Unpacker {
 }
 
 impl Unpacker {
-    /// Unpacks a piece, and drops the files that the sender has marked in it.
+    /// Unpacks a piece, and drops the files that the sender has marked in it because they have changed or
+    /// vanished. Each mark has the index of a byte of such a file's entry, and the reason.
     pub(super) fn write_piece(
         &mut self,
         root: &File,
@@ -107,6 +112,7 @@ impl Unpacker {
                 }
                 Entry::LeftOut(reason) => self.exceptions.on_left_out(&path, reason),
                 Entry::TakenBack(reason) => {
+                    // The sender retracts the preceding file.
                     self.placer.forget_listings();
                     self.placer.open(root, &path, false, Created::Perhaps)?.remove_file()?;
                     self.exceptions.on_left_out(&path, reason);

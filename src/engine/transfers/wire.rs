@@ -48,6 +48,7 @@ pub(super) const HASH_BYTES: usize = 32;
 /// [`limits::PIECE_BYTES`] in the type of offsets.
 pub(super) const PIECE: u64 = limits::PIECE_BYTES as u64;
 
+/// The major version of the protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
     One,
@@ -55,7 +56,9 @@ pub(crate) enum Version {
     Three,
 }
 
+/// The sender's first message on each stream.
 pub(crate) struct Offer {
+    /// Whether the sender cancels the transfer instead of offering it.
     pub(super) is_withdrawn: bool,
     pub(super) token: u64,
     pub(super) size: u64,
@@ -71,6 +74,7 @@ pub(crate) struct Offer {
 pub(crate) enum OfferStatus {
     /// The offer is accepted, and the sender is to start at the reply's offset.
     Send = 0,
+    /// The receiver has the whole file on its disk.
     Done = 1,
     Cancelled = 2,
     NotAllowed = 3,
@@ -83,6 +87,7 @@ pub(crate) enum OfferStatus {
     Partial = 7,
 }
 
+/// The receiver's answer to an offer, or to the last piece.
 pub(crate) struct Reply {
     pub(super) verdict: OfferStatus,
     pub(super) offset: u64,
@@ -95,6 +100,8 @@ pub(crate) struct Reply {
 pub(super) struct Preface {
     /// Whether the piece has only zeros, which are not sent.
     pub(super) is_blank: bool,
+    /// For each file that has changed or vanished: the index of a byte of its entry in the piece, and the
+    /// reason.
     pub(super) marks: Vec<Mark>,
 }
 

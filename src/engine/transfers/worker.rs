@@ -4,6 +4,11 @@
 //! The service starts a thread for each job, so that neither a slow disk nor hashing delays the node. A
 //! transfer has one job at a time, so its files have one writer. The worker changes its own copy of the
 //! record, and reports that back.
+//!
+//! The *record* is the saved state of a transfer, and its *slot* is its place in the node's list. A *piece*
+//! is a block of the data with a hash of its own. The *verdict* is the receiver's reply. An *upload* is a
+//! file whose bytes a client passes to this node for sending. The *exceptions* of a folder are the entries
+//! that are left out or renamed.
 
 use std::{
     fs::{self, File},
@@ -74,9 +79,11 @@ pub(super) struct Worker {
     pub(super) reports: Sender<Box<Report>>,
     /// Is closed when the job should abort its stream.
     pub(super) stop: Receiver<()>,
+    /// Checks that the disk of the destination directory is mounted.
     pub(super) inboxes: Inboxes,
     /// The earliest time for the next report of progress.
     pub(super) next_report: Instant,
+    /// Whether the worker has failed to save the record.
     pub(super) is_unsaved: bool,
 }
 
@@ -107,6 +114,7 @@ impl Worker {
             }
             Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(JobError::Disk),
             Job::MovePieces(mut stream, version) => {
+                // Give the stream a lower priority than the connection's other streams, and a larger window.
                 crate::net::unread::bulk::mark_bulk(&mut stream);
                 let mut stream = BlockingStream { stream, stop: self.stop.clone() };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
@@ -180,6 +188,7 @@ impl Worker {
             }
             (summary.size, summary.fingerprint)
         } else {
+            // `locked::check` refuses a file that is this node's open history.
             let file = files::open(files::locked::check(&source)?)?;
             let version = size_and_time(&file)?;
             // Files in /proc claim to be empty.
@@ -213,6 +222,7 @@ impl Worker {
         let mut offset = sent / PIECE * PIECE;
         drop(watch);
         if let Source::Folder(packer) = &mut source {
+            // The packer generates the folder's archive. Skip the part that the receiver has.
             packer.advance(offset, &mut [])?;
         }
         while sent < size {
@@ -224,6 +234,7 @@ impl Worker {
             let mut preface = Preface::default();
             if let Source::Folder(packer) = &mut source {
                 check_exceptions(&packer.exceptions, version)?;
+                // The marks point to the files in this piece that have changed or vanished since the offer.
                 preface.marks = std::mem::take(&mut packer.marks);
                 preface.is_blank =
                     !preface.marks.is_empty() && piece[HASH_BYTES..].iter().all(|byte| *byte == 0);
@@ -259,6 +270,7 @@ impl Worker {
         let mut part = PartialFile::open(&self.record, buffer)?;
         drop(watch);
         if version == Version::One {
+            // Version 1 resumes only between pieces, so the begun piece is discarded.
             part.begun = 0;
         }
         let result = self.receive_pieces(stream, buffer, &mut part, version);
@@ -309,7 +321,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns a guard that raises a fault if the disk stops responding while the guard lives.
+    /// Returns a guard that reports a problem (a *fault*) if the disk stops responding while the guard lives.
     fn watch(&self) -> Watch {
         Watch::new(&self.record.source(), faults!(self.record.faults, faults::Kind::Unavailable))
     }

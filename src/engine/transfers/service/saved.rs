@@ -1,4 +1,5 @@
-//! Loads the transfers that earlier runs have saved.
+//! Loads the transfers that the node has saved before its restart. A *record* is the saved state of one
+//! transfer, in a file with a number as its name. A *slot* is a transfer in the node's list.
 //!
 //! Most records become slots at once. A record waits in [`PendingRecords`] if its file cannot be read yet, or
 //! if the disk of its received file does not respond.
@@ -28,7 +29,9 @@ const INBOX_PATIENCE: Duration = Duration::from_secs(3);
 pub(super) struct PendingRecords {
     /// The files that could be neither read nor set aside, with their numbers and paths.
     unreadable: Vec<(usize, String, StateFile)>,
+    /// The records whose received files are still being checked, in the order of the checks.
     unchecked: Vec<Unchecked>,
+    /// Runs those checks off the node's thread, since a disk may hang.
     errands: Arc<Errands>,
 }
 
@@ -37,7 +40,9 @@ struct Unchecked {
     /// The number of the record's file.
     number: usize,
     peer: PeerId,
+    /// The number that identifies the transfer between the two peers.
     token: u64,
+    /// Receives the record when the check is done.
     checked: oneshot::Receiver<Record>,
 }
 
@@ -125,7 +130,7 @@ impl PendingRecords {
 }
 
 /// Creates the slot for a record that is loaded after the start. The transfer gets a new number if one of the
-/// `others` has taken its own.
+/// `others` has meanwhile been given the same number.
 fn late_slot(mut record: Record, others: &[Slot]) -> Slot {
     let numbers = || others.iter().map(|slot| slot.record.transfer.number);
     if numbers().any(|number| number == record.transfer.number) {

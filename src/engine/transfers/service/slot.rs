@@ -2,6 +2,9 @@
 //!
 //! A slot waits for its peer with a future ([`Wait`]) that the service polls. Anything that blocks is a
 //! [`Job`], which the service runs on a worker thread.
+//!
+//! The sender *offers* the file, again after each interruption, and the receiver replies with a *verdict*. An
+//! *upload* is a file whose bytes a client passes to this node for sending.
 
 use std::{io, pin::Pin, sync::Arc, time::Duration};
 
@@ -31,7 +34,9 @@ const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limi
 /// 1.
 const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
 
+/// One transfer in the node's list.
 pub(super) struct Slot {
+    /// The part of the transfer's state that survives a restart.
     pub(super) record: Record,
     /// Whether the record has changes that are not on disk.
     pub(super) is_unsaved: bool,
@@ -50,10 +55,12 @@ pub(super) struct Slot {
     pub(super) worker: Option<(Lane, Sender<()>)>,
     /// The client that waits for a [`Job::Prepare`].
     pub(super) client: Option<ReplySender>,
+    /// What the slot waits for while it has no job to run.
     pub(super) wait: Option<Wait>,
     /// Whether this is an upload whose size is not known yet.
     pub(super) is_growing: bool,
-    /// Keeps the connection to the peer open, and at the sender has the peer dialled.
+    /// A handle that keeps the connection to the peer open. At the sender, it also makes the node dial the
+    /// peer.
     pub(super) lease: Option<Arc<Lease>>,
     /// The pause before the next offer.
     pause: Duration,
@@ -93,6 +100,7 @@ pub(crate) enum StreamProgress {
     OfferRead(Stream, Version, Offer),
     OfferWritten(Stream, Version),
     ReplyRead(Stream, Version, Reply),
+    /// The final reply is written, and the stream is closed.
     Ended,
 }
 
@@ -244,6 +252,8 @@ impl Slot {
         }
     }
 
+    /// Handles the receiver's reply to an offer. If it asks for data, this queues the job that sends the
+    /// data.
     fn on_reply(&mut self, stream: Stream, version: Version, reply: &Reply) {
         let verdict = reply.verdict;
         let offset = reply.offset;
@@ -269,6 +279,7 @@ impl Slot {
         self.job = Some(Job::MovePieces(stream, version));
     }
 
+    /// Handles any other reply. `exceptions` names the entries of a folder that were left out or renamed.
     fn on_verdict(&mut self, verdict: OfferStatus, exceptions: &str) {
         self.record.on_verdict(verdict, exceptions);
         if self.state().has_ended() {
@@ -328,7 +339,7 @@ impl Slot {
         }
     }
 
-    /// Offers the file after the pause.
+    /// Offers the file after `self.pause`, and lengthens that pause for the next offer.
     fn offer(&mut self, lease: Arc<Lease>) -> Wait {
         let offer = self.as_offer();
         let pause = RETRY.advance(&mut self.pause);
