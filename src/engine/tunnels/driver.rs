@@ -4,6 +4,10 @@
 //! and the sockets of the channels. The service spawns one [`Tunnel`] for each peer and role, and controls it
 //! with [`TunnelInput`]. The *initiator* opens the streams and the channels, and the *responder* connects
 //! each channel to a local service.
+//!
+//! A *tunnel* joins two peers, and survives the loss of their connections. Each of its *channels* joins a
+//! local socket to a socket at the peer. The session's *log* holds the outgoing bytes until the peer has
+//! acknowledged them. Its *queue* is the part that is not yet written to the stream.
 
 use std::{
     net::Ipv4Addr,
@@ -44,7 +48,8 @@ use crate::{
 /// Allows the peer to use one service.
 pub(super) struct Permission {
     pub(super) service: Service,
-    /// The frontend that handles the service's calls, unless the service is a port.
+    /// The frontend that handles the service's calls (the channels opened to it), unless the service is a
+    /// port.
     pub(super) calls: Option<Arc<dyn Calls>>,
     /// Whether a port on 127.0.0.1 may also be reached on ::1.
     pub(super) includes_ipv6: bool,
@@ -56,7 +61,8 @@ pub(super) enum TunnelInput {
     Open(Service, Box<TunnelEnd>),
     /// At the responder: the initiator's next stream.
     Stream(Box<Stream>),
-    /// At the responder: the express stream that belongs to the latest [`Self::Stream`].
+    /// At the responder: the express stream that belongs to the latest [`Self::Stream`]. On it, copies of
+    /// small writes overtake bulk data.
     Express(Box<Stream>),
     /// At the responder: everything that the initiator may use from now on.
     Permissions(Vec<Permission>),
@@ -66,7 +72,8 @@ pub(super) enum TunnelInput {
 pub(super) struct Tunnel {
     peer: PeerId,
     inputs: mpsc::Receiver<TunnelInput>,
-    /// Keeps the connection to the peer open, and at the initiator has the peer dialled.
+    /// A handle that keeps the connection to the peer open. At the initiator, it also makes the node dial the
+    /// peer.
     lease: Lease,
     session: Session<TunnelEnd>,
     link: Option<Link>,
@@ -106,8 +113,10 @@ impl Tunnel {
         // since boot.
         let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let mut session = Session::new(is_initiator, random);
+        // Tell the peer how many channels this end takes.
         session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES));
         Tunnel {
+            // The first tag is the number by which the peer's datagrams address this end.
             carrier: carriers.map(|carriers| Carrier::new(carriers, peer, session.tags().0)),
             peer,
             inputs,
@@ -141,15 +150,17 @@ impl Tunnel {
         self.poll_carrier(now, cx);
         let mut channels = self.poll_channels(now, cx);
         inputs.and(read)?;
-        // Refilling a short queue for as long as the stream accepts all of it saves turns of every task on
-        // the way. With a long queue, the tunnel would outrun those tasks, and other channels would wait
-        // behind its data.
+        // While the queue is short and the stream accepts all of it, refill the queue from the channels at
+        // once. Otherwise this task and those that carry the stream would each have to be woken for every
+        // refill. A long queue is not refilled like that: the tunnel would outrun those tasks, and other
+        // channels would wait behind its data.
         for _ in 0..TUNNEL_CALLS {
             if !self.session.log.is_queue_short() || !self.write_full_queue(cx)? {
                 break;
             }
             channels = self.poll_channels(now, cx);
         }
+        // An idle tunnel frees its buffers.
         let trim = Some(self.last_active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
         if trim.is_none() {
             self.session.trim();
@@ -270,7 +281,9 @@ impl Tunnel {
     /// Connects new channels, moves data, and removes closed channels. Returns the earliest deadline of the
     /// others.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
+        // Open the waiting channels that fit in the peer's limit. `is_crowded` is whether any still wait.
         let (is_crowded, mut due) = self.session.admit(now);
+        // The number that addresses the peer's end in datagrams, if the peer accepts them outside the link.
         let (_, peer_tag) = self.session.tags();
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
         let Self {
@@ -286,9 +299,12 @@ impl Tunnel {
         let held = total_memory.load(Ordering::Relaxed);
         let usage = memory::usage(now);
         let free = limits::TUNNEL_BYTES.saturating_sub(held);
+        // Both calls limit the flow-control windows: by the budget of all tunnels, and by the process's
+        // memory.
         log.set_free(free);
         log.limit(memory::window(), held);
         let mut gate = MemoryGate::new(usage, channels);
+        // A flow is a channel that carries UDP datagrams.
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
         let route = match (carrier, peer_tag) {
             (Some(carrier), Some(tag)) if has_flows => carrier.route(tag, cx),
@@ -347,6 +363,7 @@ impl Tunnel {
         due
     }
 
+    /// Records how many bytes this tunnel holds, and updates the total of all tunnels.
     fn set_memory(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.own_memory, bytes);
         self.total_memory.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
@@ -410,7 +427,8 @@ fn connect(
     if channel.reset.is_some() {
         return Err(Reason::Denied);
     }
-    // Extra channels leave some memory and file descriptors for the first channels of each service.
+    // A channel is *extra* if its service has many already. Extra channels are refused early, to leave some
+    // memory and file descriptors for the first channels of each service.
     let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
     if free == 0 || channel.admission == Admission::Extra && is_scarce() {
         return Err(Reason::Busy);

@@ -1,4 +1,5 @@
-//! The local socket of a tunnel's channel.
+//! The local socket of a tunnel's channel. A *tunnel* joins two peers, and each of its *channels* joins a
+//! socket here to a socket at the peer. A *call* is a channel to a service that a frontend provides.
 //!
 //! At the initiator, which opens the channel, a frontend supplies the socket. At the responder, the socket is
 //! connected to a port, or is one of a pair whose other half goes to the frontend that serves the call. The
@@ -65,6 +66,7 @@ pub(super) struct TunnelEnd {
     service: Service,
     /// At the initiator: where the answer goes to the frontend that opened the channel.
     reply: Option<Reply>,
+    /// This node's settings, if it has opened the channel. `None` at the responder.
     initiator: Option<Initiator>,
     /// Where a frontend in this process reads why the channel has ended early.
     failure: Option<Arc<Failure>>,
@@ -82,6 +84,7 @@ pub(super) struct TunnelEnd {
     /// The same port on the other loopback address, to be tried if nothing listens on this one. TCP tries it
     /// once, and UDP may switch back and forth.
     other_loopback: Option<Port>,
+    /// The state of the datagrams, if the socket is UDP.
     flow: Flow,
     /// When data last moved.
     pub(super) last_active: Instant,
@@ -158,9 +161,9 @@ impl TunnelEnd {
 
     /// Returns when the channel times out unless something happens.
     ///
-    /// `is_queued` is whether the channel waits for a free place at a connected peer. The client of a port
-    /// may wait like that for as long as it likes. `is_crowded` is whether any channel of the tunnel waits
-    /// for a place.
+    /// A tunnel has a limited number of *places* for open channels. `is_queued` is whether the channel waits
+    /// for a free place at a connected peer. The client of a port may wait like that for as long as it likes.
+    /// `is_crowded` is whether any channel of the tunnel waits for a place.
     pub(super) fn deadline(
         &mut self,
         channel: &Channel,
@@ -183,7 +186,8 @@ impl TunnelEnd {
         features::FORWARD.is_built && self.service.is_udp()
     }
 
-    /// Moves a limited amount of data in both directions, and updates `last_active` if there was any.
+    /// Moves a limited amount of data in both directions, and updates `last_active` if there was any. `log`
+    /// is the tunnel's queue of outgoing frames.
     ///
     /// # Errors
     /// The reason with which the channel must be reset.
@@ -348,10 +352,12 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
 
 /// Sets a socket's options, and registers it for polling.
 fn register(socket: Arc<Socket>) -> io::Result<PolledSocket> {
-    // The sender has already waited to fill its segments, if it wanted to. Only TCP sockets have this option.
+    // Disable Nagle's algorithm: the program at the other end has already waited to fill its segments, if it
+    // wanted to. Only TCP sockets have this option.
     let _ = socket.set_tcp_nodelay(true);
-    // Until the peer has finished, closing the socket resets it, even if the kernel closes it for a killed
-    // node.
+    // With a linger time of 0, closing the socket resets it, even if the kernel closes it for a killed node.
+    // So the local program cannot mistake truncated data for all of it. `write` clears the option when the
+    // peer has finished.
     let _ = socket.set_linger(Some(Duration::ZERO));
     PolledSocket::new(socket)
 }

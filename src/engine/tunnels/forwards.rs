@@ -1,7 +1,7 @@
 //! The local ports that the configuration forwards to peers (`--forward`).
 //!
-//! Each [`Forward`] listens on its port, and yields a request for a channel for each new client. The service
-//! opens that channel in the tunnel to the peer.
+//! Each [`Forward`] listens on its port, and yields a request for a channel for each new client. A *channel*
+//! is one byte stream in the tunnel to a peer, and `tunnels/service.rs` opens it.
 
 use std::{
     pin::Pin,
@@ -27,6 +27,7 @@ use crate::{
 /// Minimum interval between two log lines about the failures of one forward.
 const FORWARD_REPORT: Duration = Duration::from_secs(60);
 
+/// One forwarded port.
 pub(super) struct Forward {
     rule: ForwardRule,
     /// Empty while the port cannot be bound.
@@ -35,12 +36,13 @@ pub(super) struct Forward {
     retry: Delay,
     /// When a failure was last logged.
     reported: Option<Instant>,
+    /// The list of the node's *faults*, the problems that it reports until their cause is gone.
     faults: FaultList,
 }
 
 impl Forward {
-    /// Makes `all` match the rules. A rule that remains keeps its port, and TCP connections outlast their
-    /// rule.
+    /// Makes `all` match the rules. A rule that remains keeps its port. Open TCP connections continue even if
+    /// their rule is removed.
     pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule], faults: &FaultList) {
         for removed in all.extract_if(.., |forward| !rules.contains(&forward.rule)) {
             removed.set_fault(None);
@@ -71,6 +73,7 @@ impl Forward {
             match next {
                 Ok(open) => {
                     let (reply, answers) = async_channel::bounded(1);
+                    // The listeners receive the answers, and yield a refusal as an error of `poll_all`.
                     Listener::add(&mut self.listeners, answers);
                     return Poll::Ready((open, reply));
                 }
@@ -103,6 +106,7 @@ impl Forward {
         faults!(self.faults, Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
     }
 
+    /// Logs a failure, unless one was logged within `FORWARD_REPORT`.
     fn report(&mut self, why: &dyn std::fmt::Display) {
         if self.reported.is_none_or(|at| at.elapsed() >= FORWARD_REPORT) {
             logs::warn!("--forward {}: {why}", self.rule.listen);

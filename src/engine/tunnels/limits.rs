@@ -1,22 +1,27 @@
 //! Limits of tunnels between two peers, and of their channels.
+//!
+//! A *tunnel* runs on one libp2p stream at a time, and carries many *channels*, each of which joins a socket
+//! here to a socket at the peer. A channel's *window* limits the bytes that may be on their way or unread,
+//! and its *credit* is the part of the window that the sender may still use.
 
 use std::time::Duration;
 
 use crate::net::connections::limits::CONNECTIONS_LOW;
 
-/// Timeout for opening a channel while its peer is being searched for in the mainline DHT. A node that waits
-/// there is found within a minute.
+/// Timeout for opening a channel while its peer is being searched for in BitTorrent's mainline DHT. A node
+/// that waits to be found there is found within a minute.
 pub(crate) const TUNNEL_SEEK: Duration = Duration::from_secs(60);
 
 /// Maximum number of tunnels that this node initiates, and of those that peers initiate. Each keeps a
 /// connection from being pruned.
 pub const TUNNELS: usize = FLEET_NODES + 8;
 
-/// The part of [`TUNNELS`] that control and metrics may use. The rest is left for ports and requests.
+/// The part of [`TUNNELS`] that remote control and metrics may use, and so the size of a *fleet*, the nodes
+/// that this node controls. The rest is left for ports and requests.
 pub const FLEET_NODES: usize = CONNECTIONS_LOW;
 
-/// Maximum number of channels in a tunnel to a node that announces no limit of its own, and of calls that
-/// wait for a service.
+/// Maximum number of channels in a tunnel to a node that announces no limit of its own. It is also the
+/// maximum number of new channels that wait for the program that serves them.
 pub const TUNNEL_CHANNELS: usize = 128;
 
 /// Maximum number of bytes that all tunnels hold: unacknowledged and unread data, and credit that peers have
@@ -30,7 +35,8 @@ pub const TUNNEL_WINDOW: usize = 16 * 1024;
 /// at 100 ms.
 pub const TUNNEL_WINDOW_MOST: usize = 2 * 1024 * 1024;
 
-/// Maximum number of bytes in one copy on the express stream. It is part of the protocol.
+/// Maximum number of bytes in one copy on the express stream, a second stream on which copies of small writes
+/// overtake bulk data. It is part of the protocol.
 pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;
 
 /// Number of unacknowledged bytes at which a tunnel is closed. Only a peer that sends requests and never
@@ -40,8 +46,9 @@ pub const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + TUNNEL_WINDOW_MOST / 4;
 /// Time without data after which a tunnel frees its buffers.
 pub const TUNNEL_TRIM: Duration = Duration::from_secs(2);
 
-/// Time without a stream or without a channel after which a tunnel is closed, and time without data after
-/// which a half-closed channel is. A router restarts in less, and Prometheus scrapes more often.
+/// Time without a stream or without a channel after which a tunnel is closed. It is also the time without
+/// data after which a half-closed channel is closed. A router restarts in less time, and Prometheus scrapes
+/// more often, so neither loses its tunnel.
 pub const TUNNEL_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
 /// Timeout for opening a channel. It allows for two dials that time out.

@@ -3,6 +3,10 @@
 //! A [`Link`] exchanges the hellos, and then moves the bytes of the [`Session`]. It may have a second,
 //! *express* stream, on which copies of small writes overtake bulk data. At the end that initiated the
 //! tunnel, an [`Opener`] opens a new stream when the link fails or a better connection appears.
+//!
+//! A *tunnel* carries many byte streams (*channels*) between two peers, and outlasts its libp2p streams. A
+//! *hello* is the first message of each end on a new stream, and says where the tunnel continues. The *log*
+//! holds the outgoing bytes until the peer has acknowledged them. A *lease* keeps the peer connected.
 
 use std::{
     io,
@@ -32,7 +36,9 @@ type Opening = BoxFuture<'static, io::Result<Stream>>;
 
 pub(super) struct Link {
     stream: Stream,
+    /// This end's hello, which is written first.
     ours: PartialHello,
+    /// The other end's hello, which is read first.
     theirs: PartialHello,
     /// The express stream, with the bytes of an incomplete copy that have arrived on it.
     express: Option<(Stream, Vec<u8>)>,
@@ -64,6 +70,7 @@ impl From<io::Error> for LinkError {
 
 impl Link {
     pub(super) fn new(mut stream: Stream, hello: TunnelHello) -> Self {
+        // Give the stream a lower priority than the connection's other streams, and a larger window.
         mark_bulk(&mut stream);
         let ours = PartialHello { bytes: hello, done: 0 };
         Link { stream, ours, theirs: PartialHello::default(), express: None, opening: None }

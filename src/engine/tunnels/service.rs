@@ -3,6 +3,10 @@
 //! [`Tunnels`] spawns a [`Tunnel`] task for each peer that this node opens channels to, and for each
 //! permitted peer that opens a stream. Permissions come from the grants in the configuration, and from
 //! frontends that serve a service. They are reviewed while a tunnel runs.
+//!
+//! A *tunnel* joins two peers, and each of its *channels* is a byte stream to a *service*: a port, remote
+//! control, the metrics, or a name that a frontend serves. The *initiator* is the end that opens channels. A
+//! *grantee* is the peer, or the private room whose members get a permission.
 
 use std::{
     future::poll_fn,
@@ -47,12 +51,15 @@ use crate::{
 
 /// All tunnels of a node.
 pub(crate) struct Tunnels {
+    /// The settings for the channels that this node opens.
     initiator: Initiator,
     config: TunnelConfig,
     /// The grants in `config` that are for 127.0.0.1 only, and do not include ::1.
     ipv4_grants: Vec<(Service, Grantee)>,
     streams: Streams,
+    /// The listener for the main streams of tunnels.
     protocol: Protocol<()>,
+    /// The listener for express streams, on which copies of small writes overtake bulk data.
     express: Protocol<()>,
     tunnels: Vec<TunnelHandle>,
     served: Vec<Served>,
@@ -84,6 +91,7 @@ struct Served {
     /// The peers in `from` that were given by their name in a private room. They are permitted only while
     /// they have that name.
     namings: Vec<Naming>,
+    /// The frontend, which gets the socket of each new channel (a *call*).
     calls: Arc<dyn Calls>,
 }
 
@@ -96,6 +104,7 @@ enum Wakeup {
 }
 
 impl Tunnels {
+    /// Creates the subsystem. `side` provides the QUIC datagrams that carry UDP outside the streams.
     pub(crate) fn new(
         config: &TunnelConfig,
         local: PeerId,
@@ -310,8 +319,8 @@ impl Tunnels {
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
-    /// Returns this node and the nodes that `--fleet` names. Without that option, `or_members` allows the
-    /// members of all rooms instead.
+    /// Returns this node and its *fleet*, the nodes that it controls, which `--fleet` lists. Without that
+    /// option, `or_members` allows the members of all rooms instead.
     pub(crate) fn fleet(
         &self,
         or_members: bool,
@@ -374,8 +383,8 @@ impl Tunnels {
         for (service, grantee) in &self.config.grants {
             grant(service, grantee, self.frontend(service));
         }
-        // The latest frontend comes first, because one that only finishes its channels may have a successor
-        // with other grantees.
+        // The latest frontend comes first. An earlier frontend of the same service may only be finishing its
+        // channels, while its successor has other grantees.
         for Served { service, from, namings, calls } in
             self.served.iter().rev().filter(|served| served.calls.is_used())
         {
@@ -431,6 +440,7 @@ impl Tunnels {
         }
         let (mut inputs, receiver) = mpsc::channel(2 * TUNNEL_PLACES);
         inputs.try_send(input).ok()?;
+        // Both keep the connection open, but only `lease` also dials the peer.
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
         let tunnel =
             Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone(), self.carriers.as_ref());

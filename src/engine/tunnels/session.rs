@@ -25,6 +25,10 @@
 //!         17 extra     as open, but credit begins at 2,048; only to an end that has sent its places
 //! ```
 //! Frames of other kinds are ignored, and have no payload.
+//!
+//! A *channel* is a byte stream in each direction, which leads to a service such as a port. Its *credit* is
+//! the number of bytes that the receiver allows the sender to send. *Places* and *extra* channels limit how
+//! many channels are open, and are explained in `session/places.rs`.
 
 mod express;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -63,6 +67,7 @@ const OPEN_EXTRA: u8 = 17;
 
 const HEADER_BYTES: usize = 9;
 
+/// The encoded hello, in the format that the module's documentation shows.
 pub(super) type TunnelHello = [u8; 20];
 
 /// The hello that refuses a peer without any permission.
@@ -78,6 +83,7 @@ pub(super) struct Session<E> {
     other: Option<SessionId>,
     pub(super) log: SendLog,
     pub(super) channels: Vec<(Channel, Option<E>)>,
+    /// The number of channels that each end takes.
     places: PlaceCounts,
     next_channel: u32,
     /// The number of bytes received from the other end's current session.
@@ -100,7 +106,7 @@ pub(super) struct SendLog {
     unpolled: usize,
     /// The maximum window of the log and of each channel, which depends on the free memory.
     max_window: usize,
-    /// The copies that wait for the [`express`] stream.
+    /// The copies of small writes that wait for the [`express`] stream, on which they overtake bulk data.
     pub(super) copies: Vec<u8>,
     /// The number by which those copies identify this tunnel.
     tunnel: u32,
@@ -111,6 +117,7 @@ pub(super) struct SendLog {
 pub(super) struct Channel {
     pub(super) id: u32,
     pub(super) service: String,
+    /// Whether the channel is open or waits for a place, and whether it is extra.
     pub(super) admission: Admission,
     /// The channel's initial and minimum window.
     pub(super) min_window: usize,
@@ -128,6 +135,7 @@ pub(super) struct Channel {
     /// The limit on the sum of `granted` and `unread`. It grows with the data, faster than in TCP's slow
     /// start.
     window: usize,
+    /// The counts of bytes for the copies on the express stream.
     counters: CopyCounters,
 }
 
@@ -211,6 +219,7 @@ impl<E> Session<E> {
             }
             self.data.1 -= taken.len();
             if let Some(channel) = find(&mut self.channels, id) {
+                // Skip the bytes that have already arrived as a copy on the express stream.
                 let new = channel.counters.on_data(taken);
                 channel.take(new)?;
             }
@@ -348,12 +357,14 @@ impl SendLog {
         new <= most
     }
 
+    /// Queues the header of a frame.
     fn push(&mut self, kind: u8, channel: u32, value: u32) {
         self.extend(&[kind]);
         self.extend(&channel.to_be_bytes());
         self.extend(&value.to_be_bytes());
     }
 
+    /// Queues a frame with a payload.
     fn push_bytes(&mut self, kind: u8, channel: u32, bytes: &[u8]) {
         self.push(kind, channel, bytes.len() as u32);
         self.extend(bytes);
@@ -375,6 +386,8 @@ impl Channel {
     pub(super) fn room(&self, log: &SendLog) -> usize {
         let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
         let mut room = log.max_window.saturating_sub(log.len()).min(log.queue_room());
+        // A channel that sends little may exceed the limits by one small write, so that it is not held up by
+        // the bulk data of other channels.
         if self.counters.is_sparse(log) && log.len() < log.max_window + log.max_window / 8 {
             room = room.max(limits::TUNNEL_COPY_BYTES);
         }
@@ -384,6 +397,7 @@ impl Channel {
     /// Queues bytes for the other end. They must be no more than [`Self::room`] allows.
     pub(super) fn send(&mut self, bytes: &[u8], log: &mut SendLog) {
         self.credit -= bytes.len();
+        // Also queue a copy for the express stream, if the bytes qualify.
         self.copy(bytes, log);
         log.push_bytes(DATA, self.id, bytes);
     }
@@ -404,8 +418,8 @@ impl Channel {
         }
     }
 
-    /// Whether the channel is half-closed, and its open direction is not waiting for a slow reader. Its
-    /// socket may then be gone without any sign.
+    /// Whether the channel is half-closed, and its open direction is not waiting for a slow reader. The
+    /// program at its socket may then be gone without any sign, so such a channel needs a timeout.
     pub(super) fn is_lingering(&self) -> bool {
         self.unread.is_empty() && (self.has_sent_all || self.has_received_all && self.credit > 0)
     }
@@ -456,6 +470,7 @@ impl Channel {
 }
 
 impl Reason {
+    /// Decodes the value of a reset frame. An unknown value counts as `Lost`.
     fn of(value: u32) -> Self {
         let known = [Reason::Lost, Reason::Denied, Reason::Refused, Reason::Busy, Reason::TimedOut];
         known.get(value as usize).copied().unwrap_or(Reason::Lost)
@@ -486,6 +501,7 @@ fn release(queue: &mut VecDeque<u8>, window: usize) {
     }
 }
 
+/// Decodes the first four bytes as a big-endian number.
 fn number(bytes: &[u8]) -> u32 {
     bytes.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
 }

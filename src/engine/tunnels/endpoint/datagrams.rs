@@ -3,6 +3,11 @@
 //! If possible, a datagram travels as a QUIC datagram, prefixed with the channel's number. Otherwise it
 //! travels in the channel's byte stream, prefixed with its length as two big-endian bytes. A datagram that
 //! cannot be sent soon is dropped, because its sender has counted it as lost anyway.
+//!
+//! A *channel* is one of the byte streams in a tunnel between two peers, and a *flow* is a channel that
+//! carries datagrams. A tunnel has a limited number of *places* for open channels. A flow is *extra* if its
+//! service has many channels already. Such a flow times out early when others wait for its place. *Credit* is
+//! the number of bytes that the peer allows a channel to send.
 
 use std::{
     io::{self, Read},
@@ -24,8 +29,8 @@ use crate::engine::{
     },
 };
 
-/// How long datagrams may wait to be sent before they are dropped. An initial window takes a round trip to
-/// grow.
+/// How long datagrams may wait to be sent before they are dropped. Some waiting is needed, because a
+/// channel's initial flow-control window takes a round trip to grow.
 const UDP_QUEUE: Duration = Duration::from_millis(200);
 
 /// Idle timeout of an extra flow whose latest datagram was an answer, while other channels wait for a place.

@@ -1,6 +1,10 @@
 //! The protocol `/warren/tunnel/express/1.0.0`, by which keystrokes overtake the bulk data of other channels.
 //! This module does no I/O.
 //!
+//! A tunnel between two peers carries many byte streams, its *channels*, on one main stream. The *initiator*
+//! is the end that has opened the tunnel. The *log* holds the bytes for the main stream until the peer has
+//! acknowledged them.
+//!
 //! In one ordered stream, each byte waits for all bytes before it, and for the retransmission of each lost
 //! packet. So the data of a *sparse* channel, one that sends little, is also copied to a second stream, which
 //! the initiator opens beside each main stream. The receiver uses whichever arrives first. Nothing depends on
@@ -31,7 +35,7 @@ pub(super) struct CopyCounters {
     sent: u32,
     /// The position of the log's end after the channel's latest data.
     position: u32,
-    /// How many bytes the channel had then sent beyond the part that [`SPARSE_PART`] allows.
+    /// How many bytes the channel had sent at that position beyond the share that [`SPARSE_PART`] allows.
     excess: usize,
     /// The number of bytes received on either stream.
     received: u32,

@@ -1,6 +1,10 @@
 //! Limits the number of channels in a tunnel, and decides which of them wait. This module does no I/O and
 //! takes the time as an argument.
 //!
+//! A *channel* is one of the byte streams in a tunnel between two peers. The end that opens it is the
+//! *initiator*, and it leads to a *service*, such as a port. Its *window* limits the bytes that may be on
+//! their way or unread.
+//!
 //! Each open channel occupies one *place*. Each end announces its number of places in its first frame. An end
 //! that does not is of version 0.2, and has 128. A service may take a place while it has fewer than 16 times
 //! as many as are left, so some always remain for other services. A channel without a place waits at the
@@ -27,9 +31,10 @@ pub(super) const EXTRA_WINDOW: usize = 2048;
 /// bytes.
 const EXTRA_SHARE: usize = 512 * 1024;
 
-/// A service gets no more than this many times the places that are left.
+/// A service gets a further place only while it has fewer than this many times the places that are left.
 const SHARE: usize = 16;
 
+/// What one end knows about the places of both ends.
 #[derive(Default)]
 pub(super) struct PlaceCounts {
     /// The number of places that this end has announced.
@@ -151,8 +156,8 @@ impl Channel {
         matches!(self.admission, Admission::Waiting | Admission::Refused)
     }
 
-    /// Handles a reset from the other end. A channel to a port that is refused as busy waits and retries,
-    /// while the caller of a named service learns that its queue is full.
+    /// Handles a reset from the other end. A channel to a port that is refused as busy waits and retries. A
+    /// channel to any other service fails, so that its caller learns that the service's queue is full.
     pub(super) fn on_reset(&mut self, reason: Reason, is_initiator: bool) {
         let is_port = self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[');
         match reason {
