@@ -13,15 +13,22 @@ use crate::app::process::{children, crash, heap, hidden_arguments, os_text, pagi
 
 fn main() -> ExitCode {
     if cfg!(target_arch = "mips") {
+        // Turn read-ahead off for the program's code, which costs much CPU on a router that is short of
+        // memory.
         paging::read_on_demand();
     }
     crash::install_handler();
+    // `is_built` is whether this build has the feature: here the line editor, and below private rooms.
     if EDITOR.is_built {
         time_zone::load_from_openwrt();
         entry::set_offset(time_zone::offset);
     }
+    // Let the library measure the memory that the kernel holds for this process's sockets.
     entry::set_socket_meter(sockets::bytes);
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
+    // Hide the secrets of private rooms in the arguments from other users. This may restart the process.
     let args = if PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
+    // The three functions need unsafe code, which the library forbids. They return freed memory to the
+    // system, replace this process by ssh, and start a child.
     entry::main(&args, heap::TRIM, children::ssh, children::spawn)
 }

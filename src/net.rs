@@ -1,7 +1,8 @@
 //! How peers find and reach each other. The code is in the crates `warren-net` and `warren-gossip`.
 //!
-//! Those know peers, addresses and topics, but nothing of rooms or commands: `engine/peering.rs` decides which peers a node
-//! wants. This module gives the engine one path to both, and checks the limits that have to agree between them.
+//! Those crates know peers, addresses and topics, but nothing of rooms or commands: `engine/peering.rs`
+//! decides which peers a node wants. This module gives the engine one path to both crates, and checks the
+//! limits that have to agree between them.
 
 pub(crate) use warren_gossip::internal as gossip;
 pub(crate) use warren_net::internal::*;
@@ -17,16 +18,24 @@ use self::{
 };
 use crate::base::model::limits::ROOMS;
 
+// Each room needs one gossip topic and one key in the DHT.
 const _: () = assert!(TOPICS == ROOMS && DHT_KEYS_PER_PROVIDER == ROOMS);
 
+// A room has as many connections as there are neighbours to which an author pushes its own messages.
+// `MESH[0]` is gossipsub's D.
 const _: () = assert!(served(MESH[0]) == ROOM_LINKS);
 
+// Gossip expects the transport to accept yamux's initial window before the peer reads.
 const _: () = assert!(TRANSPORT_WINDOW == YAMUX_WINDOW as usize);
 
+// Gossip waits for a slow peer as long as TCP waits for an acknowledgement.
 const _: () = assert!(STALLED_IF_SLOW.as_secs() == TCP_UNACKED.as_secs());
 
+// TCP has to notice a dead link within `DEAD_LINK`, even if data restarts its timer once.
 const _: () = assert!(2 * TCP_UNACKED.as_secs() + TCP_KEEP_INTERVAL.as_secs() <= DEAD_LINK.as_secs());
 
+// The window of a QUIC stream holds more than two of the largest gossip RPCs that are buffered whole.
 const _: () = assert!(QUIC_STREAM_WINDOW as usize > 2 * GOSSIP_RPC_BYTES);
 
+// QUIC has to notice a dead link within `DEAD_LINK`, too.
 const _: () = assert!(QUIC_KEEP_ALIVE_ACCEPTED.as_millis() + QUIC_IDLE.as_millis() < DEAD_LINK.as_millis());
