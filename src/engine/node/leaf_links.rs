@@ -33,8 +33,11 @@ use crate::{
 
 /// The links between this node and its leaves or its hub, with the state that follows from them.
 pub(super) struct LeafLinks {
+    /// The subsystem that runs the links. It is absent in a build without leaves.
     leaves: Optional<Leaves, { features::LEAVES.is_built as usize }>,
+    /// Decides when to tell the MQTT server which links are up.
     reports: LinkReports,
+    /// How far a leaf has withdrawn from all peers but its hub.
     seclusion: Seclusion,
 }
 
@@ -88,8 +91,9 @@ impl LeafLinks {
         self.get().is_some_and(|leaves| leaves.hub.has(peer))
     }
 
-    /// If a peer is a connected leaf of this hub, registers it with admission, and forgets the addresses that
-    /// it has announced, since no leaf is ever dialled.
+    /// If a peer is a connected leaf of this hub, registers it with `admission`, the behaviour that decides
+    /// which connections are accepted. Also forgets the addresses that the leaf has announced, since no leaf
+    /// is ever dialled.
     pub(super) fn admit_if_leaf(&self, peer: PeerId, swarm: &mut Swarm<Behaviour>, book: &mut Book) {
         if self.has_leaf(&peer) && swarm.is_connected(&peer) {
             swarm.behaviour_mut().admission.add_leaf(peer);
@@ -141,6 +145,7 @@ impl LeafLinks {
     ) {
         let Some(leaves) = self.leaves.get_mut() else { return };
         self.reports.on_event(&event);
+        // The result lists the leaves that have to be registered with `admission`.
         for leaf in leaves.on_event(event, rooms, Instant::now()) {
             self.admit_if_leaf(leaf, swarm, book);
         }

@@ -1,4 +1,4 @@
-//! The limits of the node that are released, or that several modules share.
+//! The limits of the node that are part of the library's published API, or that several modules share.
 
 use std::time::Duration;
 
@@ -14,5 +14,5 @@ pub const SLEPT: Duration = Duration::from_secs(3);
 /// Maximum number of events that the node handles before it lets the tasks of the connections run.
 pub const EVENTS_BEFORE_YIELD: usize = 16;
 
-/// Maximum number of permissions that one pairing grants.
+/// Maximum number of permissions that one pairing (`warren pair`) grants to the other node.
 pub(crate) const PAIRING_RIGHTS: usize = 16;

@@ -1,5 +1,8 @@
 //! Reports to the MQTT server which links are up: those between a hub and its leaves, or that of a leaf to
 //! its hub.
+//!
+//! A *leaf* is a device that reaches a room only through one member, its *hub*. A *link* is the stream
+//! between the two.
 
 use std::time::{Duration, Instant};
 
@@ -26,9 +29,13 @@ pub(super) struct LinkReports {
 /// A few cheap facts, at least one of which changes when a link closes or the list of leaves changes.
 #[derive(PartialEq, Eq)]
 struct Summary {
+    /// The number of links that are up.
     links: usize,
+    /// A number that changes when the hub's list of leaves is loaded or saved.
     registry_revision: u64,
+    /// Whether this node knows the MQTT server's room as a private room.
     is_in_room: bool,
+    /// Whether this node is a leaf in that room.
     is_leaf: bool,
 }
 
@@ -36,6 +43,7 @@ impl LinkReports {
     /// Requests a report after an event that may open a link. The summary could miss that, if another link
     /// closes at the same time.
     pub(super) fn on_event(&mut self, event: &Event) {
+        // `Input` comes from a link that exists already, and so cannot open one.
         if !matches!(event, Event::Input(_)) {
             self.summary = None;
         }
@@ -47,6 +55,7 @@ impl LinkReports {
 
     /// Reports the states of the links if they may have changed, and if this node runs an MQTT server.
     pub(super) fn poll(&mut self, leaves: &Leaves, rooms: &Rooms, now: Instant) {
+        // The broker's room is the room that the MQTT server serves.
         let Some(room) = rooms.membership().broker_room() else { return };
         let summary = Some(Summary {
             links: leaves.links.count(),

@@ -13,7 +13,7 @@ use crate::{base::backoff::Backoff, engine::limits, net::scope};
 /// The delays between attempts to listen on an address.
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
 
-/// The addresses that this node is to listen on, in the operator's order.
+/// The addresses that this node is to listen on, in the order of the configuration.
 pub(super) struct Listening(Vec<ListenAddr>);
 
 /// One configured address.

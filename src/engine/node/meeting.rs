@@ -3,6 +3,10 @@
 //! The meeting owns the state. This module works out for it whom the node looks for, and where the node can
 //! be reached, and then dials the peers that it finds. Two ends meet under a shared secret, called a
 //! [`Relation`].
+//!
+//! The *mainline DHT* is BitTorrent's public DHT. A *contact* is a peer that this node has paired with. A
+//! *pairing* is the procedure by which two nodes that share a short code become contacts. Its *host* has made
+//! the code, and its *guest* was given it. The same two words name the ends of an invitation.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -48,10 +52,13 @@ use crate::{
 pub(super) struct Context<'a> {
     pub(super) rooms: &'a Rooms,
     pub(super) contacts: &'a Paired,
+    /// The open pairings. `None` in a build without pairing.
     pub(super) pairing: Option<&'a Pairing>,
+    /// The evidence, apart from AutoNAT's verdict, that peers on the Internet can dial this node.
     pub(super) exposure: &'a Exposure,
     pub(super) swarm: &'a mut Swarm<Behaviour>,
     pub(super) connections: &'a mut Connections,
+    /// The subsystem for NAT traversal, with STUN and hole punching.
     pub(super) traversal: &'a mut Traversal,
 }
 
@@ -61,7 +68,8 @@ impl Context<'_> {
     }
 }
 
-/// Creates the meeting, and turns it on if the options ask for the mainline DHT.
+/// Creates the meeting, and turns it on if the options ask for the mainline DHT. `side` gives access to the
+/// UDP sockets of QUIC, and without it there is no client for the DHT.
 pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meeting {
     let _entered = Account::Discovery.enter();
     let peers = config.kept.as_ref().map(|kept| kept.peers.as_path());
@@ -81,6 +89,7 @@ pub(super) fn poll(meeting: &mut Meeting, cx: &mut Context<'_>, now: Instant) ->
     let wishes = wishes(meeting, cx);
     let place = own_place(meeting, cx);
     let requests = meeting.poll(&wishes, place, &|peer| cx.connections.table.has(peer), now);
+    // `check` lists the peers whose connections need a ping, and `reach` those to dial or punch towards.
     for peer in requests.check {
         cx.connections.check(peer);
     }
@@ -88,6 +97,7 @@ pub(super) fn poll(meeting: &mut Meeting, cx: &mut Context<'_>, now: Instant) ->
         reach(request, meeting.nat(), cx, now);
     }
     let trouble = trouble(meeting, cx.rooms, &cx.connectivity(), now);
+    // `news` leaves out a problem that was already reported.
     Some(describe(meeting.news(trouble)?, cx.rooms))
 }
 
@@ -156,6 +166,7 @@ fn has_udp(traversal: &Traversal, table: &ConnectionTable) -> bool {
     traversal.nat().is_some() || table.addresses(|_| true).any(|(_, addr)| is_public_quic(addr))
 }
 
+/// Formats the advice for an obstacle, with the name of the peer that it concerns.
 fn describe((obstacle, peer): Trouble, rooms: &Rooms) -> String {
     let name =
         peer.map(|peer| rooms.membership().name_of(&peer).map_or(peer.to_base58(), |name| name.to_string()));
@@ -172,7 +183,9 @@ struct WishList<'a> {
 }
 
 impl WishList<'_> {
-    /// Adds a relation, unless it is listed already. `is_open`: its secret is derived from a peer ID.
+    /// Adds a relation, unless it is listed already. `is_open`: its secret is derived from a peer ID, so
+    /// anybody can know it. `want` is `Missing` for an absent member, which calls by itself when it returns,
+    /// and `Awaited` for a peer that does not know that this node waits for it.
     fn add(&mut self, relation: Relation, is_open: bool, want: Want) {
         if self.wishes.iter().any(|wish| wish.relation == relation) {
             return;
@@ -188,7 +201,7 @@ impl WishList<'_> {
         self.wishes.push(MeetingTarget { relation, is_open, has_shared_slot, is_contact, want });
     }
 
-    /// Whether a room has a board, the DHT slot that all its members write.
+    /// Whether a room has a shared slot: one entry in the DHT that all its members write.
     fn has_shared_slot(&self, room: &Room) -> bool {
         self.room_relations.iter().any(|(other, relation)| other == room && relation.with == With::Members)
     }

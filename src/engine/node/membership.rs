@@ -3,6 +3,13 @@
 //! The rooms subsystem holds the membership itself. This module adds what other subsystems have to do: it
 //! records the user's choice for the next start, dials the addresses in an invitation, and delays answers
 //! until the files are written.
+//!
+//! A *private* room is encrypted, and needs an invitation. It is *closed* while this node cannot read it. The
+//! *lobby* is the public room that a node joins by default. A *leaf* is a device that reaches a room only
+//! through one member, its *hub*. The *mark* of an invitation is an address that is only a peer ID. It says
+//! that the inviter can be found in the mainline DHT, BitTorrent's public DHT. `self.choices` stores the
+//! user's choices for the next start. Among them are the *paired* rooms: the private rooms that were entered
+//! by a pairing or a command.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
@@ -48,6 +55,7 @@ impl Node {
         // An unattended node with private rooms must not fall back to the public lobby.
         let is_forgotten =
             is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
+        // `lack` is the reason, if there is one, why the default rooms must not be joined.
         let lack =
             lack_of_rooms(config, &self.rooms).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
@@ -65,8 +73,8 @@ impl Node {
                 .membership_mut()
                 .report(format!("{lack}, so this node is in no room; join one, or give --room"));
         }
-        // At a terminal, each remembered room is put in front of the others. The first room is therefore
-        // remembered once more, so that it stays the first.
+        // When the node runs at a terminal, `remember_room` puts each room in front of the others. The first
+        // room is therefore remembered once more, so that it stays the first.
         if remembered.is_empty() {
             for room in rooms.iter().chain(rooms.first()) {
                 self.choices.remember_room(room, rooms);
@@ -124,8 +132,8 @@ impl Node {
     /// Joins a room of the configuration. If its invitation is refused, the room is kept as a closed room and
     /// the node runs anyway.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
-        // An inviting member may be offline without causing a fault. That does not hold for the hub of a
-        // leaf.
+        // A member that has invited this node may be offline without that being reported as a problem. That
+        // does not hold for the hub of a leaf.
         if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {
             self.connections.bootstraps.friends.clone_from(&config.invited);
         }
@@ -149,6 +157,8 @@ impl Node {
         };
         match result {
             Err(why @ (Refusal::Expired(_) | Refusal::NameTaken(_) | Refusal::NotAdmitted(_))) => {
+                // `hold` keeps the room in the list as a closed room, so that lines typed for it go to no
+                // other room.
                 self.in_rooms(|rooms, cx| rooms.hold(room, why, cx))
             }
             result => result,
@@ -184,6 +194,7 @@ impl Node {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
             Command::Invite { room, role, name: guest, terms } => {
                 let name = room.as_ref().or(self.rooms.membership().order().first());
+                // The command would have created a private room, but that room exists already.
                 let is_old =
                     role.is_some() && name.is_some_and(|name| self.rooms.membership().is_founded(name));
                 self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
@@ -217,6 +228,7 @@ impl Node {
         let answer = self.choices.after_writes(answer, &mut self.rooms);
         self.rooms.membership_mut().answer_when_stored(stored, result, answer);
         if is_accepted {
+            // The event that the room has opened waits for the key file too, so that the answer comes first.
             self.rooms.membership_mut().open_when_stored();
         }
     }
@@ -228,6 +240,7 @@ impl Node {
         Ok(self.joined(room))
     }
 
+    /// Builds the answer to a command that has joined a room.
     pub(super) fn joined(&self, room: Room) -> Answer {
         Answer::Joined { is_private: self.rooms.membership().is_private(&room), room }
     }
@@ -268,6 +281,7 @@ impl Node {
         // result that matters comes from the mainline DHT, or from the dial through the relay.
         if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
             let matters = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
+            // `asked` has the dials whose failure a frontend is told of.
             self.connections.table.asked.retain(|_, addr| matters(addr));
         }
         Ok(room)
@@ -324,6 +338,7 @@ impl Node {
         }
     }
 
+    /// Builds the answer that tells a client whether the mainline DHT is in use.
     pub(super) fn mainline_answer(&self) -> Answer {
         let is_local = self.connectivity().is_local_only(&self.meeting);
         self.choices.mainline_answer(&self.meeting, self.reloads.config(), is_local)
@@ -347,6 +362,7 @@ impl Node {
         }
     }
 
+    /// Returns the view that translates between peers and their names.
     pub(super) fn directory(&mut self) -> Directory<'_> {
         Directory::new(&self.rooms, &self.leaves, &mut self.seen)
     }
@@ -367,6 +383,7 @@ impl Node {
     /// Leaves a room at the user's request. For a paired room, the answer waits until a restart would not
     /// join it again.
     pub(super) fn leave_for_good(&mut self, room: &Room, answer: Reply) {
+        // The number of this node's messages that no other member has, and that are lost by leaving.
         let dropped = self.rooms.only_copies(room);
         let result =
             self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });

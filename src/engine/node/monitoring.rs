@@ -1,5 +1,8 @@
 //! Answers the requests of the port of `--metrics`: the metrics about devices and relays, and the readiness
 //! probe.
+//!
+//! The *devices* are the members of this node's private rooms, and its *leaves*: machines that reach a room
+//! only through this node, their *hub*. A *roster* is the list of a private room's members.
 
 use std::{sync::Arc, time::Instant};
 
@@ -28,7 +31,8 @@ const BUILT: Result<(), Refusal> =
 
 /// Collects the metrics about devices, and those of a relay.
 ///
-/// `fleet` is the value of `--fleet`. `refused` are the numbers of refused reservations and circuits.
+/// `fleet` is the value of `--fleet`, which names the rooms whose members are listed. `refused` are the
+/// numbers of refused reservations and circuits.
 pub(super) fn collect(
     devices: &DeviceView<'_>,
     rooms: &Rooms,
@@ -45,12 +49,13 @@ pub(super) fn collect(
     }
     let now = (rooms.clocks().time().ms() / 1000) as u32;
     for room in rooms.membership().order() {
-        // Anybody who reaches the port can read the names, so members are listed only if the operator asks
-        // for that.
+        // Anybody who reaches the port can read the names, so members are listed only if `--fleet` names
+        // their room.
         let lists_members = fleet.contains(&Grantee::Room(room.clone()));
         if !is_hub && !lists_members {
             continue;
         }
+        // With `RosterChange::None`, this only reads the roster. The `fleet` in the answer has the leaves.
         let Ok(RosterAnswer { roster, fleet, .. }) = devices.roster_after(room, RosterChange::None) else {
             continue;
         };
@@ -123,7 +128,8 @@ impl Readiness {
         };
         let is_first = bootstraps.named(now).all(is_settled);
         for room in membership.order() {
-            // A guest got its key from a member, and so is not the first.
+            // A guest, which has joined by an invitation and is not in the roster yet, got its key from a
+            // member, and so is not the first.
             let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());
             let is_alone = membership.receiving_neighbours(room) == 0;
             let why = if membership.subscription(room).is_none()

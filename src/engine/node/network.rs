@@ -1,5 +1,8 @@
 //! Implements [`Network`] for the swarm. Through that trait, the manager of connections dials, closes and
 //! inspects connections without knowing the node's protocols.
+//!
+//! The trait's methods are documented in `engine/peering.rs`. `mesh` is the gossip behaviour, and `admission`
+//! is the behaviour that limits the number of connections.
 
 use std::time::Instant;
 

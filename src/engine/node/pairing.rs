@@ -3,6 +3,10 @@
 //! The protocol is in `engine/pairing.rs`. There, the *host* makes the code, and the *guest* is given it.
 //! This module opens and closes pairings, suggests peers that may be the host, and stores the new contact
 //! with its permissions and its room.
+//!
+//! A *contact* is a peer that this node knows by a name. A *client* is a frontend that gives commands,
+//! identified by a number, and a `wish` is its request to pair. The *meeting point* of a pairing is the name
+//! under which the two ends find each other in Kademlia.
 
 mod greeting;
 
@@ -93,6 +97,7 @@ impl Node {
             && pairing.is_seeking()
         {
             for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
+                // `suspect` adds the peer to those that are asked whether they are the host.
                 pairing.suspect(*peer, None, now);
             }
             pairing.poll(now);
@@ -128,6 +133,7 @@ impl Node {
         self.connections.on_found(name, peers, &self.rooms, &mut self.swarm, now);
     }
 
+    /// Does the work that an event of the pairing protocol asks for.
     pub(super) fn on_pairing(&mut self, event: pairing::Event) {
         if !features::PAIRING.is_built {
             return;
@@ -167,6 +173,8 @@ impl Node {
         self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
     }
 
+    /// Opens a pairing for a client. A request without a code makes this node the host, with a new code. If
+    /// the request has a room, the other end gets an invitation to it.
     fn open_pairing(&mut self, wish: PairRequest, client: u32) -> Result<Answer, Refusal> {
         let refusal = |why: &str| Refusal::Contact(why.into());
         let made = if wish.code.is_none() { pairing::new_code() } else { None };
@@ -181,6 +189,7 @@ impl Node {
             let stored = self.contacts.stored();
             stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
+        // The room, if the invitation below is about to create it.
         let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
         let name = own_name(&self.rooms);
         let mut invitation = None;
@@ -199,6 +208,7 @@ impl Node {
                 client,
             )?);
         }
+        // The invitation's ID, by which it is revoked if the pairing ends without using it.
         let unused = invitation
             .as_ref()
             .and_then(|invitation| issue(&self.rooms, invitation, Terms::ONCE))
@@ -254,6 +264,7 @@ impl Node {
                 && let Some(id) =
                     self.pairing.get_mut().and_then(|pairing| pairing.on_invited(outcome.number))
             {
+                // This prolongs the invitation if this node's clock is wrong.
                 self.rooms.edit_rosters().secure_paired_invitation(room, id);
             }
 

@@ -18,6 +18,7 @@ pub(super) fn poll(
     for (id, addrs) in connections.bootstraps.dials() {
         paths.on_dialing(id, addrs, now);
     }
+    // `begun` lists the dials of relays that the relay client has started.
     while let Some((id, addr)) = swarm.behaviour_mut().relay_client.begun.pop() {
         paths.on_dialing(id, &[addr], now);
     }
@@ -34,6 +35,7 @@ pub(super) fn on_lost(
     now: Instant,
 ) {
     let relays = behaviour.relay_client.reservations();
+    // A host is a bootstrap peer or a relay, as opposed to an ordinary member of a room.
     let is_host = connections.bootstraps.has(&peer) || relays.is_named(&peer) || relays.is_used(&peer);
     paths.on_lost(peer, is_host, behaviour.mesh.was_in_mesh(&peer), connections, now);
 }

@@ -1,5 +1,8 @@
 //! Reacts to a shortage of memory: passes the measured usage to the subsystems, and reports a nearly used
 //! budget.
+//!
+//! The *budget* is the amount of memory that the node may use. A *fault* is a current problem that the node
+//! reports until its cause is gone.
 
 use std::time::Instant;
 
@@ -13,7 +16,8 @@ use crate::{
     net::gossip::Router,
 };
 
-/// Passes the memory usage to the subsystems that shrink when memory is short.
+/// Passes the memory usage to the subsystems that shrink when memory is short. `mesh` is the gossip router,
+/// and `large` handles the payloads that are too large to travel in a message.
 pub(super) fn poll(mesh: &mut Router, rooms: &mut Rooms, large: &mut LargeValues, now: Instant) {
     if let Some(usage) = memory::usage(now) {
         mesh.limit_cache(usage.window());

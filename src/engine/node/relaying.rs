@@ -2,6 +2,8 @@
 //!
 //! The circuits themselves are in `net/relay`. [`Relaying`] owns the services that a relay offers beside
 //! circuits. An ordinary member can relay too, but only for the members of its private rooms.
+//!
+//! A relay's *attestation* tells a peer the IP addresses at the other ends of its circuits.
 
 use std::time::Instant;
 
@@ -66,6 +68,7 @@ impl Relaying {
         table: &ConnectionTable,
     ) {
         let Some(attestor) = self.attestor.get_mut() else { return };
+        // `joins` says whether this relay has a circuit between two peers.
         let seen = table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
         attestor.answer(caller, stream, seen);
     }
@@ -104,7 +107,8 @@ impl Relaying {
     }
 }
 
-/// Relays for a connected peer if a private room of this node lists it, and otherwise stops doing so.
+/// Relays for a connected peer if it is listed as a member of a private room of this node, and otherwise
+/// stops relaying for it.
 pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
     if RELAYS_FOR_MEMBERS {
         behaviour.set_listed(peer, rooms.membership().lists(&peer));
@@ -122,7 +126,7 @@ pub(super) fn update_members(rooms: &Rooms, swarm: &mut Swarm<Behaviour>) {
     }
 }
 
-/// Registers a connected peer that offers to relay with the relay client.
+/// Tells this node's relay client about a connected peer that offers to relay.
 pub(super) fn on_relay_found(
     peer: PeerId,
     id: ConnectionId,

@@ -2,6 +2,8 @@
 //!
 //! [`Reloads`] owns the configuration in force, and reads the file again. The node then applies the options
 //! that can change at run time, and reports those that need a restart.
+//!
+//! A *fault* is a current problem that the node reports until its cause is gone.
 
 mod executable;
 
@@ -85,6 +87,7 @@ impl Reloads {
         let watch =
             source.file.as_ref().map(|file| Watch::new(file, faults!(self.config.faults, Kind::Unavailable)));
         let read = move || {
+            // While `watch` exists, a read that hangs is reported as a fault.
             let _watch = watch;
             Box::new(source.read_again())
         };
@@ -206,6 +209,8 @@ impl Node {
         self.reloads.finish(result);
     }
 
+    /// Checks a new configuration, and applies the options that can change at run time. Returns which options
+    /// have changed.
     fn apply(&mut self, mut new: Config) -> Result<OptionChanges, Refusal> {
         // Refuse to replace working MQTT files, such as a certificate, by broken ones. Files that are broken
         // already do not block other changes.
@@ -214,6 +219,7 @@ impl Node {
         {
             return Err(Refusal::Reload(why));
         }
+        // `lack` is the reason why the new configuration leaves the node without a room to join.
         if let Some(lack) = lack_of_rooms(&new, &self.rooms) {
             self.rooms
                 .membership_mut()
@@ -246,7 +252,8 @@ impl Node {
             );
         }
         self.with_contacts(|contacts, cx| contacts.apply(cx));
-        // The operator may have set the clock or changed the network, so the members need a new announcement.
+        // The user may have set the clock or changed the network, so this node announces itself to the
+        // members of its rooms again.
         self.rooms.membership_mut().announce_soon(now);
         Ok(changes)
     }
@@ -265,6 +272,7 @@ impl Node {
         }
         for inviter in &new.inviters {
             if features::MAINLINE.is_built && !self.reloads.config().inviters.contains(inviter) {
+                // This records that the room's inviter can be found in the mainline DHT.
                 self.on_mark(&inviter.0, inviter.1);
             }
         }

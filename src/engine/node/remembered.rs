@@ -13,8 +13,10 @@
 //! `mainline used` is not an answer of the user. It records that an option had turned the DHT on, so the
 //! rooms may need it.
 //!
-//! The line `room lobby` appears twice if the user has named the lobby. Releases up to 0.4 read that as one
-//! room, whereas they would treat a new kind of line as damage.
+//! The *lobby* is the public room that a node joins by default. The line `room lobby` appears twice if the
+//! user has joined the lobby explicitly. Releases up to 0.4 read that as one room, whereas they would treat a
+//! new kind of line as damage. The *mainline DHT* is BitTorrent's public DHT, which a node uses only if the
+//! user agrees.
 
 use libp2p::PeerId;
 
@@ -89,7 +91,8 @@ impl Remembered {
         if !is_whole {
             self.file.set_damaged();
         }
-        // Unless the user named the lobby, it was only a substitute for the rooms that could not be read.
+        // Unless the user joined the lobby explicitly, it was only a substitute for the rooms that could not
+        // be read.
         self.rooms.retain(|room| !stored.rooms.contains(room) && (self.is_lobby_named || !is_lobby(room)));
         stored.rooms.append(&mut self.rooms);
         stored.rooms.truncate(limits::ROOMS);

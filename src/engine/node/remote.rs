@@ -1,6 +1,7 @@
 //! Decides which commands the web page and remote operators may give.
 //!
-//! They control the node, but do not have the permissions that the node's user has on its machine.
+//! An *operator* is a peer that may control this node from another machine, and the web page controls it from
+//! a browser. Neither has the permissions that the node's user has on its machine.
 
 use crate::{
     base::{features, model::Room},
@@ -26,7 +27,9 @@ pub(super) fn refusal(
                 "the page and operators cannot name a path on the node's machine; use send_copy".into(),
             ));
         }
+        // `is_open` lists the commands that are not restricted to clients on the node's machine.
         _ if !command.is_open() => return Some(Refusal::LocalOnly),
+        // Such a build has no feature, such as tunnels or file transfers, that connects to single peers.
         _ if !features::HAS_LEASES => return None,
         Command::Invite { room, .. } => room.as_ref().or(default_room)?,
         Command::Accept(invitation) => &invitation.room,

@@ -20,8 +20,8 @@ use crate::{
 /// timer is set for it, so that an idle node stays asleep.
 const FAULT_REVIEW: Duration = Duration::from_secs(5);
 
-/// Time for which a named host has to be down before that is a fault. A mere restart of the host needs no
-/// attention.
+/// Time for which a configured host (a bootstrap peer, a relay or a STUN server) has to be down before that
+/// is a fault. A mere restart of the host needs no attention.
 const FAULT_HOST_DOWN: Duration = Duration::from_secs(60);
 
 /// The schedule of the reviews.
@@ -53,11 +53,12 @@ impl FaultReview {
 }
 
 impl Node {
-    /// Runs a review if one is due, or if a room was joined or left or has a new roster.
+    /// Runs a review if one is due, or if a room was joined or left or has a new list of members.
     pub(super) fn poll_faults(&mut self, now: Instant) {
         let has_changed = self.rooms.membership_mut().take_unreviewed();
         if features::PRIVATE.is_built && has_changed {
             self.rooms.membership_mut().review_names();
+            // Permissions that were granted to a member's name end when that name is removed from the room.
             self.with_contacts(Contacts::review_named_rights);
         }
         if has_changed || self.api.review.is_due(now) {

@@ -3,6 +3,10 @@
 //!
 //! The rooms subsystem edits the roster. This module resolves names, revokes the permissions that depended on
 //! a removed member, and builds the answers. Commands about leaves are handled earlier, in `fleet.rs`.
+//!
+//! Each device in a roster has a name such as `ada/phone`, whose first part is the *person*. An *owner* is a
+//! member that may invite and remove others. A *recovery code* is a secret that makes any node an owner. A
+//! *leaf* is a device that reaches a room only through one member, its *hub*.
 
 use std::time::Instant;
 
@@ -60,7 +64,9 @@ impl Node {
 
     /// Removes a device, or all devices of a person, from a private room.
     ///
-    /// A command that `is_remote`, from the page or an operator, must not remove another owner.
+    /// A command that `is_remote`, from the web page or from a peer that controls this node, must not remove
+    /// another owner. With `is_forced`, an owner is removed even if devices with warren 0.3 or earlier would
+    /// stay behind with that owner.
     pub(super) fn remove(
         &mut self,
         room: Option<Room>,
@@ -80,6 +86,7 @@ impl Node {
                 }
                 devices.push(device.clone());
             }
+            // The companions are the other members that have joined by the same invitation.
             let companions = match self.rooms.edit_rosters().remove_devices(&room, &peers, is_forced)? {
                 Answer::Removed { companions, .. } => companions,
                 _ => Vec::new(),
@@ -136,6 +143,7 @@ impl Node {
         mail.give_up(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
     }
 
+    /// Carries out a command, and returns the resulting roster with a description of the change.
     fn run_roster_command(
         &mut self,
         room: Option<Room>,
@@ -157,6 +165,7 @@ impl Node {
             RosterCommand::Rename(peer, name) => {
                 let roster = self.rooms.roster(&room)?;
                 let is_own = matches!(peer, PeerName::Word(nick) if nick == self.rooms.membership().nick());
+                // `&[false]` searches only the devices that are not removed.
                 let devices = match self.directory().in_roster(&roster, peer, &[false]) {
                     Err(_) if is_own => vec![*self.swarm.local_peer_id()],
                     devices => devices?,
@@ -197,6 +206,7 @@ impl Node {
             return self.devices().roster_after(&room, code.map_or(RosterChange::None, new_code));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
+        // A code that warren 0.4 has made is not bound to the first key of its room.
         let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
         Ok(RosterAnswer {
             roster,

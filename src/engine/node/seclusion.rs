@@ -1,8 +1,8 @@
 //! Restricts whom a leaf connects to.
 //!
-//! A leaf exchanges messages with one peer only, its hub. If the node is nothing but a leaf, it looks for no
-//! other peers. If it also has a direct connection to the hub, it does not need the other bootstrap peers
-//! either.
+//! A *leaf* is no member of a room. It exchanges messages with one member only, its *hub*, over a stream
+//! called the *link*. If the node is nothing but a leaf, it looks for no other peers. If it also has a direct
+//! connection to the hub, it does not need the other bootstrap peers either.
 
 use libp2p::Multiaddr;
 
@@ -49,8 +49,8 @@ impl Seclusion {
         true
     }
 
-    /// Returns the addresses to stay connected to: the `named` ones that are still needed, and those of the
-    /// hub.
+    /// Returns the addresses to stay connected to: those of the configured bootstrap peers (`named`) that are
+    /// still needed, and those of the hub.
     pub(super) fn bootstrap_addrs(
         &self,
         named: impl Iterator<Item = Multiaddr>,

@@ -1,5 +1,7 @@
 //! Extracts the settings of each subsystem from the node's [`Config`], so that no subsystem depends on all of
 //! it.
+//!
+//! `config.kept` has the paths of the node's state files, and is `None` if the node keeps no such files.
 
 use crate::{
     base::{features, limits::HISTORY_AGE, model::DiskKeep},
@@ -32,6 +34,7 @@ pub(crate) fn connections(config: &Config) -> Settings<'_> {
     }
 }
 
+/// Returns the settings for direct messages, which go to one peer outside any room.
 pub(crate) fn mail(config: &Config) -> MailSettings<'_> {
     MailSettings {
         config: &config.mail,
@@ -67,6 +70,7 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
         age: config.disk.age.or(Some(config.keep.age).filter(|age| *age != HISTORY_AGE)),
         bytes: config.disk.bytes,
         memory_bytes: config.keep.bytes as u64,
+        // Unless `--sync` was set explicitly, syncs are lazy where they would wear out flash memory.
         is_lazy: if config.is_sync_named { config.disk.is_lazy } else { sync::wears_flash(dir) },
         is_of_leaf: config.secrets.iter().any(|(_, secret)| secret.is_leaf),
         keeps_conversations: config.remembers,

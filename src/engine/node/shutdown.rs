@@ -84,10 +84,13 @@ impl Node {
     pub(super) async fn end(mut self) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
+        // `large` stores the payloads that are too large for a message, `leaves` the state of the devices
+        // that reach a room through another node, and `mail` the direct messages.
         self.large.end().await;
         self.leaves.flush().await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
         self.contacts.flush().await;
+        // `choices` has the user's choices for the next start.
         self.choices.flush().await;
         self.api.shutdown.saved().get_or_init(|| ());
         if let Some(time) = self.api.shutdown.delivery_time()
@@ -109,6 +112,7 @@ impl Node {
         self.api.event_bus.close();
     }
 
+    /// Tells the rooms and tunnels that this node is leaving, and closes all connections.
     async fn say_goodbye(&mut self) {
         let deadline = Instant::now() + GOODBYE;
         self.in_rooms(|rooms, cx| rooms.end(cx));

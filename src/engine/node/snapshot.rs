@@ -35,6 +35,7 @@ fn snapshot(node: &Node) -> Snapshot {
         peers,
         rtt: node.api.metrics.rtt(),
         dials: node.api.metrics.dials(),
+        // Hole punches, comparisons of histories (`recalls`), and DHT queries.
         punches: node.api.metrics.punches(),
         recalls: node.api.metrics.recalls(),
         queries: node.api.metrics.queries(),
@@ -43,6 +44,7 @@ fn snapshot(node: &Node) -> Snapshot {
         stats: node.stats(),
         reachability: reachability(node.traversal.autonat.verdict()),
         nats: node.traversal.stun.summaries(),
+        // The state of the configured bootstrap peers, relays and STUN servers.
         named: node.connectivity().named_hosts(Instant::now()),
         stun: None,
     }
@@ -83,12 +85,14 @@ fn transport_and_path(addr: &Multiaddr) -> [&'static str; 2] {
     [if is_quic { "quic" } else { "tcp" }, path]
 }
 
+/// Adds 1 to the counter with the labels `words`. A `By<N>` is a list of counters, each with `N` labels.
 fn count<const N: usize>(by: &mut By<N>, words: [&'static str; N]) {
     if let Some((_, number)) = by.iter_mut().find(|(other, _)| *other == words) {
         *number += 1;
     }
 }
 
+/// Returns a gauge for each possible verdict of AutoNAT: 1 for the present verdict, and 0 for the others.
 fn reachability(verdict: Reachability) -> By<1> {
     Reachability::ALL.into_iter().map(|other| ([other.word()], u64::from(other == verdict))).collect()
 }

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant, SystemTime};
 use super::limits;
 use crate::base::delay::Delay;
 
-/// If a timer fires this late, the node had to wait for the CPU. A quarter of the time for checking a
-/// connection has passed by then.
+/// If a timer fires this late, the node had to wait for the CPU. By then, a quarter of the timeout for a ping
+/// that checks a connection has passed.
 const LATE: Duration = Duration::from_millis(500);
 
 /// Number of late timers within [`STARVED_SPAN`] that show a lack of CPU. A single pause does not cause that
 /// many.
 const STARVED_TIMES: usize = 3;
 
-/// The period in which late timers are counted. A longer sleep costs the connections, and so always counts as
-/// sleep.
+/// The period in which late timers are counted. A pause that is longer than this breaks the connections, and
+/// so always counts as sleep, never as a lack of CPU.
 const STARVED_SPAN: Duration = Duration::from_secs(30);
 
 /// Fires when a subsystem has something to do.

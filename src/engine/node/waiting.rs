@@ -33,33 +33,48 @@ use crate::{
 /// One unit of work for the node's loop.
 pub(super) enum Task {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
+    /// A command of a client.
     Request(Request),
+    /// A request that is not a public command, and the number of the client that it belongs to.
     Internal(InternalRequest, u32),
+    /// An event of the connection manager.
     Connection(peering::Event),
+    /// An event of the search for other network paths to a peer.
     Path(paths::Event),
     /// The configuration file was read again.
     Reread(reload::Reread),
+    /// An event of NAT traversal.
     Traversal(nat::Event),
     Transfers(transfers::Event),
     Rooms(rooms::StreamResult),
+    /// An event about the payloads that are too large for a message, and are fetched separately.
     Blobs(crate::engine::blobs::Event),
+    /// An event about direct messages, which go to one peer outside any room.
     Mail(direct::Input),
+    /// An event of the links between a hub and its leaves, the devices that reach a room only through it.
     Leaves(leaves::Event),
+    /// An event of the heartbeats that detect silent members.
     Pulse(StreamEvent<PulseResult>),
     /// A peer asks this relay for the IP addresses at the other ends of its circuits.
     Attestation(Caller, Stream),
+    /// A request to this relay's rendezvous point, or for an AutoNAT dial-back.
     Service(ServiceRequest),
+    /// A peer has opened a stream for forwarded ports.
     Tunnel(Caller, Box<Stream>),
     Pairing(crate::engine::pairing::Event),
+    /// An event of the search for peers in the mainline DHT, which is BitTorrent's.
     Meeting(crate::engine::meeting::Event),
+    /// An event of Kademlia.
     Dht(super::dht::Event),
+    /// A frontend asks for the current values of the metrics.
     Snapshot(SnapshotRequest),
     /// Nothing but the poll that follows every task is needed.
     Timer,
 }
 
 impl Task {
-    /// Returns the account to which the allocations for this task are charged.
+    /// Returns the account to which the allocations for this task are charged. Accounts attribute the node's
+    /// memory to its subsystems.
     pub(super) fn account(&self) -> Account {
         match self {
             Task::Swarm(_) | Task::Connection(_) | Task::Path(_) => Account::Connections,

@@ -15,6 +15,7 @@ pub(super) struct Dht;
 
 pub(super) enum Event {}
 
+/// A peer and its addresses.
 type Contact = (PeerId, Vec<Multiaddr>);
 
 impl Dht {

@@ -1,4 +1,7 @@
 //! Replaces `node/meeting.rs` in a build without the mainline DHT.
+//!
+//! The *meeting* is the subsystem that finds peers through the mainline DHT, which is BitTorrent's public
+//! DHT. Here every function does nothing.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -13,6 +16,7 @@ use crate::{
     net::{nat::Traversal, transport::Side},
 };
 
+/// The same fields as in `node/meeting.rs`, so that callers compile unchanged. None of them is read.
 pub(super) struct Context<'a> {
     pub(super) rooms: &'a Rooms,
     pub(super) contacts: &'a Paired,

@@ -2,6 +2,8 @@
 //!
 //! A greeting has three lines: the sender's name, the permissions that it grants, and an invitation to a
 //! private room. The last two may be empty.
+//!
+//! In a *pairing*, two nodes that share a short code become *contacts*, which know each other by name.
 
 use libp2p::PeerId;
 
@@ -41,7 +43,8 @@ impl<'a> Greeting<'a> {
         Greeting { name: next(), rights: next(), invitation: next() }
     }
 
-    /// Returns a name for the sender as a contact. `roster_name` is the name that it gets in a private room.
+    /// Returns a name for the sender as a contact. `roster_name` is the name, such as `ada/phone`, that the
+    /// sender gets in the list of members of a private room. It consists of a person and a device.
     pub(super) fn nick(&self, sender: &PeerId, roster_name: Option<&RosterName>) -> Nick {
         let name = match roster_name {
             // A contact with the name of a person would hide that person's other devices.
