@@ -4,6 +4,9 @@
 //! host: those that are connected, those on the local network, and those that Kademlia lists under a key
 //! derived from the code. This module finds the other end and runs the exchange of [`wire`];
 //! `node/pairing.rs` stores the contact.
+//!
+//! A *contact* is a peer that a node knows by a name. The *greeting* is the text by which each end introduces
+//! itself during the exchange. A *client* is a frontend that gives commands, identified by a number.
 
 mod at_servers;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -91,6 +94,7 @@ pub(crate) struct Open {
     pub(crate) meeting_point: Room,
     /// The secret by which the ends find each other in the mainline DHT.
     relation: Relation,
+    /// This node's end of the exchange: the code as a key, and the greeting to send.
     end: Arc<LocalEnd>,
     /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
     until: (Instant, SystemTime),
@@ -130,10 +134,13 @@ pub(crate) enum Event {
 
 /// The result of a task.
 enum TaskResult {
+    /// An exchange has succeeded. The first value identifies the pairing.
     Met(Weak<LocalEnd>, Box<Partner>),
     /// An exchange that this node began as a guest has broken off, so the peer may still be the host.
     Missed(Weak<LocalEnd>, PeerId),
+    /// The task of `Pairing::confirm` has finished.
     Confirmed(PairOutcome),
+    /// A relay or bootstrap peer lists these peers under the meeting point of a pairing.
     Found(Room, Vec<Contact>),
     Nothing,
 }
@@ -217,6 +224,7 @@ impl Pairing {
         self.open.iter_mut().find(|open| open.number == number)?.unused.take()
     }
 
+    /// Offers the protocol to peers while this node hosts a pairing, and otherwise withdraws it.
     fn offer(&mut self) {
         self.protocol.offer(self.open.iter().any(Open::is_host));
     }

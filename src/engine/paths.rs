@@ -9,6 +9,9 @@
 //!
 //! A *host* is a bootstrap peer or a relay. The regular dials and their back-offs belong to `peering` and to
 //! the relay client. The dials here are additional, and their failures do not increase any back-off.
+//!
+//! A *knock* is a TCP connection attempt that only tests whether a host answers. A *trial* measures a slow
+//! QUIC connection. A *contact* is a peer that this node has paired with.
 
 mod detours;
 mod limits;
@@ -69,13 +72,16 @@ const NEARBY_ADDRESSES: usize = 4;
 pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
 
 pub(crate) struct Paths {
+    /// Schedules the dials of hosts by the other transport and through the proxy.
     detours: Detours,
+    /// Schedules the knocks at lost hosts.
     outages: Outages,
+    /// The running trial, and the addresses for which QUIC is blocked.
     replacing: Replacing,
     /// Relayed peers, and their private addresses that were not dialled yet.
     nearby: Vec<(PeerId, Vec<Multiaddr>)>,
-    /// The dials under way, whose number the swarm limits. A dial through the proxy has the host's own
-    /// address.
+    /// The dials under way, whose number the swarm limits. For a dial through the proxy, the second value is
+    /// the host's own address.
     dials: Vec<(ConnectionId, Option<Multiaddr>)>,
     /// The host and the error of the latest dial through the proxy, if that has failed.
     proxy_failure: Option<(Multiaddr, String)>,
@@ -83,11 +89,13 @@ pub(crate) struct Paths {
     has_tcp: bool,
     /// The QUIC transport's reports of connections that carry too little.
     strains: PathReports,
+    /// The IP addresses to which dialled host names have resolved.
     resolved: ResolvedNames,
     streams: Streams,
     /// The running tasks: one trial, a knock for each lost host, and [nudges](Self::nudge) while there is
     /// room.
     tasks: Protocol<Option<Event>>,
+    /// The settings for outgoing connections, with the HTTP proxy and the uplinks.
     outbound: Outbound,
 }
 
@@ -101,6 +109,8 @@ pub(crate) enum Event {
 }
 
 impl Paths {
+    /// Creates the subsystem. `side` gives access to the QUIC transport, and so to its reports of slow
+    /// connections.
     pub(crate) fn new(
         streams: &Streams,
         transports: TransportSet,
@@ -220,6 +230,7 @@ impl Paths {
                 logs::info!("{own} is reached through the HTTP proxy");
                 *addr = own;
             }
+            // `twin` is the address of the other transport at the same port.
             for named in [Some(&*addr), twin(addr).as_ref()].into_iter().flatten() {
                 connections.bootstraps.set_peer_at(named, peer);
             }
@@ -279,7 +290,7 @@ impl Paths {
     }
 
     /// Handles the loss of the last connection to a peer, before the peer is removed from the connection
-    /// table.
+    /// table. `is_neighbour`: the peer was in the gossip mesh of a room.
     pub(crate) fn on_lost(
         &mut self,
         peer: PeerId,

@@ -5,6 +5,10 @@
 //! swarm through [`Network`]. This file handles the events of connections. The submodules add its methods for
 //! dialling ([`dialer`], [`leases`]), for checking that connections are alive ([`liveness`]), and for closing
 //! them ([`pruner`]).
+//!
+//! A *neighbour* is a member of a room to which this node is connected. A *candidate* is a peer to which a
+//! connection would be useful. A *check* is a ping that tests whether a connection is alive. A *lease* is a
+//! subsystem's request for a connection to one peer.
 
 pub(crate) mod candidates;
 mod comebacks;
@@ -101,15 +105,17 @@ pub trait Network {
 pub struct Connections {
     local: PeerId,
     pub table: ConnectionTable,
+    /// The address book: the known addresses of peers, and when each peer may be dialled again.
     pub book: Book,
+    /// The file in which the address book is saved.
     pub store: Store,
     pub bootstraps: BootstrapPeers,
     candidates: Candidates,
     /// Limits the dials at addresses that may be those of third parties.
     pub hearsay: Hearsay,
-    /// Networks that the user has named with `--lan`.
+    /// Networks that the user has declared local with `--lan`.
     lan: Vec<Prefix>,
-    /// Whether only the peers that the user has named are dialled.
+    /// Whether only the peers that the user has set explicitly are dialled.
     pub(crate) is_static: bool,
     /// Whether this node or its neighbours are short of CPU. A late ping then closes no connection, since a
     /// new one would cost even more.
@@ -118,6 +124,7 @@ pub struct Connections {
     strained_dials: Option<Bucket>,
     /// Dials of candidates that are under way.
     dialing: Dialing,
+    /// The peers that are not connected, but probably will be soon.
     expected: ExpectedPeers,
     /// When there may be a candidate to dial.
     due: Option<Instant>,
@@ -125,6 +132,7 @@ pub struct Connections {
     prune_due: Instant,
     /// The pings that test whether connections are alive.
     checks: Checks,
+    /// Reports changes of this machine's addresses and routes.
     network: NetworkWatch,
     /// When to check all connections, if the network of this machine has changed.
     check_due: Option<Instant>,
@@ -136,6 +144,7 @@ pub struct Connections {
     named_due: Option<Instant>,
     /// Connections to relays that are being replaced after a change of uplink, at most one for each relay.
     replacements: Vec<liveness::Replacement>,
+    /// Extra dials of peers that were lost a moment ago, and may be back at their relays.
     comebacks: comebacks::Comebacks,
     mesh_check: MeshCheck,
     /// Detects two nodes that run with the same key.
@@ -169,7 +178,9 @@ pub enum Event {
     Network,
     /// Does not occur: the store writes the address book by itself.
     Saved(io::Result<()>),
+    /// The result of a check.
     Checked(Checked),
+    /// An event of the detection of two nodes that run with the same key.
     SameKey(same_key::Event),
     /// A subsystem needs a connection to a peer.
     Lease,
@@ -358,6 +369,7 @@ impl Connections {
         self.checks.poll();
         self.close_surplus(messages, network, now);
         let is_seeking = self.candidates.is_seeking(&self.view(rooms, now));
+        // While the node has the peers that it needs, the back-off of bootstrap peers may grow longer.
         self.bootstraps.set_steady(!is_seeking || self.book.is_metered, now);
         if !self.is_static {
             self.dial_candidates(rooms, network, now);
@@ -549,6 +561,7 @@ impl Connections {
     fn on_checked(&mut self, checked: Checked, network: &mut dyn Network) {
         let Checked { peer, connection: id, is_alive, is_echoed } = checked;
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
+        // A browser may be asleep, as with a hidden page, so a missing answer does not count against it.
         let is_alive = is_alive || entry.may_sleep();
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
         // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead.
@@ -566,6 +579,7 @@ impl Connections {
         }
     }
 
+    /// Reports a peer whose connections lead to two different nodes that run with the same key.
     fn find_same_key(&mut self, peer: PeerId) {
         if let Some(ends) = self.table.peers.get(&peer).and_then(ConnectedPeer::duplicate_key_connections) {
             self.same_key.on_found(peer, ends);
@@ -595,6 +609,7 @@ impl Connections {
         // The peer chose this text, so it is truncated to a line here, and escaped where it is shown.
         entry.agent = Some(info.agent_version.chars().take(64).collect());
         entry.is_relay = info.protocols.contains(&relay::HOP);
+        // `recalls`: the peer keeps a history, from which messages that a connection has lost arrive later.
         entry.recalls = info.protocols.contains(&history::service::PROTOCOL);
         let by_name = info.listen_addrs.iter().find(|addr| is_direct_name(addr) && scope::is_quic(addr));
         entry.named_quic_port = by_name.and_then(ServerName::at).map(|server| server.port);
@@ -603,6 +618,7 @@ impl Connections {
         self.find_same_key(peer);
     }
 
+    /// Adds a peer as a candidate for a room, and schedules its dial.
     fn add_candidate(
         &mut self,
         room: &Room,

@@ -41,7 +41,7 @@ use crate::{
 /// for each sender of datagrams.
 const FILES_WANTED: u64 = 8192;
 
-/// Number of file descriptors that the extra channels of tunnels leave to the rest of the node.
+/// Number of file descriptors that stay reserved for the rest of the node when tunnels open extra channels.
 const FILES_RESERVED: u64 = 160;
 
 /// Maximum number of clients that wait at a forwarded TCP port, also while its node restarts. The kernel caps
@@ -56,9 +56,12 @@ type Answers = Receiver<Result<Answer, Refusal>>;
 
 /// One bound socket of a forwarded port.
 pub(crate) struct Listener {
+    /// The peer to which the port is forwarded.
     peer: PeerId,
+    /// The destination at that peer.
     service: Service,
     socket: PolledSocket,
+    /// The state for receiving datagrams. `None` for a TCP port.
     udp: Option<UdpPort>,
     /// The clients that have a channel. For UDP, they are ordered by their latest datagram, the oldest first.
     clients: Vec<Client>,
@@ -72,6 +75,7 @@ struct Client {
     answers: Pin<Box<Answers>>,
     /// Whether the peer has accepted the client's channel. After that, errors are not reported.
     is_open: bool,
+    /// `None` for a TCP client.
     flow: Option<Flow>,
 }
 
@@ -116,8 +120,8 @@ pub(crate) fn raise_file_limit() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised(limit)), ..limit });
 }
 
-/// Returns how many peers a relay or a hub can serve besides the connections that any node has. Each peer
-/// needs a descriptor if it uses TCP.
+/// Returns how many peers a relay or a hub (a node through which small devices reach a room) can serve
+/// besides the connections that any node has. Each peer needs a descriptor if it uses TCP.
 pub(crate) fn most_served_peers() -> usize {
     served_peers_within(raised(getrlimit(Resource::Nofile)))
 }

@@ -13,6 +13,9 @@
 //! pings a neighbour that stops its beats, since a node does that when it considers all others offline.
 //!
 //! This module closes no connection, so a node that was only slow comes back without a handshake.
+//!
+//! A *neighbour* is a member of a room to which this node is connected. A *review* is the regular pass in
+//! which a node chooses its watchers. A *doubt* is the suspicion that a member is offline.
 
 mod patience;
 
@@ -128,6 +131,7 @@ impl Pulse {
     /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in doubt.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
+        // Each of these is a case in which the room was asked for a member that turned out to be alive.
         for _ in 0..rooms.membership_mut().take_false_suspicions() {
             patience.on_needless_doubt(now);
         }
@@ -137,6 +141,9 @@ impl Pulse {
             // Other members may have declared this node offline meanwhile.
             rooms.membership_mut().announce_in_turn(now);
         }
+        // `own.beat()` is the interval between beats, `own.silence()` the wait for a beat, `own.ping()` the
+        // time that a ping may take, and `own.slack()` the allowance for a late timer. All are fractions of
+        // the timeout.
         let own = patience.time();
         rooms.membership_mut().set_patience(own);
         if now >= self.due {

@@ -1,7 +1,8 @@
 //! The services that a relay offers to other libp2p programs besides circuits: a rendezvous point, and
 //! dial-backs for AutoNAT v1.
 //!
-//! This module also counts the requests that the relay refuses, for the metrics and for a fault.
+//! This module also counts the requests that the relay refuses, for the metrics and for a *fault*, which is a
+//! problem that the node reports to the user.
 
 use std::time::Instant;
 
@@ -36,8 +37,11 @@ pub(crate) const REQUESTS: [&str; 5] = ["reservation", "circuit", "registration"
 pub(crate) type Refusals = [u32; REQUESTS.len()];
 
 pub(crate) struct RelayServices {
+    /// The registrations of the rendezvous point.
     point: RendezvousPoint,
+    /// Receives and answers the requests to the rendezvous point.
     rendezvous: Responder,
+    /// Receives and answers the requests of AutoNAT v1.
     dial_backs: Responder,
     /// The number of dial-backs that AutoNAT has not admitted.
     refused_dials: u32,

@@ -4,6 +4,8 @@
 //! A room is *satisfied* while enough of its members are neighbours, and is then queried less often. This
 //! module does no I/O and takes the time as an argument. The node runs the queries that [`Rendezvous::next`]
 //! returns.
+//!
+//! A *neighbour* is a member of a room to which this node is connected.
 
 use std::time::{Duration, Instant};
 
@@ -42,7 +44,8 @@ const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: DHT_QUERY_PA
 
 /// The rooms of this node, with the times of their next queries.
 pub struct Rendezvous {
-    /// The meeting point of a pairing counts as a room. The table is boxed, since it has 12 kB.
+    /// A pairing, in which two nodes find each other by a short code, counts as a room too. The table is
+    /// boxed, since it has 12 kB.
     rooms: Box<LinearMap<Room, RoomTasks, { ROOMS + PAIRINGS }>>,
     /// The number of known DHT nodes. Without any, no query is possible.
     routes: usize,
@@ -53,6 +56,7 @@ pub struct Rendezvous {
     steady_interval: Duration,
     /// The token bucket for [`PACE`].
     pace: Option<Bucket>,
+    /// Whether the Internet connection is paid for by volume.
     pub(crate) is_metered: bool,
     /// Whether this node has a reservation at a relay.
     is_findable: bool,
@@ -61,6 +65,7 @@ pub struct Rendezvous {
 /// The queries for one room.
 struct RoomTasks {
     key: RoomKey,
+    /// The announcements of this node as a provider of the key.
     provide: Task,
     lookup: Task,
     /// Whether enough members of the room are neighbours.
@@ -88,7 +93,7 @@ impl Task {
     }
 
     /// Schedules the next query after the current delay, shortened by up to a fifth, and doubles the delay up
-    /// to `most`. `min_interval` is for [`Self::repeat`].
+    /// to `most`. `min_interval` is for [`Self::repeat`], and `jitter` is a random number in 0..1.
     fn wait(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
         self.busy = false;
         let delay = Backoff { first: self.delay, most }.advance(&mut self.delay);
@@ -220,7 +225,7 @@ impl Rendezvous {
     }
 
     /// Postpones the due queries of rooms with enough neighbours, because nodes are short of CPU and a query
-    /// dials a dozen of them. No query is postponed beyond its longest regular interval.
+    /// dials a dozen nodes. No query is postponed beyond its longest regular interval.
     pub(crate) fn on_strain(&mut self, now: Instant) {
         for state in self.rooms.values_mut().filter(|state| state.satisfied) {
             for (task, most) in [

@@ -2,6 +2,10 @@
 //!
 //! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks
 //! there. Both use Kademlia's key and messages, so the other end may have any build.
+//!
+//! In a *pairing*, two nodes that share a short code get to know each other. The *host* has made the code,
+//! and the *guest* was given it. The *meeting point* is a name derived from the code, which gives the key to
+//! look up.
 
 use std::time::{Duration, Instant};
 

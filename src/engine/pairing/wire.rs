@@ -73,7 +73,8 @@ impl LocalEnd {
         Arc::new(LocalEnd { key, greeting, partner: OnceLock::new() })
     }
 
-    /// Derives a secret from the code. The secrets for other purposes reveal nothing about it.
+    /// Derives a secret from the code, for one `purpose`. Knowing the secrets for other purposes does not
+    /// help to find this one. `transcript` has the peer IDs and nonces of an exchange, or is empty.
     pub(super) fn derive(&self, purpose: &str, transcript: &[u8]) -> Bytes {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(hmac::sign(&self.key, &message(purpose, transcript)).as_ref());
@@ -88,6 +89,7 @@ impl LocalEnd {
     }
 }
 
+/// Returns the bytes over which the HMAC for a purpose is computed.
 fn message(purpose: &str, transcript: &[u8]) -> Vec<u8> {
     [b"warren-pair ", purpose.as_bytes(), b":", transcript].concat()
 }

@@ -15,7 +15,8 @@ use crate::net::scope;
 const DETOUR_PAUSE: Duration = Duration::from_secs(8);
 
 /// After this many rounds, only one round in this many tries QUIC, which costs 6 kB where nothing answers.
-/// The same holds for TCP while knocks show that it gets no answer.
+/// The same holds for TCP while the host does not answer the *knocks*, the TCP connection attempts of
+/// `outages.rs`.
 const QUIC_GUESS_ROUNDS: u32 = 8;
 
 #[derive(Default)]
@@ -36,6 +37,7 @@ struct Host {
     due: Instant,
 }
 
+/// The two steps of a round, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     OtherTransport,

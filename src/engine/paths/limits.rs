@@ -1,4 +1,8 @@
 //! Limits of the search for a working path that several files share.
+//!
+//! A *host* is a bootstrap peer or a relay, and a *detour* is a dial of it by the other transport or through
+//! a proxy. A *knock* is a TCP connection attempt that tests whether a lost host is back. A *probe* measures
+//! the throughput of a connection. QUIC is refused for a *shunned* address, because TCP has proved faster.
 
 use std::time::Duration;
 

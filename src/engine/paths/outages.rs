@@ -3,6 +3,8 @@
 //! A lost *host* (a bootstrap peer or a relay) gets *knocks*: TCP connection attempts, for which a refusal
 //! counts as an answer, too. When the host is back, the neighbours that were lost with it are dialled. This
 //! module only schedules that work; it does no I/O and takes the time as an argument.
+//!
+//! A *neighbour* is a member of a room to which this node is connected.
 
 use std::{
     net::SocketAddr,
@@ -46,7 +48,9 @@ struct Lost {
 /// The work that [`Outages::poll`] returns.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due {
+    /// Knock at a host at this address.
     Knock(PeerId, SocketAddr),
+    /// Dial a neighbour that was lost together with a host that is back.
     Dial(PeerId),
 }
 
@@ -102,6 +106,8 @@ impl Outages {
         self.0.iter().filter_map(|lost| lost.due).min()
     }
 
+    /// Returns a knock or a dial that is due, and schedules the next one. `is_metered`: the uplink is paid
+    /// for by volume, so knocks are rarer.
     pub(super) fn poll(&mut self, is_metered: bool, now: Instant) -> Option<Due> {
         let lost = self.0.iter_mut().find(|lost| lost.due.is_some_and(|due| due <= now))?;
         let outage = now.duration_since(lost.since);

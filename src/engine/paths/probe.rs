@@ -1,6 +1,7 @@
 //! Measures the throughput of a path by sending many pings at once, which every libp2p peer echoes.
 //!
-//! This is the I/O behind the decisions in `trial.rs`.
+//! Such a measurement is a *probe*. This is the I/O behind the decisions in `trial.rs`. A *trial* examines a
+//! slow QUIC connection, the *suspect*, and compares QUIC with TCP at a host that serves as the *witness*.
 
 use std::{
     future::poll_fn,

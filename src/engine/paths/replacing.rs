@@ -3,6 +3,9 @@
 //! If TCP is better, the peer's address is *shunned*: the transport refuses QUIC to it and from it. Dials,
 //! relays and hole punches then fall back to TCP as they do where UDP is blocked, even with a peer of an
 //! earlier release.
+//!
+//! A trial measures the slow connection, and compares QUIC with TCP at a peer that serves as the *witness*. A
+//! *symptom* is the way in which the connection is slow, as the transport has reported it.
 
 use std::{
     net::IpAddr,
@@ -43,6 +46,7 @@ const SHUN_CHECK: Duration = Duration::from_secs(20);
 pub(super) struct Replacing {
     /// The running trial. There is only one at a time, or they would measure each other.
     trial: Option<Trial>,
+    /// For how long each symptom is ignored after a trial that found no remedy.
     pauses: SymptomPauses,
     /// The shunned addresses, the oldest first.
     shuns: Vec<Shun>,
@@ -51,6 +55,7 @@ pub(super) struct Replacing {
 }
 
 struct Trial {
+    /// The transport's report that has started the trial.
     strain: PathReport,
     /// The connection on trial, or `None` if it is closed already.
     connection: Option<ConnectionId>,
@@ -93,6 +98,8 @@ impl Paths {
         let is_host = |peer: &PeerId| connections.bootstraps.has(peer) || network.is_relay_in_use(peer);
         let hosts = std::iter::once(&peer).chain(table.peers.keys()).filter(|peer| is_host(peer));
         let (host, witness) = hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
+        // `Void` means that packets vanish. Such a connection may have to be closed even without a
+        // comparison.
         if witness.is_some() || symptom == Symptom::Void {
             let tcp = witness.as_ref().map(|witness| witness.tcp.clone());
             self.replacing.trial = Some(Trial { strain, connection, witness: host, tcp });
@@ -166,6 +173,7 @@ impl Replacing {
                     return tcp;
                 }
             }
+            // `is_void` says whether the connection's packets still vanish.
             Verdict::Silent if strain.is_void.load(Relaxed) => {
                 logs::info!("no data reaches {} any more: closing that connection", strain.peer);
                 if let Some(id) = connection {

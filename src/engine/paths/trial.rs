@@ -4,6 +4,9 @@
 //! A slow connection alone proves nothing, since its peer may be busy or its link slow. So two new
 //! connections to one host, the *witness*, are measured at the same time. They differ only in their
 //! transport.
+//!
+//! A *symptom* is what the transport has noticed about the connection: a low rate (`Trickle`), a low rate
+//! with many lost packets (`Loss`), or that almost nothing gets through (`Void`).
 
 use std::time::{Duration, Instant};
 

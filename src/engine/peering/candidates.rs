@@ -8,6 +8,8 @@
 //!    that room: the room may be partitioned;
 //! 3. peers of the local network, to find out their rooms;
 //! 4. while a room is empty, peers to which this node was connected before its restart.
+//!
+//! A *neighbour* is a member of a room to which this node is connected.
 
 use std::time::Instant;
 

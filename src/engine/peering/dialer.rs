@@ -1,6 +1,9 @@
 //! The dials of the connection manager: of bootstrap peers, of addresses that a frontend names, and of
 //! candidates at the addresses in the address book. This module also records failed dials, which determine
 //! the back-offs.
+//!
+//! A *candidate* is a peer to which a connection would be useful. A *frontend* is a user interface, such as
+//! the terminal or the web page.
 
 use std::time::Instant;
 
@@ -157,6 +160,7 @@ impl Connections {
         while !self.dialing.is_full() {
             let next = self.candidates.next(&self.view(rooms, now), now, fastrand::usize(..));
             let Some(peer) = next else { break };
+            // While nodes are short of CPU, dials are rate-limited, unless this node still looks for members.
             if self.is_strained
                 && !self.candidates.is_seeking(&self.view(rooms, now))
                 && !STRAINED_DIALS.admit(&mut self.strained_dials, now)
@@ -166,6 +170,8 @@ impl Connections {
             }
             let Some(mut addrs) = self.book.due(peer, now) else { break };
             one_circuit_each(&mut addrs, &self.table);
+            // The addresses may be those of third parties, so the unconfirmed ones are subject to a rate
+            // limit.
             self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
             if addrs.is_empty() {
                 logs::debug!("the candidate {peer} is not dialled: nobody in its network has answered yet");

@@ -1,7 +1,8 @@
 //! Tracks the peers that are not connected, but probably will be soon.
 //!
-//! A node that confirms the key of a private room waits for the answers of these peers, since the first peer
-//! that answers may have been removed from the room.
+//! The key of a private room changes when a member is removed. A node that confirms that its own key is still
+//! current waits for the answers of these peers, since the first peer that answers may have been removed from
+//! the room.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,8 @@ const PEERS: usize = 16;
 pub(super) enum Sign {
     /// The peer has answered a dial, although no connection came of it. So it is online.
     FailedHandshake,
-    /// The last connection to the peer has closed. After a sleep, that says nothing about the peer.
+    /// The last connection to the peer has closed. If this machine has slept, that does not mean that the
+    /// peer is offline.
     LostConnection,
 }
 

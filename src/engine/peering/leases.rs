@@ -68,8 +68,8 @@ impl Connections {
         }
     }
 
-    /// Returns the circuit limit of the relay in an address, if it is known. A relay that runs warren has an
-    /// ample limit unless it has announced another one.
+    /// Returns the circuit limit of the relay in an address, if it is known: how much a relayed connection
+    /// may carry. A relay that runs warren has an ample limit unless it has announced another one.
     fn circuit_limit(&self, addr: &Multiaddr) -> Option<CircuitLimit> {
         let relay = self.table.peers.get(&scope::relay_of(addr)?)?;
         let is_warren = relay.agent.as_ref().is_some_and(|agent| agent.starts_with(AGENT));
@@ -93,6 +93,7 @@ impl Connections {
     /// connected relays. So two peers with the same relay find each other without a common room.
     pub(crate) fn addresses_of(&self, peer: PeerId, now: Instant) -> Vec<Multiaddr> {
         let mut addrs = self.book.dialable(peer);
+        // The addresses may be those of third parties, so the unconfirmed ones are subject to a rate limit.
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
         let known = addrs.len();
         let most = addrs.len() + limits::LEASE_RELAYS;

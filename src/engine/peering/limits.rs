@@ -1,4 +1,8 @@
 //! Limits on which peers the connection manager dials and keeps.
+//!
+//! A *neighbour* is a member of a room to which this node is connected. A *candidate* is a peer to which a
+//! connection would be useful. A *check* is a ping that tests whether a connection is alive. A peer is
+//! *leased* while a subsystem needs a connection to it.
 
 use std::time::Duration;
 
@@ -19,6 +23,7 @@ const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 /// there.
 pub const LEASE_RELAYS: usize = 3;
 
+// `MESH` has the usual, the lowest and the highest size of a gossip mesh.
 const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
 
 // ---- connections --------------------------------------------------------------------------------

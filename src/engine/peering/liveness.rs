@@ -2,6 +2,9 @@
 //! the network, and while they carry this node's messages.
 //!
 //! It also replaces connections when this machine switches to another uplink.
+//!
+//! An *uplink* is a way to the Internet, such as DSL or a mobile network. A *neighbour* is a member of a room
+//! to which this node is connected.
 
 use std::time::{Duration, Instant};
 
@@ -25,8 +28,8 @@ use crate::{
 const MESH_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A connection to a relay that has migrated to another uplink, and the new connection that replaces it. A
-/// relay attests only the address at which a connection began, since the handshake has validated that
-/// address.
+/// new connection is needed because a relay tells other peers only the address at which a connection began,
+/// since the handshake has validated that address.
 pub(super) struct Replacement {
     relay: PeerId,
     old: ConnectionId,

@@ -3,6 +3,9 @@
 //!
 //! The addresses in a record are *hearsay*: they may be those of a third party, so packets to them are
 //! rate-limited.
+//!
+//! An *address record* is the entry in which a peer publishes where it can be reached. The *mainline DHT* is
+//! BitTorrent's public DHT.
 
 use std::time::Instant;
 
@@ -22,12 +25,13 @@ use crate::{
 };
 
 impl Connections {
-    /// Whether a subsystem has leased a peer, and waits for a connection to it.
+    /// Whether a subsystem has leased a peer (requested a connection to it), and still waits for that
+    /// connection.
     pub(crate) fn awaits(&self, peer: &PeerId) -> bool {
         self.streams.leases.lock().get(peer).is_some_and(|leased| leased.due().is_some())
     }
 
-    /// Checks the connections to a peer.
+    /// Pings the connections to a peer, to test whether they are alive.
     pub(crate) fn check(&mut self, peer: PeerId) {
         if let Some(entry) = self.table.peers.get(&peer) {
             self.checks.request_all(peer, entry);
@@ -36,7 +40,8 @@ impl Connections {
     }
 
     /// Dials the addresses `addrs` from a peer's address record. `punched` are the targets of a hole punch;
-    /// those that must not get packets are set to `None`.
+    /// those that must not get packets are set to `None`. `is_trusted`: the record comes from a peer that
+    /// shares a secret with this node, such as a member of a private room or a paired peer.
     pub(crate) fn on_address_record(
         &mut self,
         peer: PeerId,
@@ -69,7 +74,8 @@ impl Connections {
 /// dial.
 ///
 /// The hole punch of a member or a contact has a budget of its own. A home behind a NAT answers no dial, so
-/// dials use up the budget of its network within a minute, and only a punch can end that.
+/// dials use up the budget for that home's network within a minute. Only a hole punch can then still make a
+/// connection.
 fn allowed(
     book: &Book,
     hearsay: &Hearsay,

@@ -3,6 +3,9 @@
 //!
 //! The rules that choose among peers are in `net/connections/pruning.rs`. This module rates each peer and
 //! applies them.
+//!
+//! A *neighbour* is a member of a room to which this node is connected. An *exchange* is a conversation on a
+//! stream of its own, such as the delivery of a direct message.
 
 use std::time::{Duration, Instant};
 
@@ -55,6 +58,7 @@ impl Connections {
             .map(|(_, members)| members.iter_neighbours().copied().collect())
             .collect();
         let verdict = pruning::surplus(&self.links(rooms, network), &neighbours, now);
+        // `go` lists the peers to disconnect, and `again` says when to prune again.
         for peer in verdict.go {
             logs::debug!("the room of {peer} has enough neighbours: closing the connection");
             // Being on the local network is no reason to dial it again.
@@ -151,6 +155,7 @@ impl Connections {
             });
             // A better connection that died unnoticed must not replace one that works.
             let is_settled = now >= entry.latest + limits::SURPLUS_GRACE && entry.is_checked();
+            // `recalls`: the peer keeps a history, so messages that are lost by closing can be recovered.
             if !is_settled || !(is_quiet || entry.recalls) {
                 is_left |= !surplus.is_empty();
                 continue;

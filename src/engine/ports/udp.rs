@@ -59,7 +59,8 @@ impl UdpPort {
         Ok(length)
     }
 
-    /// Sends the first `length` bytes of `buffer` to the socket of their flow, one datagram at a time.
+    /// Sends the first `length` bytes of `buffer` to `flow`, one datagram at a time. `flow` is the local
+    /// socket through which the datagrams of this one sender are forwarded.
     pub(super) fn pass(&self, length: usize, flow: &Socket) {
         let mut rest = &self.buffer[..length];
         loop {

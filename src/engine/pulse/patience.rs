@@ -4,6 +4,9 @@
 //! calm period. Asking the room for a member is work for every node, so with a fixed timeout, nodes that are
 //! short of CPU would delay each other more and more. This module does no I/O and takes the time as an
 //! argument.
+//!
+//! The code calls this timeout the *patience*. To *ask the room* for a member is to send a question to all
+//! members, which the silent member has to answer if it is alive.
 
 use std::time::{Duration, Instant};
 
@@ -16,13 +19,14 @@ use crate::base::{
 /// about as slow as the default.
 const PATIENCE_DOUBLINGS: u32 = 3;
 
-/// The rate of questions for living members that is normal in a calm room. A newcomer causes a few when it
-/// closes surplus connections.
+/// The rate of needless questions that is normal in a calm room. A question is needless if its member turns
+/// out to be alive. A newcomer causes a few when it closes surplus connections.
 const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) };
 
 pub(super) struct Patience {
     /// The value of `--offline-after`.
     least: OfflineAfter,
+    /// How often `least` is doubled at present.
     doublings: u32,
     /// When the patience last changed, or had reason to grow.
     changed: Instant,
@@ -46,8 +50,8 @@ impl Patience {
     }
 
     /// Returns by how much this node's own timer may be late. This does not grow with the patience, since the
-    /// stalls of all nodes that relay a question add up. After a first sign of strain, shorter stalls count,
-    /// too.
+    /// stalls of all nodes that relay a question add up. It is 15% of `--offline-after` at first, and 5% once
+    /// the patience has grown, so that shorter stalls count, too.
     pub(super) fn tolerance(&self) -> Duration {
         if self.has_grown() { self.least.slack() } else { self.least.ping() }
     }
