@@ -8,6 +8,9 @@
 //! counters = stamp, numbers
 //! rest     = length of payload u16 (big-endian), length of the signature u8, signature, payload, others
 //! ```
+//!
+//! An *envelope* is a signed message as it travels. A *gossip link* is the stream on which two connected
+//! peers pass gossip to each other. In a private room, it pads messages to hide their length.
 
 use libp2p::PeerId;
 
@@ -44,7 +47,7 @@ const KIND_DATA: u8 = 5;
 pub(super) struct Envelopes;
 
 impl Abridger for Envelopes {
-    /// Returns an empty proof, since anybody may read a public room.
+    /// Returns an empty proof of access to the room, since anybody may read a public room.
     fn proof(&self, _: &PeerId, _: &PeerId) -> Option<Proof> {
         Some(Proof::default())
     }

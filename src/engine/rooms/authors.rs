@@ -3,6 +3,10 @@
 //!
 //! A message that is not accepted is ignored: it is not shown, stored or forwarded. It is not reported as
 //! invalid, since other members forward it in good faith.
+//!
+//! An *envelope* is a signed message as it travels. It can carry a batch of several *lines*, each of which
+//! counts as one message. A *live* envelope is one that has arrived by gossip, and not from a neighbour's
+//! history.
 
 use std::time::{Duration, Instant};
 

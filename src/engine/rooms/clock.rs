@@ -18,6 +18,9 @@
 //! The machine may lose its clock, so the module `reserve` persists an upper bound of the timestamps. After a
 //! crash, the node continues from the current time rather than from that bound if the machine was not
 //! rebooted, or its clock gets set, or a neighbour agrees with its clock.
+//!
+//! A *neighbour* is a member of a room to which this node is connected. A *goodbye* is the message with which
+//! a node leaves a room.
 
 mod neighbours;
 mod ntp;
@@ -49,6 +52,7 @@ pub struct Clock {
     /// The latest timestamp that was issued or followed.
     latest: Timestamp,
     neighbours: Neighbours,
+    /// Tracks the persisted upper bound of the timestamps.
     upper_bound: UpperBound,
     /// The system clock and the monotonic clock when the node started.
     start: (Timestamp, Instant),
@@ -162,6 +166,7 @@ impl Clock {
         wall: SystemTime,
         now: Instant,
     ) {
+        // `shown` subtracts the lead from the timestamp.
         let time = header.shown(time);
         if !time.is_plausible() {
             return;
@@ -218,6 +223,8 @@ impl Clock {
         self.upper_bound.end(self.latest)
     }
 
+    /// Returns a bound on how far the timestamps are ahead of the system clock, which is persisted with the
+    /// upper bound. `None` if they are too far ahead, or if the system clock is implausible.
     fn lead(&self, wall: SystemTime) -> Option<Lead> {
         Lead::of(self.latest, Timestamp::from_wall(wall))
     }

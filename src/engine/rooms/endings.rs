@@ -14,6 +14,9 @@
 //!
 //! A restored node cannot know what it has sent since its backup. It reports an empty, cut run to each room,
 //! which members show as a gap of unknown size.
+//!
+//! A *line* is one message. A *post* is a validated message on its way to the readers. `Steady` is a time by
+//! this node's count of the milliseconds for which it has been running.
 
 use std::{path::Path, time::Duration};
 
@@ -156,7 +159,8 @@ impl Endings {
             && now - began < millis(RESTORE_NEWS)
             && self.runs.iter().all(|other| other.room != room)
         {
-            // Cursors use the ID just after a cut run, so the next run must not have that ID.
+            // A cursor (a reader's record of how far it has read) uses the ID just after a cut run, so the
+            // next run must not have that ID.
             let run = time.previous().previous().bits();
             self.add(Ending { room, run, lines: 0, flags: CUT, began }, now);
         }

@@ -47,6 +47,11 @@
 //! those of libp2p keys: ed25519 as in RFC 8032; secp256k1 as ECDSA over SHA-256 in DER, with the lower of
 //! the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is
 //! valid for any content.
+//!
+//! One envelope can carry several messages, called *lines*. A *run* is the series of lines that an author
+//! numbers from 0 after a start. A *retained value* is the message that members keep as the current one of
+//! its *subject*, a label such as `kitchen/temp`. A *leaf* is a device that reaches a room only through one
+//! member, its *hub*. Numbers such as 0.2 are releases of warren.
 
 mod header;
 mod large;
@@ -341,6 +346,7 @@ pub(crate) fn seal_at(
         Body::Unknown(kind) => (*kind, &[][..]),
     };
     let said = if let Body::Said(said) = body { Some(said) } else { None };
+    // `text().0` is the text of a chat message or of an action.
     let text = if let Body::Letter(text) = body { text } else { said.map_or("", |said| said.text().0) };
     let data = said.and_then(Said::data);
     Content {
@@ -372,6 +378,7 @@ pub(crate) fn seal_at(
         backlog: header.backlog,
         offline_after: header.offline_after.map_or(0, |time| time.seconds().into()),
     }
+    // This moves the reference to a large value from `bytes` to `large`.
     .pack_large()
     .sign(key)
 }
@@ -391,6 +398,7 @@ pub struct Unverified {
     room: Room,
     nick: Nick,
     content: Content,
+    /// The bytes that the signature covers.
     signed: Vec<u8>,
     signature: Vec<u8>,
 }

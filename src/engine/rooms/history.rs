@@ -10,6 +10,9 @@
 //! A *line* is one published message. One signed *envelope* can carry several lines, and the history stores
 //! it as one [`Entry`]. An author numbers its lines from 0 after each start, and such a series is a *run*.
 //! The *steady time* is this node's count of the milliseconds for which it has been running.
+//!
+//! A *neighbour* is a member of a room to which this node is connected. Numbers such as 0.2 are releases of
+//! warren.
 
 pub(crate) mod archive;
 #[cfg_attr(not(feature = "history"), path = "history/database/inert.rs")]

@@ -1,6 +1,12 @@
 //! Limits of envelopes, clocks, members, authors, and the order in which messages are delivered.
 //!
-//! The section "Words in the code of rooms" of `docs/start/glossary.md` defines run, hole, gap and round.
+//! An *envelope* is a signed message as it travels. A *run* is the series of messages (*lines*) that an
+//! author numbers from 0 after a start. A *hole* is a range of lines that are missing before a received one,
+//! and a *round* asks several neighbours for them. A *neighbour* is a member of a room to which this node is
+//! connected. An *exchange* is one stream on which two neighbours compare their histories of a room. An
+//! *announcement* says that its author is online. A *frame* is an encrypted envelope of a private room. A
+//! *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a message that
+//! goes to a leaf. `docs/start/glossary.md` defines further words.
 
 use std::time::Duration;
 
@@ -82,7 +88,8 @@ pub const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_B
 pub(crate) const EDITS: u8 = 12;
 
 /// Maximum number of edits that a search for stray edits holds until it reaches the edited lines, at about
-/// 100 bytes each. An edit usually follows its line closely, so a search holds only a few.
+/// 100 bytes each. A *stray* edit is one that the deletion of its line has missed. An edit usually follows
+/// its line closely, so a search holds only a few.
 pub(crate) const SEARCHED_EDITS: usize = 4096;
 
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
@@ -120,8 +127,8 @@ pub const REPLAY_WINDOW: usize = 128;
 /// A router verifies 500 per second.
 pub const TRACES: usize = 32 * 1024;
 
-/// Maximum number of messages of plain rooms that are remembered by author and sequence number, at 16 bytes
-/// each: half a megabyte.
+/// Maximum number of messages of plain rooms (those in a format for other libp2p programs) that are
+/// remembered by author and sequence number, at 16 bytes each: half a megabyte.
 pub const PLAIN_SEEN: usize = 32 * 1024;
 
 /// How far the first message of an unknown author may be behind this node's time. An older message counts as
@@ -190,7 +197,8 @@ pub const PRESENCE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a member repeats its announcement: 30 quiet members cost a node about 5 kB a minute.
 pub const PRESENCE_REPEAT: Duration = Duration::from_secs(10 * 60);
 
-/// How soon a member that has announced a backlog announces itself again. Most backlogs are gone by then.
+/// How soon a member that has announced a backlog (lines that no other member has yet) announces itself
+/// again. Most backlogs are gone by then.
 pub(crate) const BACKLOG_REPEAT: Duration = Duration::from_secs(60);
 
 /// How long a member that is not a neighbour may be silent before it expires. Two announcements may get lost.
@@ -273,7 +281,8 @@ const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());
 /// Maximum number of lines in one envelope. As events, they take a quarter of a reader's queue.
 pub(crate) const BATCH_LINES: usize = 512;
 
-/// Maximum number of clients whose next lines may be chained to their earlier ones. It is more than the
+/// Maximum number of clients whose next lines may be chained to their earlier ones. Chained lines are dropped
+/// unless the earlier ones were all sent, so that they cannot overtake those. The number is more than the
 /// control socket accepts. A client that is forgotten sends its lines again.
 pub(crate) const CHAINS: usize = 32;
 
@@ -303,7 +312,7 @@ const _: () = assert!(2 * MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
 /// is stale, and so might not reach the member.
 pub(crate) const MISSING_AGE: Duration = Duration::from_secs(60);
 
-/// Minimum time between two typing marks that this node sends in a room.
+/// Minimum time between two messages by which this node tells a room that its user is typing.
 pub(crate) const ROOM_TYPING_SENT: Duration = Duration::from_secs(3);
 
 const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);

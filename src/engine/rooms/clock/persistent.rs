@@ -1,5 +1,9 @@
 //! Connects the [`Clock`] to the system's clocks, to NTP and to a state file. Timestamps are reserved in the
 //! file before they are issued, so they keep rising across restarts.
+//!
+//! To reserve timestamps, the node writes an upper *bound* that they will stay below. The *lead* of a
+//! timestamp is the time by which it is ahead of the time that readers are shown. A *neighbour* is a member
+//! of a room to which this node is connected.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -21,8 +25,8 @@ use crate::{
 };
 
 /// Maximum random offset of the first timestamp after a start at which the system clock is unusable. That
-/// timestamp identifies a run of lines, and a restored file would otherwise produce the same ID again. The
-/// offset leaves most of [`limits::CLOCK_COUNT`] unused.
+/// timestamp serves as the ID of the messages that the node numbers from 0 after this start, and a restored
+/// file would otherwise produce the same ID again. The offset leaves most of [`limits::CLOCK_COUNT`] unused.
 const CLOCK_SCATTER: Duration = Duration::from_millis(256);
 
 /// A [`Clock`] and its file, if it has one.
@@ -35,7 +39,7 @@ pub struct PersistentClock {
     #[cfg(test)]
     written: Option<Bound>,
     ntp: Ntp,
-    /// See [`Bound::passed`].
+    /// A time that is known to have passed. See [`Bound::passed`].
     passed: Timestamp,
     /// See [`Self::wait_for_time`].
     waits_until: Option<Instant>,
@@ -239,8 +243,8 @@ impl PersistentClock {
         }
     }
 
-    /// Writes a bound that leaves room only for the goodbyes, and waits for the write. Nothing is written
-    /// later.
+    /// Writes a bound that leaves room only for the goodbyes, the messages with which the node leaves its
+    /// rooms, and waits for the write. Nothing is written later.
     pub fn end(&mut self) {
         if let Some(bound) = self.clock.end() {
             self.persist(Renewal { bound, is_urgent: true });

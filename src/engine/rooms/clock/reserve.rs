@@ -129,8 +129,8 @@ impl UpperBound {
         }
     }
 
-    /// Returns the bound to persist at a clean shutdown, after which only goodbyes are sent. Returns `None`
-    /// if the persisted bound is close enough.
+    /// Returns the bound to persist at a clean shutdown, after which the node only tells its rooms that it
+    /// leaves. Returns `None` if the persisted bound is close enough.
     pub(super) fn end(&mut self, latest: Timestamp) -> Option<Bound> {
         let until = latest.ahead(limits::CLOCK_COUNT);
         if until.ahead(limits::CLOCK_STEP) >= self.persisted.until {
@@ -140,6 +140,7 @@ impl UpperBound {
         Some(self.persisted)
     }
 
+    /// Returns the timestamp up to which a new bound reserves.
     fn next_bound(&self, latest: Timestamp, time: Timestamp) -> Timestamp {
         if self.is_counting(latest) {
             // A small reserve keeps the clock of a machine that reboots again and again from racing ahead.

@@ -1,5 +1,9 @@
 //! The fields of an envelope that the public [`Envelope`](super::Envelope) type lacks: line numbers, clock
 //! data, and links to other lines.
+//!
+//! An *envelope* is a signed message as it travels. It carries one or more *lines*, or else an *announcement*
+//! that its author is online. The numbers in `kind` are listed in `envelope.rs`: 1 is a text, 2 an action, 3
+//! an announcement, and 5 data with a subject.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,11 +38,13 @@ pub(crate) struct Header {
     pub(crate) endings: Vec<u8>,
     /// Whether the envelope announces its author as an MQTT broker of the room.
     pub(crate) is_broker: bool,
-    /// The version of a retained value.
+    /// The version of a retained value, which decides which message members keep as the current one of its
+    /// subject.
     pub(crate) version: Version,
     /// Links to other lines, as `links.rs` encodes them.
     pub(crate) links: Vec<u8>,
-    /// When each line was first published, as varints, if the lines were passed between a hub and a leaf.
+    /// When each line was first published, as varints, if the lines were passed between a leaf (a device that
+    /// is no member of the room) and its hub (the member that publishes for it).
     pub(crate) taken: Vec<u8>,
     /// The author's version of warren. Only announcements in private rooms have this field and the next.
     pub(crate) release: String,

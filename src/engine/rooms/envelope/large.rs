@@ -5,6 +5,11 @@
 //! therefore deletes the earlier value. A large value that is not retained has its subject in `text`, and
 //! `$batch` in `subject`. Such a node then stores it and counts it in its series, but does not mistake it for
 //! an empty value of the subject.
+//!
+//! A *large value* is a payload that is too large for a message, so the message has only a reference by which
+//! members fetch it. A *retained value* is the message that members keep as the current one of its *subject*,
+//! a label such as `kitchen/temp`. A *series* is a sequence of messages that the MQTT server numbers. Numbers
+//! such as 0.2 are releases of warren.
 
 use super::Content;
 use crate::base::features;
@@ -25,6 +30,7 @@ impl Content {
     /// Reverses [`Self::pack_large`]. A malformed reference is ignored, as 0.2 ignores all references.
     pub(super) fn unpack_large(mut self) -> Self {
         if features::HAS_LARGE
+            // Kind 5 is data with a subject.
             && self.kind == 5
             && let Some(large) = crate::base::model::large::Large::decode(&self.large)
         {

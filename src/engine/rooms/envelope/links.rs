@@ -16,6 +16,10 @@
 //! }
 //! ```
 //! Numbers within bytes are big-endian. A malformed field counts as absent, because older nodes forward it.
+//!
+//! A *line* is one chat message, and an *action* is one that was sent with `/me`. An *envelope* is a signed
+//! message as it travels. A line's *place* is its number, with the ID of the series in which its author has
+//! numbered it. Its *lead* is the time by which its timestamp is ahead of the time that readers are shown.
 
 use super::{Body, Envelope, Header, Unverified};
 use crate::{
@@ -43,7 +47,9 @@ const CORRECTION_BYTES: usize = 24;
 
 /// The links of a line that has not been signed yet.
 pub(crate) enum Draft {
+    /// The line answers this earlier line.
     Reply(LineRef),
+    /// The line is a correction that makes this change.
     Correction(Box<Change>),
 }
 

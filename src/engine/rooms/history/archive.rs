@@ -5,6 +5,12 @@
 //!
 //! After a failure the node continues in memory. From time to time it makes an *attempt*: the thread checks
 //! the disk, and the loop then writes again all that the disk lacks.
+//!
+//! A room's *ledger* records which of each author's numbered messages have arrived. The ledger's *counts* are
+//! the number of those arrivals, and the length of the room's *log*: its messages in the order of their
+//! delivery, each at an *offset*. A *retained value* is the message that members keep as the current one of
+//! its *subject*, a label such as `kitchen/temp`. The *steady time* is this node's count of the milliseconds
+//! for which it has been running.
 
 mod opener;
 mod skew;
@@ -68,6 +74,7 @@ const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Duration::from_s
 /// value of `A`, and each wait for a commit by a value of `W`.
 pub(crate) struct Archive<A, W> {
     dir: PathBuf,
+    /// The options for how much is kept on disk, and whether commits are lazy (`--sync lazy`).
     pub(crate) keep: DiskKeep,
     thread: Thread,
     rooms: FlatMap<Room, RoomWrites>,
@@ -98,7 +105,8 @@ pub(crate) struct Archive<A, W> {
     /// The contents of a database that has appeared after the start. Nothing is written until the node has
     /// taken them.
     other_database: Option<Opened>,
-    /// Whether the disk may have failed to answer queries, or lost runs, since [`Self::take_recovered_database`].
+    /// Whether the disk may have failed to answer queries, or lost records of which messages have arrived,
+    /// since [`Self::take_recovered_database`].
     pub(crate) was_away: bool,
     /// Whether there has been user data to write since the node started.
     pub(crate) has_had_data: bool,
@@ -108,7 +116,9 @@ pub(crate) struct Archive<A, W> {
     tidy: Option<Tidy>,
     /// The callers of the queries that the thread has yet to answer, in order.
     askers: VecDeque<A>,
+    /// The results that the caller has yet to fetch with `next_news`.
     news: VecDeque<ArchiveEvent<A, W>>,
+    /// How much of each room's history is on the disk, as of the thread's latest answer.
     extents: Vec<(Room, Extent)>,
     faults: FaultList,
 }
@@ -126,7 +136,8 @@ struct RoomWrites {
     written: Counts,
     committing: Counts,
     committed: Counts,
-    /// Whether the thread, the commit under way, and the disk have the ledger with the ID of this start.
+    /// Whether the thread, the commit under way, and the disk have the ledger with the ID that it got at this
+    /// start of the node.
     has_written_start: bool,
     has_committing_start: bool,
     has_committed_start: bool,

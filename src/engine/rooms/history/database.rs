@@ -3,6 +3,10 @@
 //!
 //! A query borrows a [`View`], and a change borrows a [`Work`]. The submodules add their methods to those two
 //! types. Nothing in memory grows with the number of messages, and no statement has to sort.
+//!
+//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk. The *steady
+//! time* is this node's count of the milliseconds for which it has been running. Numbers such as 0.2 are
+//! releases of warren.
 
 mod books;
 mod checking;
@@ -58,7 +62,8 @@ pub(crate) struct Database {
     books: Books,
     /// The limits on the size of the files.
     space: Space,
-    /// A cache of which messages fit into a peer's budget.
+    /// A cache of which messages fit into the space that a peer has for its history, and so are compared with
+    /// that peer.
     cutoffs: Cutoffs,
     /// The error of a query that has caused the open transaction to be rolled back. The next change or commit
     /// returns it.
@@ -87,8 +92,8 @@ struct Work<'a> {
 }
 
 impl Database {
-    /// Opens or creates the database in a directory, and imports the files of 0.2 and 0.3. `describe` is
-    /// called for their messages, for some of them twice.
+    /// Opens or creates the database in a directory, and imports the files of 0.2 and 0.3. `describe` decodes
+    /// a message of those files and decides whether it is imported. It is called twice for some messages.
     ///
     /// # Errors
     /// `InvalidData` if the file is damaged, belongs to another program or was written by a later version.
@@ -113,6 +118,7 @@ impl Database {
         {
             logs::warn!("{warning}");
         }
+        // `is_cut`: damage has cut the latest commits off from the write-ahead log.
         let is_cut = database.file.check_wal().map_err(|failure| failure.explain(&path))?;
         if database.import(dir, keep, now, describe)? {
             opened.rooms.clear();
@@ -172,6 +178,7 @@ impl Database {
         self.change(|work| work.tidy(now))
     }
 
+    /// Returns how much of each room's history is stored.
     pub(crate) fn extents(&self) -> Vec<(Room, Extent)> {
         self.books.named().map(|(_, room, tally)| (room, tally.extent())).collect()
     }
@@ -192,7 +199,8 @@ impl Database {
         self.books.trace()
     }
 
-    /// Continues the start that has left the trace, if this is the same database. Returns whether it is.
+    /// After the database was opened again, continues with the start number in `trace`, as if it had stayed
+    /// open. It does so only if this is the database that was closed, and returns whether it is.
     pub(crate) fn resume(&mut self, trace: Trace) -> bool {
         self.books.resume(trace)
     }

@@ -9,6 +9,8 @@
 //!                    length (4 bytes, of what follows), SHA-256 of the rest (its first 8 bytes),
 //!                    length of the room's name (1 byte), the name, the envelope
 //! ```
+//!
+//! 0.2 and 0.3 are earlier releases of warren. An *envelope* is a signed message as it travels.
 
 use std::{
     fs, io,
@@ -35,7 +37,8 @@ pub(crate) const HEADER_BYTES: usize = 4 + 8 + 1;
 
 /// The result of a write to the files.
 ///
-/// It is defined here and not beside the writer, because the released `StreamResult::Saved` contains it.
+/// It is defined here and not beside the writer, because `StreamResult::Saved` in the library's published API
+/// contains it.
 #[derive(Debug)]
 #[cfg_attr(test, allow(dead_code, reason = "the unit tests are built without the writer"))]
 pub struct Saved {

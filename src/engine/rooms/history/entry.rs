@@ -3,6 +3,11 @@
 //! An entry has the signed envelope, and the fields by which the history sorts, compares and expires it. One
 //! envelope can carry several consecutive *lines* of a *run*, the series that an author numbers from 0 after
 //! a start.
+//!
+//! The *envelope* is the message as it travels. A *retained value* is the message that members keep as the
+//! current one of its *subject*, a label such as `kitchen/temp`. An *offset* is a position in a room's *log*,
+//! which has the room's messages in the order of their delivery. The *steady time* is this node's count of
+//! the milliseconds for which it has been running.
 
 use std::sync::Arc;
 
@@ -45,7 +50,7 @@ pub struct Entry {
     pub(crate) lines: u32,
     /// Seconds by which `time` is ahead of the time that readers are shown.
     pub(crate) lead: u32,
-    /// Whether the message refers to the body of a large value.
+    /// Whether the message only refers to its payload, which is so large that members fetch it separately.
     pub(crate) is_large: bool,
     /// How often the line has been edited, or [`DELETED`](crate::base::model::links::DELETED).
     pub(crate) revision: u8,
@@ -79,7 +84,9 @@ pub struct Key<'a> {
 pub enum Class {
     /// Chat, and any message that this node cannot read.
     Chat,
+    /// A message with a subject, meant for programs.
     Data,
+    /// An empty retained value, which deletes the value of its subject.
     Deletion,
 }
 
@@ -156,6 +163,7 @@ impl Entry {
         self.offset.map_or(0..0, |(first, _)| first..first + u64::from(self.lines))
     }
 
+    /// Returns the range of line numbers that the entry covers in its run.
     pub(crate) fn span(&self) -> Span {
         Span { first: self.place, lines: self.lines }
     }

@@ -4,6 +4,12 @@
 //!
 //! If both sides can, they first compare by [`numbers`](super::numbers). Then they compare one window by
 //! time, as [`sync`](super::sync) describes. The outcome is an [`Ended`].
+//!
+//! A *window* is a span of timestamps, and a *sweep* is the series of exchanges that covers a whole history.
+//! Each side begins with a *greeting*, which has its *terms*: how much history it can keep. An *envelope* is
+//! a signed message, with one or more *lines* that its author numbers. A *retained value* is the message that
+//! members keep as the current one of its *subject*, a label such as `kitchen/temp`. The code also calls it a
+//! *last* value. A `Link` is the channel through which the task reads the history from the node's loop.
 
 mod by_numbers;
 
@@ -39,6 +45,7 @@ pub struct Offer {
     pub since: Timestamp,
     /// The window, and this node's messages in it.
     pub own: Remembered,
+    /// This node's proof of access to the room, and the check of the peer's proof.
     pub pass: Pass,
 }
 
@@ -120,6 +127,8 @@ pub(super) async fn ask(
     let mut sent: Option<Vec<MessageId>> = None;
     // The sides greet once, or twice if a comparison by numbers follows the first greeting.
     let (hello, answer) = loop {
+        // After a comparison by numbers, only the rest is compared by time: unnumbered messages and retained
+        // values.
         let is_rest = sent.is_some();
         if let Some(link) = link.as_ref().filter(|link| is_rest || !link.is_known) {
             own = link

@@ -6,6 +6,10 @@
 //! was written no later than the last forgotten line. Neither test is enough alone: a clock that is set back
 //! gives new runs lower IDs, and the steady time stands still while this node is off. A floor may cover too
 //! much: it also covers older lines that never arrived.
+//!
+//! A *line* is one message. A room's *ledger* records which of each author's numbered messages have arrived.
+//! The *steady time* is this node's count of the milliseconds for which it has been running. The *shown time*
+//! of a message is the time that readers see. Its timestamp may be ahead of that.
 
 use super::runs::RunId;
 use crate::base::model::{cursor::Author, dating::Steady};

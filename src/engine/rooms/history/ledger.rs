@@ -6,6 +6,13 @@
 //! log (its *offsets*). Neighbours and readers remember those counts, and later continue from there. A crash
 //! or a restored backup sets the counts back. So each start of the node has an ID, and a ledger knows the
 //! final counts of earlier starts.
+//!
+//! A *line* is one message. A *post* is a validated message on its way to the readers. The *log* has a room's
+//! lines in the order of their delivery, and `Order`, the *ordering stage*, holds each post until its
+//! author's earlier lines have arrived or are given up. A *checkpoint* records how far this node has read a
+//! neighbour's ledger. A *floor* summarises the runs that the history has forgotten, so that their lines are
+//! not accepted twice. The *steady time* is this node's count of the milliseconds for which it has been
+//! running.
 
 pub(crate) mod crossings;
 mod late_commands;
@@ -46,6 +53,7 @@ const CHECKPOINTS: usize = 32;
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     runs: FlatMap<RunId, Box<Run>>,
+    /// The order in which each author has begun its runs.
     pub(crate) run_order: RunOrder,
     /// The ID of this start of the node. Its upper half is the same at all starts, and its lowest two bits
     /// are 0.
@@ -55,8 +63,8 @@ pub(crate) struct Ledger {
     starts: Vec<(u64, Counts)>,
     /// One checkpoint for each neighbour, the most recently updated one last.
     checkpoints: Vec<(Author, Checkpoint)>,
-    /// When this node first joined the room other than as a visitor: in steady time, and in milliseconds
-    /// since 1970.
+    /// When this node first joined the room to stay, and not only for a client's visit: in steady time, and
+    /// in milliseconds since 1970.
     pub(crate) joined: Option<(Steady, u64)>,
     /// Whether the room was public at the time of `joined`.
     pub(crate) is_public: bool,
@@ -73,9 +81,10 @@ pub(crate) struct Ledger {
     pub(crate) disk_floors: Floors,
     /// The summary of the runs that were dropped from memory while the node had no working disk.
     floors: Floors,
-    /// The shown time from which on the history has yet to be searched for edits of deleted lines.
+    /// The time, as readers are shown it, from which on the history has yet to be searched for edits of
+    /// deleted lines.
     pub(crate) unsearched_ms: Option<u64>,
-    /// The state of the links between a hub and its leaves.
+    /// The state of the links between a hub and its leaves, the devices that reach the room only through it.
     pub(crate) crossings: crossings::Crossings,
     /// How many runs remained after the latest [`Self::prune`].
     pruned: usize,
@@ -186,6 +195,8 @@ impl Ledger {
         let length = self.counts.length;
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
+            // `heard` marks the part of a run that was written while this node was in the room, so that
+            // missing lines of it count as lost.
             if length > first && (appended.is_heard || !post.is_earlier()) {
                 let number = post.place.before(appended.gap).number.max(run.next);
                 let heard =

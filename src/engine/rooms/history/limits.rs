@@ -1,5 +1,12 @@
-//! The released and the shared limits of the history, and of the *exchanges* in which neighbours compare
-//! their histories. An exchange covers one *window* of timestamps, and consists of *steps*.
+//! The limits of the history, and of the *exchanges* in which neighbours compare their histories. They are
+//! here because they are part of the library's published API, or because several modules share them. An
+//! exchange covers one *window* of timestamps, and consists of *steps*.
+//!
+//! A *neighbour* is a member of a room to which this node is connected. An *envelope* is a signed message as
+//! it travels. A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A
+//! *retained value* is the message that members keep as the current one of its *subject*, a label such as
+//! `kitchen/temp`. Of two such values, the one with the greater *version* wins. A *page* is one part of the
+//! answer to a query. Numbers such as 0.2 are releases of warren.
 
 use std::time::Duration;
 

@@ -1,6 +1,10 @@
-//! The channel through which an exchange reads the history. An exchange runs in a task of its own, but the
-//! node's loop owns the history. So the task sends an [`DataRequest`], and `Recovery` answers it with a
-//! [`DataResponse`]. `numbers.rs` describes requests, runs and wants.
+//! The channel through which an exchange reads the history. An *exchange* is one stream on which two
+//! neighbours compare their histories. It runs in a task of its own, but the node's loop owns the history. So
+//! the task sends a [`DataRequest`], and `Recovery` answers it with a [`DataResponse`].
+//!
+//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A *request* asks
+//! a peer for its list of runs, and the *wants* are the ranges of lines that a side lacks. `numbers.rs`
+//! describes their encodings. A *window* is the span of timestamps that an exchange compares.
 
 use std::io;
 
@@ -19,8 +23,9 @@ pub(crate) enum Need {
     Wants(Vec<u8>),
     /// The lines for the peer's encoded wants, up to a number of bytes.
     Lines(Vec<u8>, usize),
-    /// The entries of the exchange's window, as for [`Query::Window`](super::query::Query::Window).
-    /// `has_last` adds the retained values.
+    /// The stored messages in the exchange's window, as for [`Query::Window`](super::query::Query::Window).
+    /// `has_last` adds the retained values, the current value of each subject. `is_rest` selects only the
+    /// messages without a number.
     Window { window: Window, most: usize, has_last: bool, is_rest: bool },
 }
 
@@ -47,6 +52,7 @@ pub(crate) struct DataRequest {
 
 /// The task's end of the channel, with the parameters of its exchange.
 pub(crate) struct Link {
+    /// Sends the requests to the node's loop.
     pub(crate) errands: Sender<DataRequest>,
     /// This node's encoded request to compare by numbers. Empty if this node compares by time only.
     pub(crate) request: Vec<u8>,
@@ -66,7 +72,7 @@ impl Link {
     /// This node has left the room, cannot read its disk, or cannot decode what the peer has sent.
     pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<DataResponse> {
         let (answer, supply) = oneshot::channel();
-        // If the node has stopped, `answer` is dropped with the errand, and the wait below fails.
+        // If the node has stopped, `answer` is dropped with the request, and the wait below fails.
         let _ = self.errands.try_send(DataRequest { room: room.clone(), peer, need, answer });
         supply.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }

@@ -6,6 +6,12 @@
 //!
 //! The *last value* of a subject is its retained message. It is kept in a separate log until another value
 //! replaces it.
+//!
+//! A *subject* is a label such as `kitchen/temp`, and members keep its *retained* message as its current
+//! value. An *entry* is a stored message, and its *envelope* is its signed data. An *offset* is a message's
+//! position in the order in which this node delivers a room's messages. A room's *ledger* records which of
+//! each author's numbered messages have arrived. An *exchange* is one stream on which two neighbours compare
+//! their histories of a room.
 
 mod answering;
 mod comparing;
@@ -48,6 +54,7 @@ const UNCOUNTED_BYTES: usize =
 /// The messages of all rooms that are in memory.
 #[derive(Debug)]
 pub struct History {
+    /// The limits: the age, and the budget in bytes.
     keep: Keep,
     /// Bytes of the budget that messages may not use, because the ledgers need them or because the messages
     /// are on a disk.
@@ -79,7 +86,8 @@ pub struct Log {
     /// An index from offsets to timestamps, in ascending order. It covers each entry that has an offset, and
     /// some entries that were removed.
     offsets: VecDeque<(u64, Timestamp)>,
-    /// An upper bound of [`Entry::lead`] in this log.
+    /// An upper bound of [`Entry::lead`] in this log: of how far a timestamp is ahead of the time that
+    /// readers are shown.
     lead: u32,
     /// The total size of the envelopes.
     bytes: usize,
@@ -358,7 +366,8 @@ impl Log {
         self.entries.range(self.count_before(time)..)
     }
 
-    /// Returns the entries after a bookmark.
+    /// Returns the entries after a bookmark, which is the timestamp and ID of the last entry that a reader
+    /// has got.
     fn behind(&self, (time, id): &Bookmark) -> Iter<'_, Entry> {
         self.entries.range(self.find(*time, id).map_or_else(|at| at, |at| at + 1)..)
     }

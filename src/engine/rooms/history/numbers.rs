@@ -20,6 +20,11 @@
 //! ```
 //! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2
 //! if the rest is left for the next exchange.
+//!
+//! A *line* is one message, and a new run begins at each start of its author. The comparison is a part of an
+//! *exchange*, a stream that the *initiator* opens to the *responder*. A node's *ledger* records which lines
+//! have arrived, and counts those arrivals as its *changes*. A *checkpoint* is the ID of a start of that
+//! node, and a count of changes. A *receipt* is the evidence for an author that a neighbour has its lines.
 
 use super::{
     ledger::{Checkpoint, Ledger},
@@ -88,6 +93,7 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
         let [chat, data] = run.bytes;
         // All runs have to fit into one step.
         let mut had = run.had.clone();
+        // This merges spans if there are too many, so the list may include lines that never arrived.
         had.close_holes(u32::MAX);
         if author == peer {
             had.remove_inexact();

@@ -1,5 +1,12 @@
 //! Queries for a room's history, and their results. Readers and exchanges send them. The history in memory
 //! and the database answer the same queries.
+//!
+//! An *exchange* is one stream on which two neighbours compare their histories of a room. It covers a
+//! *window* of timestamps, on *terms* that say how much history the peer can keep. An *entry* is a stored
+//! message, and its *envelope* is its signed data, which can carry several lines. A *run* is the series of
+//! messages (*lines*) that an author numbers from 0 after a start. An *offset* is a position in a room's
+//! *log*, which has the room's messages in the order of their delivery. The *shown time* of a message is the
+//! time that readers see. Its timestamp may be ahead of that.
 
 use std::ops::Range;
 
@@ -23,8 +30,9 @@ pub(crate) enum Query {
     /// A page of the entries before this shown time, timestamp and ID, the latest first. `is_chat` restricts
     /// it to [`Class::Chat`](super::Class::Chat).
     Page { before: (u64, Timestamp, MessageId), is_chat: bool },
-    /// A page of the runs whose `changed` is above `after` and whose `said` is at least `since`. If there are
-    /// more, the page has those with the lowest `changed`.
+    /// A page of the runs that have had a new message since the room's count of arrivals was `after`
+    /// (`changed`), and whose latest line was written at or after `since` (`said`). If there are more, the
+    /// page has those with the lowest `changed`.
     Changed { after: u64, since: Steady },
     /// The runs with these IDs. Unknown ones are left out.
     Runs(Vec<RunId>),

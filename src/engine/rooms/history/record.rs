@@ -1,5 +1,13 @@
 //! The data that passes between the node's loop and the history on disk: the changes to store, and what the
 //! database returns when it is opened. The archive passes these types between the two threads.
+//!
+//! An *entry* is a stored message, and its *envelope* is its signed data. A *run* is the series of messages
+//! (*lines*) that an author numbers from 0 after a start. A room's *ledger* records which of each author's
+//! numbered messages have arrived. An *offset* is a position in a room's *log*, which has the room's messages
+//! in the order of their delivery. A *retained value* is the message that members keep as the current one of
+//! its *subject*, a label such as `kitchen/temp`. A *floor* summarises the runs that the history has
+//! forgotten, so that their lines are not accepted twice. The *steady time* is this node's count of the
+//! milliseconds for which it has been running. Numbers such as 0.2 are releases of warren.
 
 use std::time::Duration;
 
@@ -86,13 +94,15 @@ pub(crate) struct StoredRoom {
     pub(crate) retained: Vec<Entry>,
     /// The messages that have no offset yet, sorted by timestamp.
     pub(crate) waiting: Vec<Entry>,
-    /// The latest messages that refer to a large value, sorted by offset.
+    /// The latest messages that refer to a large value, whose payload is fetched separately. They are sorted
+    /// by offset.
     pub(crate) large: Vec<Entry>,
 }
 
 /// How much of a room's history is on the disk, and what has been evicted.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
+    /// The number and size of the stored messages, and how far back they reach.
     pub(crate) reach: HistoryExtent,
     /// The floors of the evicted lines that have no number. They hold the times that readers are shown, not
     /// steady times.

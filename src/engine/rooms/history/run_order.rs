@@ -6,6 +6,10 @@
 //! was set back. The author's *endings*, in which its posts name the runs that came before, therefore decide
 //! first. Then the ages of the runs decide, and last the IDs. An age is *exact* if no node has restarted
 //! while it held the message.
+//!
+//! A *line* is one message. A *ledger* is a room's record of which lines have arrived. A *goodbye* is a post
+//! without lines that reports the end of a run. `Steady` is a time by this node's count of the milliseconds
+//! for which it has been running.
 
 use std::ops::Range;
 
@@ -26,7 +30,7 @@ use crate::{
 const ORDERED_RUNS: usize = 32;
 
 /// Maximum words of 8 bytes for the stored order of runs whose IDs are misleading. Each commit writes them,
-/// so they take no more than the floors do.
+/// so they take no more than the summary of forgotten runs in `floors.rs` does.
 const STORED_ORDER_WORDS: usize = 256;
 
 /// The order of the latest runs of a room's authors.
@@ -68,8 +72,11 @@ struct RunTimes {
 /// its first position.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
+    /// The run seems older, by ages that may be too low.
     Age,
+    /// An exact age shows that the other run was still active after this one had begun.
     ExactAge,
+    /// The author's endings name the other run as this one's successor.
     Ending,
 }
 
@@ -264,6 +271,7 @@ impl RunOrder {
 }
 
 impl RunTimes {
+    /// Returns what a post shows about its run.
     fn of(post: &Post) -> Self {
         let has_lines = post.place.after(post.lines).number > 0;
         RunTimes {

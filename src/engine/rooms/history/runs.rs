@@ -1,6 +1,11 @@
 //! The record of a **run**: the lines that an author numbers from 0 after a start. It notes which lines have
 //! arrived and which were appended to the room's log. The ledger holds these records, and the database stores
 //! them. A record outlasts its messages, so that an expired message is not accepted again.
+//!
+//! A *line* is one message. A *post* is a validated message on its way to the readers. An *offset* is a
+//! position in a room's *log*, which has the room's messages in the order of their delivery. The *ledger* is
+//! the room's record of which lines have arrived. `Steady` is a time by this node's count of the milliseconds
+//! for which it has been running.
 
 use std::time::Duration;
 
@@ -24,7 +29,8 @@ pub(crate) struct Run {
     /// The run's ID and the lines that have arrived, whether the history still has them or not. Below
     /// [`Spans::exact_from`], the set may also include lines that never arrived.
     pub(crate) had: Spans,
-    /// Bytes of the budget that the run's messages have taken: first for chat, then for all other messages.
+    /// Bytes of the history's memory budget that the run's messages have taken: first for chat, then for all
+    /// other messages.
     pub(crate) bytes: [u64; 2],
     /// When the run's first line was written.
     pub(crate) began: Steady,
@@ -65,7 +71,7 @@ pub(crate) struct UnseenStart {
     /// The number of those lines.
     #[prost(uint32, tag = "2")]
     pub(crate) lines: u32,
-    /// See [`Appended::unseen_until`].
+    /// Those lines may have been written until this time. See [`Appended::unseen_until`].
     #[prost(sint64, tag = "3")]
     pub(crate) until: i64,
 }

@@ -4,6 +4,11 @@
 //! An exchange compares one window of timestamps, and a [`Sweep`] is the series of exchanges that covers a
 //! history. After each exchange, the schedule plans the next window or a retry. This node runs at most one
 //! exchange of its own in each room.
+//!
+//! An *exchange* is one stream on which two neighbours compare their histories of a room. A *neighbour* is a
+//! member of a room to which this node is connected. A window is *halved* after a slow exchange, so that it
+//! has fewer bytes. A neighbour's *terms* say how much history it can keep, and are known once it has
+//! answered.
 
 use std::time::{Duration, Instant};
 
@@ -129,10 +134,12 @@ impl Schedule {
         self.due.remove(&(room.clone(), *peer));
     }
 
+    /// Notes that this node may lack much of a room, so that the room's next exchange runs alone.
     pub(super) fn on_alone(&mut self, room: &Room) {
         self.first.insert(room.clone(), None);
     }
 
+    /// Notes that other exchanges in the room need not wait for the first one any longer.
     pub(super) fn on_validated(&mut self, room: &Room) {
         self.first.remove(room);
     }
@@ -215,6 +222,8 @@ impl Schedule {
         let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_news, now) };
         let (at, next) = match &ended.result {
             Ok(()) => {
+                // `has_more_lines`: the neighbour has more numbered messages. `is_cut`: it has sent as much
+                // as one exchange carries.
                 let from = if ended.has_more_lines() {
                     sweep.from
                 } else if !ended.is_cut() {

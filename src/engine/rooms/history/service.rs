@@ -4,6 +4,10 @@
 //! `Recovery` requests an exchange with each new neighbour, with all neighbours after one has brought new
 //! messages, and with a random neighbour at intervals. [`Exchanges`] runs them by its schedule, and limits
 //! the rate of those that peers begin.
+//!
+//! A *neighbour* is a member of a room to which this node is connected. `Recovery` is the part of
+//! `rooms/service` that fetches missed messages. An exchange covers one *window* of timestamps, and a *sweep*
+//! is the series of exchanges that covers a history. A *greeting* is the first message of each side.
 
 mod rates;
 

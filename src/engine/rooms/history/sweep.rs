@@ -1,6 +1,9 @@
 //! The state of a *sweep*: the series of exchanges in which this node compares a room's history with one
 //! neighbour. Each exchange covers a window of timestamps, the oldest first. The schedule keeps this state
 //! between the exchanges.
+//!
+//! An *exchange* is one stream on which the two compare their histories. A *neighbour* is a member of a room
+//! to which this node is connected.
 
 use std::time::Instant;
 
@@ -12,15 +15,17 @@ use crate::base::model::Timestamp;
 pub(crate) struct Sweep {
     /// The timestamp at which the next window begins.
     pub(crate) from: Timestamp,
-    /// See [`Window::needed`](super::window::Window::needed).
+    /// Messages after this timestamp are compared even if they exceed what a side can keep. See
+    /// [`Window::needed`](super::window::Window::needed).
     pub(crate) needed: Timestamp,
-    /// The neighbour's terms. `None` until it has answered, and `Some(None)` if it runs 0.2, which has no
-    /// terms.
+    /// The neighbour's terms, which say how much history it can keep. `None` until it has answered, and
+    /// `Some(None)` if it runs warren 0.2, which has no terms.
     pub(crate) terms: Option<Option<Terms>>,
     /// Whether this node only fetches from now on, and leaves it to the neighbour to fetch the rest. That is
     /// so once the neighbour was sent as much as it accepts unasked, or if the link is slow.
     pub(crate) has_pushed: bool,
-    /// See [`Window::halvings`](super::window::Window::halvings).
+    /// How often the size of a window is halved for a slow link. See
+    /// [`Window::halvings`](super::window::Window::halvings).
     pub(crate) halvings: u8,
     /// Whether the sweep only passes on messages that gossip was still spreading. It is skipped if the
     /// neighbour has them when it is due.
@@ -55,7 +60,7 @@ impl Sweep {
         }
     }
 
-    /// Creates a sweep for which held messages wait.
+    /// Creates a sweep for which messages wait that are held back because earlier ones are missing.
     pub(crate) fn awaited(from: Timestamp, needed: Timestamp) -> Self {
         Sweep { needed, is_awaited: true, ..Sweep::since(from) }
     }

@@ -25,6 +25,11 @@
 //! Each message ID is hashed with both nonces before it is compared. The fingerprint of a range is a sum, so
 //! a peer that could choose IDs could cancel a part of it. An envelope proves its author, whichever peer
 //! sends it.
+//!
+//! The stream is called an *exchange*. An *envelope* is a signed message as it travels. A *window* is a span
+//! of timestamps. A *retained value* is the message that members keep as the current one of its *subject*, a
+//! label such as `kitchen/temp`. The code also calls it a *last* value. Numbers such as 0.2 are releases of
+//! warren.
 
 use std::{collections::VecDeque, sync::Arc};
 

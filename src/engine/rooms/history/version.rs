@@ -12,6 +12,9 @@
 //! - 0.2 and 0.3 write no version, so the timestamp counts instead. As in those releases, a value far in the
 //!   future is void. They cannot exceed a version that is ahead of the time, so a later value from them
 //!   **inherits** that version.
+//!
+//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
+//! `kitchen/temp`. A value's *envelope* is its signed data. Numbers such as 0.2 are releases of warren.
 
 use crate::base::model::Timestamp;
 

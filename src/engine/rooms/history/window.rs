@@ -9,6 +9,12 @@
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
 //!                 8 it waits for messages of a neighbour, 16 its disk has failed, halvings << 8
 //! ```
+//!
+//! An *exchange* is one stream on which two neighbours compare their histories of a room. The *initiator*
+//! opens it to the *responder*, and the *greeting* is the first message of each side. A *budget* is the
+//! number of bytes of messages that a member can keep. A *run* is the series of messages (*lines*) that an
+//! author numbers from 0 after a start. A *gap* is a range of lines that were given up as lost. Numbers such
+//! as 0.2 are releases of warren.
 
 use super::limits;
 use crate::{

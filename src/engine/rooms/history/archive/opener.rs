@@ -2,6 +2,10 @@
 //! damaged. No new database is created while the disk of the old one is missing.
 //!
 //! The node's loop makes the first call. After that the database's thread owns the [`Opener`].
+//!
+//! An *import* reads the history files of warren 0.2 and 0.3. Its callback `describe` decodes a message of
+//! those files. During a rebuild, the callback `identify` returns the room and the author of a stored
+//! message. Both may need the keys of private rooms.
 
 use std::{
     fs, io,
@@ -35,6 +39,7 @@ const REBUILD_PAUSES: Backoff =
 /// The settings for opening the database, and the state that lasts from one attempt to the next.
 pub(crate) struct Opener {
     pub(super) dir: PathBuf,
+    /// The options for how long and how much history is kept.
     pub(super) keep: DiskKeep,
     pub(super) faults: FaultList,
     /// The file `history-disk`, which records on which mounted disk the history is.
@@ -131,6 +136,7 @@ impl Opener {
         }
     }
 
+    /// Starts to open the database on a thread of its own, with a copy of this opener.
     fn begin_attempt(&self, now: Timestamp) -> io::Result<Receiver<Attempt>> {
         let mut opener = Box::new(Opener {
             dir: self.dir.clone(),

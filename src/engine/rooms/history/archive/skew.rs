@@ -4,6 +4,10 @@
 //! A node that starts without its database begins that count at 0. If the database appears later, the node's
 //! clock cannot jump, since all parts of the node hold times of it. Instead, the database's thread converts
 //! each time that goes in or out.
+//!
+//! The times are in entries (stored messages), in the records of runs (the series of messages that an author
+//! numbers from 0 after a start), in the floors that summarise forgotten runs, and in the encoded state of a
+//! room's ledger.
 
 use crate::{
     base::model::dating::{LONGEST, Steady},

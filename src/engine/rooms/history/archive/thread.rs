@@ -1,5 +1,7 @@
 //! The handle through which the archive sends jobs to the database's thread, and receives the answers. A disk
 //! that hangs blocks that thread, so every wait here has a time limit.
+//!
+//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk.
 
 use std::{
     io,
@@ -94,7 +96,7 @@ impl Thread {
     }
 
     /// Waits for the next answer. Returns `None` if the thread has timed out, which is when the number of
-    /// checks without an answer exceeds the argument.
+    /// checks without an answer exceeds `max_checks`.
     pub(super) async fn next(&mut self, max_checks: u32) -> Option<Done> {
         loop {
             let done = async {

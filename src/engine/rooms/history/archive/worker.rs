@@ -1,6 +1,10 @@
 //! The code that runs on the database's thread. [`Worker`] owns the database, performs the archive's jobs,
 //! and opens the database again after a failure. Jobs run in order, so a query sees every write that was sent
 //! before it.
+//!
+//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk. The *steady
+//! time* is this node's count of the milliseconds for which it has been running. An *offset* is a position in
+//! a room's *log*, which has the room's messages in the order of their delivery.
 
 use std::{io, mem, time::Instant};
 
@@ -43,11 +47,13 @@ pub(super) struct Done {
     pub(super) is_due: bool,
     /// Whether the database was or will be opened again, so that the failure may be over at once.
     pub(super) is_transient: bool,
+    /// How much of each room's history is on the disk.
     pub(super) extents: Vec<(Room, Extent)>,
 }
 
 /// The result of the corresponding [`Job`].
 pub(super) enum Outcome {
+    /// The number from `Job::Write`: the bytes that the writes no longer take in the queue.
     Written(usize),
     Committed,
     /// `None` if the query has failed.
@@ -73,6 +79,7 @@ pub(super) struct Worker {
     other_database: Option<Opened>,
     /// Whether the database was opened again during this job.
     is_reopened: bool,
+    /// The difference between the database's steady time and the node's.
     skew: Skew,
     /// The node's steady time at the latest commit.
     steady: Steady,
@@ -142,7 +149,7 @@ impl Worker {
     }
 
     /// Runs a query. If it fails and opening the database again can help, it is repeated, so that a reader
-    /// gets no gap.
+    /// misses no messages.
     fn query(&mut self, room: &Room, query: &Query, since: Steady) -> Option<Found> {
         let database = match &mut self.database {
             Some(database) if self.other_database.is_none() => database,
@@ -182,6 +189,8 @@ impl Worker {
         }
     }
 
+    /// Whether the database has to be opened again: its connection is unusable (*detached*), or it is damaged
+    /// and may be rebuilt now.
     fn must_reopen(&self) -> bool {
         self.database.as_ref().is_some_and(|database| {
             database.is_detached() || database.is_damaged() && self.opener.may_rebuild()

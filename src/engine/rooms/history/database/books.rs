@@ -3,6 +3,13 @@
 //!
 //! The [`Head`] applies to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
 //! class (chat, data or deletions) of one author in a room.
+//!
+//! A *start* is one start of the node. A *run* is the series of messages (*lines*) that an author numbers
+//! from 0 after a start. A room's *ledger* records which of each author's numbered messages have arrived. The
+//! *steady time* is this node's count of the milliseconds for which it has been running. The *shown time* of
+//! a message is the time that readers see. Its timestamp may be ahead of that. A *floor* summarises the runs
+//! that the history has forgotten, so that their lines are not accepted twice. A room is *forgotten* once the
+//! user has left it, and the messages of a *denied* author are not accepted.
 
 use std::{path::Path, time::Duration};
 
@@ -83,8 +90,10 @@ pub(super) struct Tally {
     /// The length of the room's log. This field and the next two belong to the room's ledger.
     #[prost(uint64, tag = "2")]
     pub(super) length: u64,
+    /// The number of numbered messages that have arrived.
     #[prost(uint64, tag = "3")]
     pub(super) changes: u64,
+    /// The other fields of the ledger, encoded.
     #[prost(bytes = "vec", tag = "4")]
     pub(super) state: Vec<u8>,
     /// Whether the room's chat is exempt from expiry, unless `--keep` is given.
@@ -138,7 +147,7 @@ pub(super) struct Share {
     pub(super) id: ShareId,
     #[prost(int64, tag = "2")]
     pub(super) count: i64,
-    /// Bytes that the messages would take of a budget in memory.
+    /// Bytes that the messages would take if they were kept in memory.
     #[prost(int64, tag = "3")]
     pub(super) cost: i64,
 }
@@ -197,12 +206,13 @@ impl Books {
         }
     }
 
+    /// Returns the values by which `resume` recognises this database after it was closed and opened again.
     pub(super) fn trace(&self) -> Trace {
         Trace { start: self.head.start, commits: [self.stamps[1], self.stamps[2]] }
     }
 
-    /// Continues the start that has left a trace, if the file is as that start has left it. Returns whether
-    /// it is.
+    /// Continues with the start number in `trace`, if the file's latest commit is one that the trace names.
+    /// Returns whether it is.
     pub(super) fn resume(&mut self, trace: Trace) -> bool {
         let is_same = trace.commits.contains(&self.stamps[0]);
         if is_same {
@@ -233,6 +243,7 @@ impl Books {
         self.are_options_new = true;
     }
 
+    /// Raises the stored steady time to `steady`.
     pub(super) fn advance(&mut self, steady: Steady) {
         self.head.steady = self.head.steady.max(steady);
     }
@@ -300,6 +311,7 @@ impl Books {
         self.rooms.remove(&room);
     }
 
+    /// Returns the current counts of a share, from the tally or else from the table `shares`.
     pub(super) fn share(&self, sql: &Sql<'_>, room: RoomId, id: ShareId) -> Result<Share> {
         if let Some(share) = self.tally(room).hot.iter().find(|share| share.id == id) {
             return Ok(*share);
@@ -386,6 +398,7 @@ impl Books {
 }
 
 impl Tally {
+    /// Returns how much of the room's history is stored, and what has been evicted.
     pub(super) fn extent(&self) -> Extent {
         let [messages, bytes] =
             [self.total.count, self.total.cost].map(|sum| usize::try_from(sum).unwrap_or(usize::MAX));

@@ -23,6 +23,7 @@ pub(crate) fn is_sound(path: &Path) -> bool {
     }
 }
 
+/// Reads all tables and indexes, and returns whether all checksums are valid.
 fn scan(path: &Path) -> Result<bool> {
     let database = file::peek(path)?;
     let mut trees = database.prepare("SELECT name, tbl_name, sql FROM sqlite_master WHERE sql NOT NULL")?;
@@ -52,6 +53,7 @@ fn scan(path: &Path) -> Result<bool> {
 fn has_valid_checksums(row: &Row<'_>, columns: [Option<usize>; 3]) -> bool {
     let [id, data, record] = columns.map(|column| row.get_ref(column?).ok()?.as_blob().ok());
 
+    // `id` is the SHA-256 of a message's `data`, and a `record` begins with a checksum of its own.
     data.is_none_or(|data| id == Some(&sha256(data)))
         && record.is_none_or(|record| unsealed(record).is_some())
 }

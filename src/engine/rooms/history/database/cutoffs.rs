@@ -5,6 +5,11 @@
 //! The result is that of `log/shares.rs`, which iterates over the messages that do not fit. This module
 //! iterates over those that do, the latest first, so that its cost depends on the budget and not on the
 //! length of the history.
+//!
+//! An *exchange* is one stream on which two neighbours compare their histories of a room. A *budget* is the
+//! number of bytes of messages that a member can keep. The member states it in its *terms*. A *cutoff* is the
+//! timestamp up to which messages are left out, and a *cut* has the cutoffs of a room. A *keeper* is a node
+//! that stores a private room's history, but cannot read it. Numbers such as 0.2 are releases of warren.
 
 use super::{
     View,
@@ -35,11 +40,12 @@ const CUTOFF_ROWS: u64 = 32 * 1024;
 pub(super) enum Cut {
     /// One time for all shares.
     Common(i64),
-    /// One key for each share of the room.
+    /// One key for each share of the room. Its `stretch` is the share, and its `time` is the cutoff.
     ByShare(Vec<IndexKey>),
 }
 
-/// Computes cuts and caches the latest one, since the next window of a sweep needs the same cut.
+/// Computes cuts and caches the latest one, since a long history is compared in a series of exchanges that
+/// all need the same cut.
 #[derive(Default)]
 pub(super) struct Cutoffs {
     latest: Option<Cached>,
@@ -49,7 +55,8 @@ pub(super) struct Cutoffs {
 struct Cached {
     cut: Cut,
     budget: Budget,
-    /// The room's counts when the cut was computed.
+    /// The room's counts when the cut was computed: the messages that were ever added, and the sum of all
+    /// shares.
     added: i64,
     total: Share,
     /// The number of rows that the computation has counted, which is about the number of messages that fit.
@@ -59,6 +66,7 @@ struct Cached {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Budget {
     room: RoomId,
+    /// The budget, in bytes or in messages.
     most: i64,
     /// Whether the budget counts messages, as 0.2 does, and not bytes.
     is_count: bool,
@@ -105,10 +113,12 @@ impl Cutoffs {
 }
 
 impl Budget {
+    /// Returns how much of the budget a whole share takes.
     fn of_share(self, share: &Share) -> i64 {
         if self.is_count { share.count } else { share.cost }
     }
 
+    /// Returns how much of the budget a message of `size` bytes takes.
     fn of_message(self, size: i64) -> i64 {
         if self.is_count { 1 } else { cost_of(size) }
     }

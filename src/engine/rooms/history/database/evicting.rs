@@ -1,6 +1,10 @@
 //! Evicts messages when the database has reached its size limit. The largest room drops the oldest messages
 //! of its largest *share* (the messages of one class of one author), so that a flooder evicts nobody else's
 //! messages.
+//!
+//! The *books* are the database's options and counters, with a *tally* for each room. `seq` is the primary
+//! key of a message's row. A *run* is the series of messages (*lines*) that an author numbers from 0 after a
+//! start. The *shown time* of a message is the time that readers see. Its timestamp may be ahead of that.
 
 use super::{
     Work,
@@ -19,6 +23,8 @@ impl Work<'_> {
     /// Evicts messages until a row with `data` bytes fits.
     pub(super) fn make_room(&mut self, data: usize) -> Result<()> {
         while !self.space.reserve(&self.sql, data)? {
+            // `has_queue`: a room has messages of this node that no other member has. Evicting could lose
+            // those, so the database first takes more of the disk if it can.
             if self.books.all().any(|(_, tally)| tally.has_queue) && self.space.stretch_for_queue() {
                 continue;
             }
@@ -26,6 +32,8 @@ impl Work<'_> {
             let is_cramped = self.space.ceiling < self.space.least;
             let most = EVICTED_ROWS.min(self.space.step_rows());
             let has_evicted = if is_cramped { false } else { self.evict(most)? };
+            // Only retained values (the current value of each subject) may be left, which are never evicted.
+            // They may take some more of the disk.
             if !has_evicted && !self.space.stretch_for_retained() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }
@@ -33,8 +41,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Frees some space. It removes unwanted data or surplus runs if there are any, and otherwise up to
-    /// `most` messages. Returns `false` if nothing can be removed.
+    /// Frees some space. It removes the data of rooms that were left and of denied authors, or surplus
+    /// records of runs, if there are any. Otherwise it removes up to `most` messages. Returns `false` if
+    /// nothing can be removed.
     pub(super) fn evict(&mut self, most: usize) -> Result<bool> {
         if self.remove_unwanted()? || self.prune_runs(Steady::MIN)? {
             return Ok(true);
@@ -55,7 +64,8 @@ impl Work<'_> {
 
     /// Returns the `seq` of a share's numbered lines with the highest timestamps, if they arrived before the
     /// line with the lowest timestamp was written. That happens when a clock that was days ahead is
-    /// corrected. Also returns the shown time of that line, as a substitute for their wrong times.
+    /// corrected. Also returns the shown time of the line with the lowest timestamp, as a substitute for the
+    /// wrong times of the returned lines.
     fn dated_ahead(&self, room: RoomId, share: &Share, most: usize) -> Result<(Vec<[i64; 1]>, i64)> {
         let text =
             "SELECT said, shown FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";

@@ -1,5 +1,13 @@
 //! Removes expired messages, forgotten rooms, and the envelopes of denied authors. The work is done in small
 //! steps, since everything that a transaction removes passes through the write-ahead log.
+//!
+//! A room is *forgotten* once the user has left it. A *denied* author is one whose messages this node
+//! refuses, and an *envelope* is the signed data of a message. A *run* is the series of messages (*lines*)
+//! that an author numbers from 0 after a start. A *retained value* is the message that members keep as the
+//! current one of its *subject*, a label such as `kitchen/temp`. The *steady time* is this node's count of
+//! the milliseconds for which it has been running. The *books* are the database's options and counters, with
+//! a *tally* for each room. A *share* is the messages of one class (chat, data or deletions) of one author.
+//! `seq` is the primary key of a message's row.
 
 use std::time::Duration;
 
@@ -75,6 +83,7 @@ impl Work<'_> {
         }
         let mut old = Vec::new();
         let most = self.space.step_rows();
+        // A lane is a range of `seq` whose messages expire by the same rules, and so in the order of `seq`.
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
             let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
             let start = lane_start(room, lane);
@@ -108,6 +117,7 @@ impl Work<'_> {
         Ok(!old.is_empty())
     }
 
+    /// Whether a room has nothing left that has to be kept.
     fn is_empty(&self, room: RoomId) -> Result<bool> {
         let tally = self.books.tally(room);
         Ok(tally.total.count == 0 && !tally.keeps_conversation && !self.has_values_or_runs(room)?)
@@ -171,6 +181,7 @@ impl Work<'_> {
                 room,
                 Share { id: share, count: 0, cost: cost_of(0) - cost_of(size) },
             )?;
+            // Without its lowest two bits, which hold the class, a share's ID is that of its author.
             self.note_emptiness([room, share & !0b11, run])?;
             if !self.spend(&mut left, size) || nth == most {
                 self.books.edit(room).denials.push(Denial { share, from: time });

@@ -96,6 +96,8 @@ impl Drop for LogLock {
 }
 
 impl File {
+    /// Opens or creates the database. `wants_small_pages` applies only to a new file, and makes each commit
+    /// write less.
     pub(super) fn open(path: &Path, wants_small_pages: bool, faults: &FaultList) -> Result<Self> {
         prepare_file(path)?;
         // The `./` keeps SQLite from treating a relative path that begins with `file:` as a URI.
@@ -122,6 +124,8 @@ impl File {
         Ok(file)
     }
 
+    /// Configures the connection, checks that the file is warren's and of this version, and creates the
+    /// tables in a new file.
     fn set_up(&self, wants_small_pages: bool) -> Result<()> {
         let sql = Sql::new(&self.connection);
         for pragma in [

@@ -7,6 +7,11 @@
 //! skipped. So the import may be interrupted at any point. A file stays if some of its messages cannot be
 //! decrypted yet. The database then records which of its messages are done, so that those are not imported
 //! again after they have expired.
+//!
+//! 0.2 and 0.3 are earlier releases of warren. An *envelope* is a signed message as it travels. A *run* is
+//! the series of messages (*lines*) that an author numbers from 0 after a start. An *offset* is a position in
+//! a room's *log*, which has the room's messages in the order of their delivery. A *retained value* is the
+//! message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
 
 use std::{cmp::Reverse, fs, io, path::Path};
 
@@ -54,6 +59,7 @@ struct OldMessage {
 struct Source<'a> {
     number: usize,
     path: &'a Path,
+    /// The SHA-256 of the file, by which the table `imports` identifies it.
     hash: [u8; 32],
     /// A bit for each message, which is set if only a later start can import that message.
     open: Vec<u8>,
@@ -181,6 +187,7 @@ impl Database {
             }
             match describe(&room, data) {
                 Import::Message(mut entry, author, nick) => {
+                    // The message's age is converted to steady time, this node's count of its running time.
                     let at = steady - newest.ms().saturating_sub(entry.time.ms()) as Steady;
                     entry.said = Dating { at, is_exact: false, is_dated: true };
                     entry.arrived = steady;

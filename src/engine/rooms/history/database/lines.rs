@@ -1,5 +1,9 @@
 //! Answers `Query::Lines`: finds the messages that a member has asked for by run and number. Each wanted
 //! range is a stretch of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
+//!
+//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. One stored
+//! message can carry several lines. A *want* is a range of numbers in one run. A *share* is the messages of
+//! one class (chat, data or deletions) of one author. A *stretch* is a range of an index.
 
 use super::{
     View,
@@ -18,11 +22,13 @@ use crate::{
 };
 
 impl View<'_, '_> {
+    /// Returns the wanted messages with a timestamp above `after`, sorted by timestamp, up to `most` bytes.
     pub(super) fn lines(&self, room: RoomId, wants: &[Want], after: Timestamp, most: usize) -> Result<Found> {
         let after = time_column(after);
         let mut stretches = Vec::new();
         let mut starts = Vec::new();
         for want in wants.iter().filter(|want| !want.numbers.is_empty()) {
+            // The first of an author's shares is that of chat.
             for share in shares_of(want.run.0).into_iter().take(if want.is_chat { 1 } else { usize::MAX }) {
                 if !self.books.tally(room).is_denied(share)
                     && let Some(first) = self.first_wanted(room, share, want, after)?

@@ -14,7 +14,7 @@ use super::{failure::Result, wal};
 /// counts as failed.
 const UNREADABLE_PAGES: usize = 1024;
 
-/// Maximum bytes of a row. One that claims more is damaged. The largest valid rows have an envelope or the
+/// Maximum bytes of a row. One that claims more is damaged. The largest valid rows have a message or the
 /// state of a room.
 const ROW_BYTES: u64 = 256 * 1024;
 
@@ -31,6 +31,7 @@ pub(super) struct Pages<'a> {
     /// The pages that the write-ahead log has, with their offsets there.
     logged: HashMap<u32, u64>,
     page_bytes: usize,
+    /// The number of pages in the database.
     count: u32,
     /// The number of reads that have failed.
     errors: usize,
@@ -89,6 +90,7 @@ impl<'a> Pages<'a> {
         let page = self.page_bytes;
         let size = varint(&mut cell).filter(|size| *size <= ROW_BYTES)? as usize;
         let id = if kind == TABLE_LEAF { Some(varint(&mut cell)? as i64) } else { None };
+        // These formulas from section 1.6 give the part of the record that is in the cell itself.
         let most = if kind == TABLE_LEAF { page - 35 } else { (page - 12) * 64 / 255 - 23 };
         let least = (page - 12) * 32 / 255 - 23;
         let local = if size <= most { size } else { least + (size - least) % (page - 4) };

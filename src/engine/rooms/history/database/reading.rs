@@ -1,5 +1,12 @@
 //! Reads the database: the contents that a node loads at its start, and the results of queries. The queries
 //! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs` and `windows.rs`.
+//!
+//! An *entry* is a message as the history stores it. An *offset* is a position in a room's *log*, which has
+//! the room's messages in the order of their delivery. A *waiting* message has no offset yet, because earlier
+//! ones are missing. A *large value* is a message whose payload, the *body*, is too large to travel with it
+//! and is fetched separately. The *shown time* of a message is the time that readers see. Its timestamp may
+//! be ahead of that. The column `turn` is the offset, and `kind` has flags that `rows.rs` describes: `AHEAD`
+//! marks a message whose timestamp is ahead of its shown time.
 
 use super::{
     View,

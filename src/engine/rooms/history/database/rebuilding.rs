@@ -3,6 +3,10 @@
 //!
 //! The new file is named `history.db.part` until it is complete. Only then is the old one set aside, so an
 //! interruption at any point loses nothing.
+//!
+//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. The *books* are
+//! the database's options and counters, with a *tally* for each room. The *head* is the record of the books
+//! that applies to all rooms. A *sealed* record has a checksum in front.
 
 use std::{
     fs, io,
@@ -46,7 +50,8 @@ impl Database {
     }
 
     /// Rebuilds the database in a directory. This process must not have it open. Fails for another program's
-    /// file, or for that of a later warren.
+    /// file, or for that of a later warren. `identify` returns the room and the author of a stored message,
+    /// from which lost names are restored.
     pub(crate) fn rebuild(dir: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> io::Result<()> {
         let (path, part) = paths(dir);
         let _lock = store::lock(&path, Duration::ZERO).map_err(|_| Failure::InUse.explain(&path))?;
@@ -179,6 +184,7 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
             if !is_sound {
                 return None;
             }
+            // A row of `retained` begins with a flag, and a row of `messages` with its key `seq`.
             match first {
                 0 | 1 => {
                     Some("REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)")
@@ -260,7 +266,8 @@ fn restore_run(
     work.merge_run(room, run, stored.as_ref())
 }
 
-/// Returns the offset after the entry's last line, or 0 if the entry has no offset.
+/// Returns the offset (the position in the room's order of delivery) after the entry's last line, or 0 if the
+/// entry has no offset.
 fn end_of(entry: &Entry) -> u64 {
     entry.offset.map_or(0, |(offset, _)| offset.saturating_add(entry.lines.into()))
 }

@@ -3,6 +3,9 @@
 //! An edited line has several versions with the same author, timestamp and number. The database keeps the
 //! envelope of the latest version, and only the IDs of the others. `log/replacing.rs` does the same in
 //! memory.
+//!
+//! A *line* is one chat message, and its *envelope* is its signed data. `seq` is the primary key of a
+//! message's row.
 
 use super::{
     Work,
@@ -18,7 +21,8 @@ impl Work<'_> {
     pub(super) fn replace(&mut self, room: RoomId, entry: &Entry) -> Result<bool> {
         let Some((seq, current, count)) = self.current_version(room, entry)? else { return Ok(false) };
         let outdated = if entry.replaces(&current) {
-            // The row is updated in place, so that the line keeps its offset and its age.
+            // The row is updated in place, so that the line keeps its position in the order of delivery, and
+            // its age.
             let text = "UPDATE messages SET id = ?, version = ?, large = 0, size = ?, data = ? WHERE seq = ?";
             let size = entry.size() as i64;
             let data = entry.data.as_deref();

@@ -11,6 +11,12 @@
 //! | `version` | The version of a retained value. For an edited or deleted line, the negative of its revision. |
 //! | `turn` | The offset of the message in the room's log, or null. |
 //! | `start` | The start in which the message was appended, and for which `origin` holds. |
+//!
+//! An *entry* is a message as the history stores it. Its *envelope* is the signed data, in the column `data`.
+//! `said` is when the author wrote it. The *shown time* of a message is the time that readers see. Its
+//! timestamp may be ahead of that. An *offset* is a position in a room's *log*, which has the room's messages
+//! in the order of their delivery. A *retained value* is the message that members keep as the current one of
+//! its *subject*, a label such as `kitchen/temp`.
 
 use std::{ops::Range, sync::Arc};
 
@@ -34,7 +40,8 @@ use crate::{
 /// The number of a room in the database, from 1.
 pub(super) type RoomId = i64;
 
-/// An author, with a [`Class`] in the lowest two bits, as in an entry.
+/// Identifies a *share*, the messages of one class of one author. It is the author, with a [`Class`] in the
+/// lowest two bits, as in an entry.
 pub(super) type ShareId = i64;
 
 /// The bit of a kind and of a lane that marks messages other than chat.
@@ -72,7 +79,7 @@ pub(super) fn signed(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Returns the bytes of a budget that a message with an envelope of this size takes.
+/// Returns the bytes of the history's memory budget that a message with an envelope of this size takes.
 pub(super) fn cost_of(size: i64) -> i64 {
     size.clamp(0, i32::MAX.into()) + HISTORY_ENTRY_BYTES as i64
 }
@@ -101,6 +108,7 @@ pub(super) fn version_column(entry: &Entry) -> i64 {
     if entry.revision > 0 { -i64::from(entry.revision) } else { entry.version.0 as i64 }
 }
 
+/// Encodes how a message has arrived. A client's number is stored as it is, and other origins are negative.
 pub(super) fn origin_column(origin: Origin) -> i64 {
     match origin {
         Origin::Client(client) => client.into(),

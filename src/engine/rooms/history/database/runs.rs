@@ -3,6 +3,9 @@
 //!
 //! The record of a run outlives its messages, so that they are not fetched again. Records of runs that have
 //! long been empty, or are too many, are pruned and leave only a floor (see `floors.rs`).
+//!
+//! A *floor* summarises the pruned runs of an author, so that their lines are not accepted twice. A *line* is
+//! one message.
 
 use std::collections::BinaryHeap;
 
@@ -31,14 +34,14 @@ const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
 /// of it.
 const EMPTY_RUN_BYTES: u64 = 4096;
 
-/// The stored form of a [`Run`].
+/// The stored form of a [`Run`], which documents the fields.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Record {
     #[prost(bytes = "vec", tag = "1")]
     author: Vec<u8>,
     #[prost(string, tag = "2")]
     nick: String,
-    /// The first number and the length of each span.
+    /// The numbers of the lines that have arrived, as the first number and the length of each span.
     #[prost(uint32, repeated, tag = "3")]
     had: Vec<u32>,
     #[prost(uint64, tag = "4")]
@@ -57,10 +60,11 @@ struct Record {
     time: u64,
     #[prost(uint64, tag = "11")]
     end_offset: u64,
-    /// 0 open, 1 unknown, 2 known.
+    /// How the run has ended: 0 not yet, 1 after an unknown number of lines, 2 after a known number.
     #[prost(uint32, tag = "12")]
     end: u32,
-    /// The number from which on `had` is exact. 0.4 does not write it.
+    /// The number from which on `had` lists only lines that have really arrived. warren 0.4 does not write
+    /// it.
     #[prost(uint32, optional, tag = "13")]
     exact_from: Option<u32>,
     #[prost(message, optional, tag = "14")]
@@ -156,7 +160,8 @@ impl Work<'_> {
         self.note_emptiness([room, author, run]).map(drop)
     }
 
-    /// Updates the column `emptied` of a run, and returns whether the run has no message left.
+    /// Updates the column `emptied`, the time since which a run has had no message. Returns whether the run
+    /// has no message left.
     pub(super) fn note_emptiness(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
         let text = "SELECT 1 FROM messages INDEXED BY by_number \
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";

@@ -1,4 +1,7 @@
 //! Warns of a new `--keep` that deletes most of a history, as when `6m` was meant as six months.
+//!
+//! `--keep` is the age at which messages expire. The *books* are the options and counters that the database
+//! stores, so they know the `--keep` of the previous start.
 
 use std::path::Path;
 

@@ -3,6 +3,10 @@
 //!
 //! When other programs fill the disk, the database stops growing but does not shrink. Otherwise one large
 //! download would erase the history.
+//!
+//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
+//! `kitchen/temp`. Retained values are never evicted. The *queue* is this node's own messages (*lines*) that
+//! no other member has yet.
 
 use super::{failure::Result, file::File, limits, sql::Sql};
 use crate::base::{
@@ -50,6 +54,7 @@ const UNUSED_PART: u64 = 8;
 /// The size limits of the files, and the space that the open transaction uses. All sizes are in bytes.
 #[derive(Default)]
 pub(super) struct Space {
+    /// The size of a page.
     page: u64,
     /// The minimum size that each file needs to be of use.
     pub(super) least: u64,
@@ -125,6 +130,8 @@ impl Space {
         rises
     }
 
+    /// Empties the write-ahead log if that is needed, and reports to the user if the transaction has evicted
+    /// messages.
     pub(super) fn on_committed(&mut self, file: &File) {
         if self.wants_checkpoint || file.owes_checkpoint() || (self.is_due() && file.wal_bytes() > self.wal) {
             file.checkpoint(true);

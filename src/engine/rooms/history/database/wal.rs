@@ -85,6 +85,7 @@ fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> 
     lost
 }
 
+/// Continues the checksum of the write-ahead log over `bytes`, as SQLite computes it.
 fn checksum([mut first, mut second]: [u32; 2], bytes: &[u8], is_big_endian: bool) -> [u32; 2] {
     for words in bytes.chunks_exact(8) {
         let [one, other] = if is_big_endian { pair(words) } else { pair(words).map(u32::swap_bytes) };

@@ -1,5 +1,8 @@
 //! Merges several *stretches* (ranges) of an index into one sorted sequence of messages, so that no statement
 //! has to sort. A walk holds one key of each stretch in memory, and seeks once for each step.
+//!
+//! A *kind* is a value of the column `kind`, whose flags `rows.rs` describes. A *share* is the messages of
+//! one class (chat, data or deletions) of one author.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
@@ -16,11 +19,16 @@ use crate::base::model::MessageId;
 /// The position of a message in an index. The fields are columns, and those that a walk does not need are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct IndexKey {
+    /// The time that readers are shown, in milliseconds since 1970.
     pub(super) shown: i64,
+    /// The timestamp, as `rows::time_column` converts it.
     pub(super) time: i64,
     pub(super) id: MessageId,
+    /// The primary key of the row.
     pub(super) seq: i64,
+    /// Bytes of the message's data.
     pub(super) size: i64,
+    /// The number that the author has given to the message.
     pub(super) number: i64,
     /// The stretch that the message is from: a kind, a share, or an index into the caller's list.
     pub(super) stretch: i64,
@@ -81,7 +89,8 @@ pub(super) fn walk(
 }
 
 impl IndexKey {
-    /// Returns a position before all messages with this `time`. No envelope has a hash of zeros.
+    /// Returns a position before all messages with this `time`. No message has an ID of zeros, since IDs are
+    /// hashes.
     pub(super) fn before(time: i64, stretch: i64) -> Self {
         IndexKey { time, stretch, ..IndexKey::default() }
     }

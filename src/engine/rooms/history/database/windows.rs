@@ -1,6 +1,10 @@
 //! Answers `Query::Window`: selects the messages in a span of timestamps, for an exchange that compares by
 //! time. It follows the rules of `log/comparing.rs`, and `cutoffs.rs` determines which messages exceed the
 //! peer's budget.
+//!
+//! An *exchange* is one stream on which two neighbours compare their histories of a room. The span is its
+//! *window*. A *budget* is the number of bytes of messages that a member can keep. The peer states it in its
+//! *terms*, which warren 0.2 does not send. A message's *envelope* is its signed data.
 
 use super::{
     View,
@@ -17,6 +21,8 @@ use crate::engine::rooms::history::{
 };
 
 impl View<'_, '_> {
+    /// Returns the messages of a window, up to `most` bytes. `is_rest` selects only the messages without a
+    /// number, regardless of the budget, since the numbered ones have been compared by their numbers.
     pub(super) fn window(
         &self,
         room: RoomId,
@@ -53,6 +59,7 @@ impl View<'_, '_> {
         match cut {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
             Some(Cut::Common(cutoff)) => {
+                // Messages after `needed` are compared even if they do not fit into the budget.
                 let first = cutoff.min(needed).saturating_add(1).max(since);
                 self.walk_kinds(room, 0, first, Forward, &mut take)?;
                 self.walk_kinds(room, 0, since, Forward, &mut |key| {

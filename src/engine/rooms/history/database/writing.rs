@@ -1,5 +1,11 @@
 //! Applies each [`Write`] from the node to the tables, within the open transaction. The counters of
 //! `books.rs` are updated with the rows, and `evicting.rs` frees space first where that is needed.
+//!
+//! An *entry* is a stored message, and its *envelope* is its signed data. An *offset* is a position in a
+//! room's *log*, which has the room's messages in the order of their delivery. A *retained value* is the
+//! message that members keep as the current one of its *subject*, a label such as `kitchen/temp`. A *share*
+//! is the messages of one class (chat, data or deletions) of one author. `seq` is the primary key of a
+//! message's row. `record.rs` documents each kind of write, and `rows.rs` the columns.
 
 use std::collections::HashMap;
 
@@ -110,7 +116,8 @@ impl<'sql> Work<'sql> {
             room,
             entry,
         )?;
-        // The cached cutoffs do not list a new share, and so would hide its messages.
+        // The cached cutoffs, which say for each share what fits into a peer's history, do not list a new
+        // share, and so would hide its messages.
         if self.cutoffs.is_cached() && self.books.share(&self.sql, room, id)?.count == 0 {
             self.cutoffs.clear();
         }

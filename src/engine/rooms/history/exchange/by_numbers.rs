@@ -1,5 +1,11 @@
 //! The I/O of the first part of an exchange, in which members with 0.4 or later compare the numbers of their
 //! lines. Both sides run [`compare`]. [`numbers`] describes the protocol.
+//!
+//! An *exchange* is one stream on which two neighbours compare their histories of a room. Its *initiator* has
+//! opened it, and the other side is the *responder*. A *run* is the series of messages (*lines*) that an
+//! author numbers from 0 after a start. Each side lists the numbers that it has of each run, and the other
+//! answers with its *wants*, the ranges that it lacks. A *step* is one message on the stream, and an
+//! *envelope* is a signed message with one or more lines.
 
 use std::io;
 
@@ -41,7 +47,8 @@ pub(crate) struct ByNumbers {
     /// The encoded age of each envelope that was received by numbers, for [`numbers::decode_dating`]. Those
     /// envelopes come first in [`Ended::envelopes`].
     pub(crate) datings: Vec<u64>,
-    /// The checkpoint after the runs that the peer has listed, if it has sent all their wanted lines.
+    /// The checkpoint after the runs that the peer has listed, if it has sent all their wanted lines. The
+    /// next exchange asks only for what has changed since that checkpoint.
     pub(crate) checkpoint: Option<Checkpoint>,
     /// Whether the peer has more runs or lines.
     pub(crate) has_more: bool,
@@ -62,6 +69,7 @@ pub(super) async fn compare(
     let is_initiator = ended.sweep.is_some();
     let outcome = ended.by_numbers.insert(ByNumbers::default());
     let offers = !(is_initiator && window.only_fetches);
+    // `link.get` asks the node's loop, which owns the history, for the data of each step.
     let runs =
         if offers { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
     let offered = swap(stream, runs.bytes).await?;

@@ -4,6 +4,11 @@
 //!
 //! `engine/leaves` updates this state. It is a part of the ledger, so that one commit stores it together with
 //! the lines.
+//!
+//! A *line* is one message. An *offset* is a position in a room's *log*, which has the room's messages in the
+//! order of their delivery. A room's *ledger* records which of each author's numbered messages have arrived.
+//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A *mark* is a
+//! position in the other end's log, and the *greeting* is the first message of a link.
 
 use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
 use crate::base::{
@@ -20,7 +25,7 @@ pub(crate) struct Crossings {
     /// The state for each leaf, or for the hub, sorted by peer.
     #[prost(message, repeated, tag = "1")]
     pub(crate) all: Vec<LinkProgress>,
-    /// Sealed envelopes with received lines that are not in the log yet. After a crash, the next start
+    /// Signed messages with received lines that are not in the log yet. After a crash, the next start
     /// publishes them.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(crate) staged: Vec<Vec<u8>>,
@@ -34,7 +39,8 @@ pub(crate) struct Crossings {
     /// The run that stands for this node's latest restore, or 0. It is kept here for the same reason.
     #[prost(uint64, tag = "5")]
     pub(crate) restore_run: u64,
-    /// At a hub that has had late commands: their offsets.
+    /// At a hub that has had late commands, which arrived after later messages of their authors: their
+    /// offsets.
     #[prost(message, optional, tag = "6")]
     pub(crate) late: Option<LateCommands>,
 }
@@ -55,7 +61,8 @@ pub(crate) struct LinkProgress {
     /// At a hub: the offset from which on the log has commands that the leaf has not acknowledged.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) due: Option<u64>,
-    /// At a hub: the hash of the scope `to/NAME`.
+    /// At a hub: the hash of the leaf's *scope* `to/NAME`, the prefix of the subjects that are meant for this
+    /// leaf.
     #[prost(fixed32, tag = "6")]
     pub(crate) scope: u32,
     /// The time of the latest contact, in seconds since 1970.
@@ -64,7 +71,8 @@ pub(crate) struct LinkProgress {
     /// The number of lines that waited at the other end at that time.
     #[prost(uint64, tag = "8")]
     pub(crate) backlog: u64,
-    /// The offsets just after the latest large values for which the leaf got a gap.
+    /// The offsets just after the latest large values (payloads that are fetched separately) for which the
+    /// leaf got a gap.
     #[prost(uint64, repeated, tag = "9")]
     pub(crate) missed: Vec<u64>,
     /// At a leaf: the current hub.

@@ -1,6 +1,10 @@
 //! The ranges of a hub's log that contain *late* commands: messages for leaves that arrived after later
 //! messages of their authors. A leaf cannot tell a late command from a new one, so the hub must not pass it
 //! on. The ledger stores the ranges.
+//!
+//! A *leaf* is a device that reaches a room only through one member, its *hub*. An *offset* is a position in
+//! a room's *log*, which has the room's messages in the order of their delivery. The *ledger* is the room's
+//! record of which messages have arrived.
 
 /// Maximum number of ranges, at about 10 bytes each. One restore or one split of the network takes a few. A
 /// leaf that is away while more than these accumulate gets the oldest late commands.
@@ -16,7 +20,7 @@ pub(crate) struct LateCommands {
     is_open: bool,
 }
 
-/// A range of offsets in which all unretained commands are late.
+/// A range of offsets in which all commands are late, except those with the retain flag.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct Span {
     #[prost(uint64, tag = "1")]

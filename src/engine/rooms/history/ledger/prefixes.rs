@@ -1,6 +1,11 @@
 //! The subject prefixes (first levels) under which the members of a room have published. A hub does not admit
 //! a leaf with such a name automatically. The ledger stores the prefixes, so that a large history is searched
 //! only once.
+//!
+//! A *subject* is a label such as `kitchen/temp`, whose prefix is `kitchen`. A *leaf* is a device that
+//! reaches a room only through one member, its *hub*. A leaf publishes under its name, so that name must not
+//! be in use as a prefix. An *offset* is a position in a room's *log*, which has the room's messages in the
+//! order of their delivery. The *ledger* is the room's record of which messages have arrived.
 
 use std::ops::Range;
 

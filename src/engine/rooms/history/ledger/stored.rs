@@ -1,5 +1,11 @@
 //! Converts a ledger to and from its form in the database. Each run is a row, and the other fields are
 //! encoded in the room's `state`.
+//!
+//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A room's *ledger*
+//! records which lines of each run have arrived. It counts those arrivals (its *changes*), and the *offsets*
+//! of the room's *log*, which has the lines in the order of their delivery. A *cursor* is a reader's position
+//! in that log, and a *checkpoint* is a position in a ledger. Both name a *start* of the node by its ID. The
+//! *steady time* is this node's count of the milliseconds for which it has been running.
 
 use prost::Message as _;
 
@@ -139,7 +145,8 @@ impl Ledger {
         }
         self.floors.clone_from(&later.floors);
         self.queued += later.queued;
-        // No link to a leaf runs without the disk, so the later lines were never searched for commands.
+        // No link to a leaf (a device that reaches the room through this node) runs without the disk, so the
+        // later lines were never searched for commands, the messages that go to leaves.
         self.crossings.on_command(length, None, false);
         if let Some(late) = &mut self.crossings.late {
             late.on_timely();
@@ -195,6 +202,7 @@ impl Ledger {
             .filter(move |run| run.changed > since.changes || run.end_offset >= since.length);
         runs.cloned()
             .map(|mut run| {
+                // The nicknames in a private room are not written to the disk here.
                 if !self.is_public {
                     run.nick = None;
                 }

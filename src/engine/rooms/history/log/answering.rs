@@ -1,5 +1,11 @@
 //! Answers a [`Query`] from the history in memory. `database/reading.rs` answers the same queries from the
 //! disk.
+//!
+//! An *entry* is a stored message, with one or more *lines*. A *run* is the series of messages (*lines*) that
+//! an author numbers from 0 after a start. A *want* is a range of numbers in one run. An *offset* is a line's
+//! position in the order of delivery, and a *window* is a span of timestamps. The *shown time* of a message
+//! is the time that readers see. Its timestamp may be ahead of that. A *retained value* is the message that
+//! members keep as the current one of its *subject*, a label such as `kitchen/temp`.
 
 use super::Log;
 use crate::{

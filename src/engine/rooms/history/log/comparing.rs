@@ -2,6 +2,12 @@
 //!
 //! An exchange covers a [`Window`] of timestamps. Both sides have to select by the same rules, since every
 //! message that only one side lists is sent to the other.
+//!
+//! An *exchange* is one stream on which the two compare their histories. A *budget* is the number of bytes of
+//! messages that a member can keep. Each side states it in its *terms*, which warren 0.2 does not send. A
+//! *retained value* is the message that members keep as the current one of its *subject*, a label such as
+//! `kitchen/temp`. The code also calls it a *last* value. A *share* is one author's part of a log, and a
+//! *cutoff* is the timestamp up to which its messages do not fit into the budget.
 
 use super::{Entry, History, Log, shares::Measure, size};
 use crate::{
@@ -65,6 +71,7 @@ impl History {
         }
     }
 
+    /// Selects the messages of a window from `log`, and with `has_last` also the room's retained values.
     fn window_of(
         &self,
         room: &Room,
@@ -80,6 +87,7 @@ impl History {
                 (cutoffs, limits::RETAINED_SUBJECTS, Timestamp::default(), window.from)
             }
             Some(terms) => {
+                // A keeper stores a private room that it cannot read, so it cannot tell the authors apart.
                 let measure = if terms.is_keeper { Measure::AllBytes } else { Measure::Bytes };
                 (log.cutoffs(measure, terms.budget), usize::MAX, window.from, window.from.max(terms.since))
             }

@@ -4,6 +4,11 @@
 //! When that budget is used up, the largest room evicts its deletions, and then the oldest values of its
 //! largest authors. Exchanges report up to which timestamp each author's values were evicted, so that
 //! neighbours do not send them again.
+//!
+//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
+//! `kitchen/temp`. Subjects are identified by their hashes. A *deletion* is an empty retained value. Of two
+//! values, the one with the greater *version* wins. An *exchange* is one stream on which two neighbours
+//! compare their histories of a room.
 
 use std::collections::vec_deque::Iter;
 
@@ -25,7 +30,8 @@ impl History {
         self.retained_behind(room, &Bookmark::default())
     }
 
-    /// Returns the retained values of a room that follow a bookmark.
+    /// Returns the retained values of a room that follow a bookmark, which is the timestamp and ID of the
+    /// last value that a reader has got.
     pub(crate) fn retained_behind(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
         self.retained.get(room).map(|log| log.behind(bookmark)).unwrap_or_default()
     }
@@ -81,10 +87,12 @@ impl History {
             // The old value is removed even if the new one is refused below.
             log.remove(at);
         }
-        // An author's values at or below its floor were evicted, unless its timestamps have gone back since.
+        // An author's floor is the timestamp up to which its values were evicted. A value at or below it
+        // counts as evicted, unless the author's timestamps have gone back since.
         let floor = log.floor(entry.author);
         let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
             && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
+        // `is_named`: the message states its version, as those of warren 0.2 and 0.3 do not.
         let is_new = entry.version.is_named() && (held.is_some() || has_gone_back);
         let is_kept = if is_new || time > floor { log.insert(entry) } else { false };
         if !is_kept {

@@ -3,6 +3,9 @@
 //!
 //! The history uses this to evict messages. Exchanges use it too: two members with different budgets both
 //! leave out what exceeds the smaller one, and so compare the same messages.
+//!
+//! The *log* has the stored messages of one room. An *exchange* is one stream on which two neighbours compare
+//! their histories of a room.
 
 use super::{Class, Log, Share, size};
 use crate::{
@@ -21,9 +24,10 @@ pub(super) enum Measure {
     /// Bytes of memory without shares. A keeper stores a private room that it cannot read, so it does not
     /// know the authors.
     AllBytes,
-    /// Bytes of memory, but only deletions are selected for eviction.
+    /// Bytes of memory, but only deletions are selected for eviction. A deletion is an empty message that
+    /// removes the retained value of a subject.
     Deletions,
-    /// The number of messages, which is what 0.2 limits.
+    /// The number of messages, which is what warren 0.2 limits.
     Count,
 }
 
@@ -44,10 +48,12 @@ struct Cutoff {
 }
 
 impl Measure {
+    /// Returns how much of a budget is taken by so many messages, with so many bytes of data.
     fn of(self, entries: usize, bytes: usize) -> usize {
         if self == Measure::Count { entries } else { entries * limits::HISTORY_ENTRY_BYTES + bytes }
     }
 
+    /// Returns the key of the share to which an author's messages count.
     fn share_of(self, author: Author) -> Author {
         if self == Measure::AllBytes { 0 } else { author }
     }
@@ -117,6 +123,7 @@ impl Log {
                 cutoff.highest_arrived = entry.arrived.max(entry.said.at);
             }
         }
+        // A log of retained values has subjects, and spares nothing.
         let has_lines = self.subjects.is_empty();
         self.remove_if(&mut |entry, share| {
             let Some(&Cutoff { kept, time: cutoff, highest_arrived }) = cutoffs.get(&entry.author) else {

@@ -3,6 +3,9 @@
 //!
 //! There are token buckets for each peer, for each network (the *owner* of a range of addresses), and for all
 //! peers together.
+//!
+//! An *exchange* is one stream on which a peer compares its history of a room with this node's. It covers one
+//! *window* of timestamps, and takes one of the few *slots* for concurrent exchanges.
 
 use std::time::{Duration, Instant};
 
