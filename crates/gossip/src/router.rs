@@ -11,11 +11,13 @@
 //! - `senders` handles subscribers that only send, and acknowledges their messages. All other subscribers are
 //!   *receivers*.
 //!
-//! Nothing is dropped because a queue is full. Instead, a publisher has to wait, and a peer whose messages
-//! cannot be forwarded fast enough is no longer read. Only a stalled peer loses its queue.
+//! A full queue causes back pressure instead of loss: a publisher has to wait, and a peer whose messages
+//! cannot be forwarded fast enough is no longer read. A peer loses its queue only if it has stalled or has no
+//! connection with gossipsub left. Its requests are ignored while too many answers wait for it.
 //!
 //! Both ends must agree on subscriptions and meshes, whichever connection dies. So the router *greets* a peer
-//! with that state on each new connection, when the connection in use has closed, and periodically.
+//! with that state on each new connection, when the connection in use has closed, and periodically if the
+//! peer is in a mesh.
 //!
 //! A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic.
 
@@ -53,7 +55,8 @@ use super::{
     wire::{self, Note, RawMessage},
 };
 
-/// How long an author pushes only to its mesh after all mesh peers were slow, which points to its own uplink.
+/// How long an author pushes to fewer peers after all its mesh peers were slow, which points to its own
+/// uplink. See `Router::slow_uplink_until`.
 const SLOW_UPLINK_TIME: Duration = Duration::from_secs(10 * 60);
 
 /// One in this many messages is pushed in spite of a choke, in case this path has become the faster one. That
@@ -101,8 +104,8 @@ pub struct Router {
     spare_budget: SpareBudget,
     /// When to send the waiting notes.
     notes_due: Option<Instant>,
-    /// Until this time, this node's own messages go only to its mesh, because its uplink is too slow for
-    /// more.
+    /// Until this time, this node's own messages go to receivers outside its mesh only as far as the mesh has
+    /// fewer than D peers, because its uplink is too slow for more.
     slow_uplink_until: Instant,
     /// Hashes of the names of topics that this node has left, each with the end of its backoff.
     left_topics: Vec<(u64, Instant)>,
@@ -408,10 +411,10 @@ impl Router {
         // While packets get lost, this sets `entry.wants_copy`, so that a second peer keeps pushing.
         self.plan_spare(&from, &mut entry, now);
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
-        // A message that did not come from the parent shows a broken tree. Announcements have to repair that,
-        // so they are not deferred.
         // This is `Some` only if the author sends at regular intervals, so that announcements can wait.
         let previous_burst = self.previous_burst(&entry);
+        // A message that did not come from the parent shows a broken tree. Announcements have to repair that,
+        // so they are not deferred.
         let previous = if is_parent { previous_burst } else { None };
         if previous.is_some() {
             self.wake_at(now + limits::MAX_NOTE_DEFERRAL);
@@ -425,7 +428,8 @@ impl Router {
                 peer.score.on_forwarded();
             } else if Some(peer_id) != author {
                 let is_target = peer.is_in_mesh(topic) && peer.lacks(topic, &entry.message);
-                // The peer's copy arrived while this one was being validated.
+                // The peer is known to have the message already: for example, it has announced the message,
+                // or its copy arrived while this one was being validated.
                 if is_parent && !is_target && !entry.wants_copy && peer.is_in_mesh(topic) {
                     peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
                 }
@@ -702,8 +706,8 @@ impl Router {
     }
 
     /// Pauses or resumes reading from each peer. A peer is paused if its messages cannot be forwarded as fast
-    /// as they arrive, or if it sends too many useless bytes. Its own queue then fills up, which slows its
-    /// publishers down.
+    /// as they arrive, if it sends too many useless bytes, or while this node is busy. The peer's own queue
+    /// then fills up, which slows its publishers down.
     fn set_reading(&mut self, now: Instant) {
         let is_full = |number: u32| {
             let origin = Origin::Peer(number);

@@ -26,7 +26,8 @@ impl Router {
     /// Handles a new connection. `is_outbound` is true if this node has dialled it.
     ///
     /// The router sends on a peer's newest connection, because an older one may have died unnoticed. A peer
-    /// that reconnects within two minutes keeps its subscriptions and its score.
+    /// that reconnects within two minutes keeps its subscriptions and its score, unless 64 other disconnected
+    /// peers have displaced it.
     pub fn on_connected(&mut self, id: PeerId, connection: ConnectionId, is_outbound: bool, now: Instant) {
         if !self.peers.contains_key(&id) {
             self.former_peers.retain(|(_, left, _)| now < *left + limits::FORMER_TIME);
@@ -41,9 +42,9 @@ impl Router {
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // In a large topic, connections outside the meshes come and go all the time, and each offer would
-        // list all recent messages. So skip the offer for a peer outside the mesh that supports notes. That
-        // peer has a mesh of its own. With unsigned messages, which warren uses for its own signed format,
-        // the peer also gets missed messages by comparing its stored history with those of others.
+        // list all recent messages. So skip the offer for a peer outside the mesh that supports notes, but
+        // only with unsigned messages, which warren uses for its own signed format. That peer has a mesh of
+        // its own, and also gets missed messages by comparing its stored history with those of others.
         let needs_offer = !peer.branch.supports_notes || !peer.mesh.is_empty() || self.is_signed;
         peer.has_reconnected = needs_offer && (!peer.connections.is_empty() || peer.program.is_some());
         if peer.connections.is_empty() {
@@ -69,8 +70,8 @@ impl Router {
         if !peer.is_reading {
             self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
         }
-        // Graft a returning peer at once: messages that are forwarded before a graft are not offered after
-        // it.
+        // Fill the meshes at once, which may graft a returning peer: messages that are forwarded before a
+        // graft are not offered after it.
         for topic in peer.subscribed.clone().iter() {
             self.fill_mesh(topic, now);
         }
@@ -142,9 +143,10 @@ impl Router {
     ///
     /// `program` is any text that changes each time the peer starts, such as an agent version with a random
     /// number. Report it for each new connection. If it is unchanged, the peer is offered the messages of the
-    /// last 30 seconds, which the old connection may have lost. If it has changed, the router drops the
-    /// subscriptions that the peer has not repeated. Without this call, neither happens. A call for a
-    /// connection that the router does not send on is ignored.
+    /// last 30 seconds, which the old connection may have lost. With unsigned messages, that offer is skipped
+    /// for a peer that was in no mesh and supports this crate's broadcast trees. If `program` has changed,
+    /// the router drops the subscriptions that the peer has not repeated. Without this call, neither happens.
+    /// A call for a connection that the router does not send on is ignored.
     pub fn on_program(&mut self, id: &PeerId, connection: ConnectionId, program: &str) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         if peer.connection() != Some(connection) {
@@ -190,9 +192,9 @@ impl Router {
         }
     }
 
-    /// Handles a new inbound stream. If it replaces an earlier one, the peer is greeted again: go-libp2p
-    /// forgets our subscriptions when its own stream to us ends, as happens with the second of two
-    /// connections.
+    /// Handles a new inbound stream. If the peer has opened one before, on any of its connections, it is
+    /// greeted again: go-libp2p forgets our subscriptions when its own stream to us ends, as happens with the
+    /// second of two connections.
     pub(crate) fn on_accepted(&mut self, id: &PeerId) {
         if let Some(peer) = self.peers.get_mut(id) {
             if peer.has_opened {

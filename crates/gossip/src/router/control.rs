@@ -138,7 +138,8 @@ impl Router {
         self.peers.values().any(|peer| peer.is_usable() && waits(peer))
     }
 
-    /// Whether a peer is stalled, which lasts from [`Event::Stalled`] until its stream accepts data again.
+    /// Whether a peer is stalled, which lasts from [`Event::Stalled`] until its stream has room again, or
+    /// until that stream or its connection is lost or replaced.
     #[doc(hidden)]
     pub fn is_peer_stalled(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
@@ -343,8 +344,9 @@ impl Router {
         if peer.mesh.contains(topic) {
             return;
         }
-        // A full mesh still accepts a peer that this node dialled, or one that it needs as a further source:
-        // a peer that forwards messages from another IP network than the others.
+        // A full mesh still accepts a peer that this node dialled. If it is not above D_high yet, it also
+        // accepts a further source that it needs: a peer that is not idle, and that is in another IP network
+        // than the present sources. See `Sources` in `heartbeat.rs`.
         let is_welcome = peer.is_outbound || (in_mesh == high && sources.would_gain(peer));
         let backoff = peer.backoff_of(topic, now);
         if backoff.is_some() {
@@ -382,8 +384,8 @@ impl Router {
     }
 
     /// Sends a peer all state that both ends must agree on: each subscription, and a GRAFT for each mesh that
-    /// has the peer. That happens periodically and on a new connection, since the peer may not know that an
-    /// older one has died.
+    /// has the peer. That happens periodically for a mesh peer, and on a new connection, since the peer may
+    /// not know that an older one has died.
     pub(super) fn greet(&mut self, id: &PeerId) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         peer.is_greeted = true;
@@ -395,7 +397,8 @@ impl Router {
         }
     }
 
-    /// Offers a peer the messages since `since`, which may have been lost with a connection.
+    /// Offers a peer the messages since `since`, which may have been lost with a connection. It goes back at
+    /// most `limits::OFFER_AGAIN`, and not beyond the first connection of the peer's current process.
     ///
     /// A peer without support for notes gets the latest messages themselves. rust-libp2p requests a message
     /// only once, perhaps over the dead connection, and then counts it as a broken promise.

@@ -24,7 +24,7 @@ use crate::{
 /// While a stream lasts, its peer is greeted in only one of this many rounds, because a stream loses nothing.
 const GREETING_ROUNDS: u8 = 6;
 
-/// The *sources* of a mesh: peers that forward messages, counting only one in each IP network.
+/// The *sources* of a mesh: its peers that are not idle, counting only one in each IP network.
 ///
 /// Other peers are not penalised, since a peer with one neighbour has nothing to forward, and many homes
 /// share the address of a carrier's NAT. They just cannot keep a source out of the mesh.
@@ -118,7 +118,8 @@ impl Router {
     fn on_heartbeat(&mut self, now: Instant) -> bool {
         let mut has_more_work = !std::mem::take(&mut self.requested).is_empty();
         for peer in self.peers.values_mut() {
-            // Do not blame a peer that is not being read: its answer may be waiting in the stream.
+            // Do not blame a peer that is paused because its messages wait for a slower peer: its answer may
+            // be waiting in the stream. A pause for another reason is no excuse.
             if peer.unanswered_since.is_some_and(|asked| now >= asked + limits::PROMISE) {
                 peer.unanswered_since = None;
                 if !peer.is_congesting {

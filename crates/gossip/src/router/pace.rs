@@ -2,10 +2,11 @@
 //!
 //! Writes to a stream reveal little: they advance in steps of half a flow control window, which takes 16 s at
 //! 64 kbit/s. So a node that reads much from a peer confirms that at each heartbeat with a *receipt*, an
-//! extension of gossipsub. A peer whose stream is full has stalled in either of these cases:
+//! extension of gossipsub. A peer whose stream is full has stalled in any of these cases:
 //!
 //! - It neither reads nor sends for [`Peer::stall_timeout`]. Its process has stopped, or its link is dead.
 //! - It reads less than [`limits::MIN_RATE`] on average, whatever its receipts claim.
+//! - Its whole queue has reached the limit, which is `limits::QUEUE_BYTES` by default.
 //!
 //! A forwarder that waits for a slow peer stops reading from the peers that feed it, and passes the slow
 //! peer's receipts on to them. Forwarders can wait for each other in a cycle. A receipt therefore has a
@@ -43,8 +44,8 @@ impl Router {
     pub(super) fn on_read(&mut self, from: &PeerId, bytes: usize, receipt: Option<u8>, now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.is_heard = true;
-        // Any RPC counts as progress, because the receipts of a peer that sends much wait behind its
-        // messages.
+        // While the peer's stream is full, any RPC counts as progress, because the receipts of a peer that
+        // sends much wait behind its messages.
         if receipt.is_some() || peer.is_blocked() {
             peer.last_progress = now;
         }

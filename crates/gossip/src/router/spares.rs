@@ -7,10 +7,10 @@
 //! *spare* is the peer whose copy arrives second.
 //!
 //! The receiving node decides alone, with the ordinary choke and unchoke messages. A message is *late* if the
-//! parent delivers it well after another peer has announced it, or after the spare has delivered it. Each
-//! late message earns [`SPARES_PER_LATE_MESSAGE`] spare copies, so the cost follows the losses and
-//! ends with them. There is no spare where a copy would do harm: for a large message, during bulk traffic, on
-//! a congested link, and if either end is metered.
+//! parent delivers it well after another peer has announced it, or well after the spare has delivered it. A
+//! late message earns [`SPARES_PER_LATE_MESSAGE`] spare copies, unless it closely follows another one that
+//! did, so the cost follows the losses and ends with them. There is no spare where a copy would do harm: for
+//! a large message, during bulk traffic, on a congested link, and if either end is metered.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +50,8 @@ const SPARE_SEARCH_INTERVAL: u8 = 32;
 pub(super) struct SpareBudget {
     /// Number of messages that may still get a spare copy.
     messages: u16,
-    /// Until this time, a late message earns nothing, because one lost packet delays several messages.
+    /// Until this time, a late message earns nothing. It is set after a late message, because one lost packet
+    /// delays several messages, and for longer after bulk traffic or congestion.
     suspended_until: Instant,
     /// Whether this node pays for its traffic.
     is_metered: bool,
@@ -121,7 +122,8 @@ impl Router {
             let mut delay = Duration::ZERO;
             for awaited in peers.values().flat_map(|peer| &peer.branch.awaited) {
                 if awaited.id == entry.short {
-                    // This is the time since the announcement, which was `REQUEST_DELAY` before `due`.
+                    // This is the time since the announcement, which was `REQUEST_DELAY` before `due`. The
+                    // result is too small if `Peer::request_overdue` has postponed `due`.
                     delay = delay.max((now + limits::REQUEST_DELAY).duration_since(awaited.due));
                 }
             }

@@ -3,17 +3,19 @@
 //! This extension of gossipsub works between peers that both support *notes*, the compact control messages in
 //! [`Note`]. Each author has its own tree within the mesh, made of the paths on which its messages arrived
 //! first. A node has one *parent* for each author. When another peer's copy arrives later, the node *chokes*
-//! that peer, which from then on only announces the author's messages. The author itself pushes to its
-//! neighbours, in the mesh or not, and is never choked. The idea is that of Plumtree (Leitão, Pereira,
-//! Rodrigues, 2007).
+//! that peer, which from then on only announces the author's messages. The author itself pushes to its mesh
+//! and to a limited number of other neighbours, and is never choked. The idea is that of Plumtree (Leitão,
+//! Pereira, Rodrigues, 2007).
 //!
 //! A tree is repaired in three ways:
 //! - A node that loses a parent unchokes its other peers at once.
 //! - A node requests a message that was announced but does not arrive, which also unchokes the peer that it
-//!   asks. So a dead, slow or hostile parent delays a message by at most the sum of [`NOTE_INTERVAL`],
-//!   [`NOTE_DELAY`] and [`limits::REQUEST_DELAY`]. A periodic message can take longer: see `cadence.rs`.
+//!   asks. So if another mesh peer has the message, a dead or silent parent delays it by at most the sum of
+//!   [`NOTE_INTERVAL`], [`NOTE_DELAY`] and [`limits::REQUEST_DELAY`], plus the time in transit. A hostile
+//!   parent that announces the message and then withholds it can make the last of these waits
+//!   `SECOND_REQUEST_DELAY` instead. A periodic message can take longer: see `cadence.rs`.
 //! - Now and then a message is pushed in spite of a choke. If that copy arrives first, its sender becomes the
-//!   parent.
+//!   parent, unless the present one was chosen less than `MIN_PARENT_TIME` ago.
 //!
 //! Notes name a message by its *short ID*, the first 8 bytes of its ID, and an author by its *tag*, 8 bytes
 //! of its peer ID. The tables hold *keys*, which combine one of these with the topic: see [`TopicId::key`].
@@ -43,21 +45,23 @@ use crate::{
     wire::{self, Note},
 };
 
-/// Maximum number of authors, across all topics, for which a node remembers its parent, at about 88 bytes
-/// each. A peer can choke [`limits::PEER_IDS`] authors. The messages of further authors are pushed to the
-/// whole mesh.
+/// Maximum number of authors, across all topics, for which a node remembers its parent, at about 80 bytes
+/// each. A peer can choke [`limits::PEER_IDS`] authors. Beyond either limit, the oldest entry is forgotten. A
+/// peer whose choke is forgotten is pushed that author's messages again.
 const MAX_ROUTES: usize = 2 * limits::PEER_IDS;
 
-/// Minimum time before a parent is replaced. It exceeds the time that a message takes to spread, because two
-/// nodes could otherwise choose each other.
+/// Minimum time before a faster peer other than the author replaces a parent. It exceeds the time that a
+/// message takes to spread, because two nodes could otherwise choose each other.
 const MIN_PARENT_TIME: Duration = Duration::from_secs(1);
 
-/// Maximum time that notes wait for other bytes to share a packet with. The actual delay is at least half of
-/// it.
+/// Maximum delay of the timer until which notes wait for other bytes to share a packet with. The actual delay
+/// is at least half of it, and notes that are queued meanwhile share the running timer. If the peer was
+/// written to recently, its notes wait for a further round: see `NOTE_INTERVAL`.
 pub(super) const NOTE_DELAY: Duration = Duration::from_millis(500);
 
-/// Minimum time since the last write before notes are sent to a mesh peer on their own. For other peers it is
-/// one heartbeat. A separate packet costs as much as 17 notes, and wakes both ends.
+/// Minimum time since the last write before the timer sends notes to a mesh peer on their own. For other
+/// peers it is one heartbeat. Urgent notes do not wait for it. A separate packet costs as much as 17 notes,
+/// and wakes both ends.
 pub(super) const NOTE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a node waits before requesting an announced message that it has already requested from another
@@ -157,8 +161,8 @@ impl Router {
         true
     }
 
-    /// Handles a second or later copy of a message. Its sender is choked, unless it is the author, the parent
-    /// or the spare.
+    /// Handles a second or later copy of a message. If the first copy came from the parent, the sender of
+    /// this one is choked, unless it is the author, the parent or the spare.
     pub(super) fn on_duplicate(&mut self, from: &PeerId, key: u64, now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         if !peer.branch.supports_notes {
@@ -199,7 +203,8 @@ impl Router {
     }
 
     /// Drops the routes whose parent has left the mesh or has disconnected, and unchokes the mesh for their
-    /// authors. All mesh peers then push these authors' messages, until one of them becomes the parent.
+    /// authors. All mesh peers then push these authors' messages, until one of them becomes the parent. A
+    /// parent that is the author itself only has to stay subscribed, in the mesh or not.
     pub(super) fn replace_parents(&mut self) {
         let Self { routes, peers, topics, .. } = self;
         routes.retain(|&Route { topic, author, parent, is_direct, .. }| {
