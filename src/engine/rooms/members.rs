@@ -33,16 +33,18 @@ use crate::{
     net::shares,
 };
 
-/// How long a neighbour that has not announced itself is assumed to run 0.1 or 0.2, which prevents batches.
-/// Other libp2p programs never announce themselves.
+/// How long a neighbour that has not announced itself is assumed to run warren 0.1 or 0.2. Meanwhile this
+/// node sends no batches (several messages in one envelope). The time is limited, since other libp2p programs
+/// never announce themselves.
 const BATCH_UNSURE: Duration = Duration::from_secs(3);
 
 /// Maximum number of departed members that get their nicknames back when they return: enough for a small room
 /// whose members all restart at once.
 const DEPARTED_NAMES: usize = limits::FEW_MEMBERS;
 
-/// Minimum time between two typing marks of a member that this node shows and forwards. It is shorter than
-/// [`limits::ROOM_TYPING_SENT`], since the network may move two marks closer together.
+/// Minimum time between two *typing marks* of a member (signals that its user is typing) that this node shows
+/// and forwards. It is shorter than [`limits::ROOM_TYPING_SENT`], since the network may move two marks closer
+/// together.
 const ROOM_TYPING_SHOWN: Duration = Duration::from_secs(2);
 
 /// The members of one room, without this node.
@@ -84,7 +86,7 @@ pub struct Member {
     from: Option<IpAddr>,
     /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
     neighbour: bool,
-    /// Whether it runs version 0.1 or 0.2, which do not number their lines.
+    /// Whether it runs version 0.1 or 0.2, which do not number their messages.
     is_older: bool,
     /// The longer `--offline-after` of the member and of this node, if both have one and so use heartbeats.
     pulse: Option<OfflineAfter>,
@@ -172,7 +174,7 @@ impl Members {
         self.all.values().any(|member| member.is_older || is_new(member))
     }
 
-    /// Whether a member has sent a line since it became one.
+    /// Whether a member has sent a chat message since it joined.
     pub(super) fn has_spoken(&self, peer: &PeerId) -> bool {
         self.all.get(peer).is_some_and(|member| member.last_chat.is_some())
     }
@@ -326,6 +328,8 @@ impl Members {
     /// neighbours.
     fn evict(&mut self, now: Instant) -> Option<(PeerId, Option<Nick>)> {
         let has_distant = self.neighbours < self.all.len();
+        // Neighbours are spared while any other member can go. The victim comes from the IP network that has
+        // delivered the most members.
         let may_go = |member: &Member| !(member.neighbour && has_distant);
         let network = shares::greatest(self.all.values().filter(|member| may_go(member)).map(|m| m.from));
         let is_in_network = |member: &Member| match (network, member.from) {
@@ -361,8 +365,8 @@ impl Announcer {
         self.due = self.due.min((now + delay).max(earliest));
     }
 
-    /// Sets the minimum time between answers to `times` the usual one. Each answer is work for all members,
-    /// which are overloaded already.
+    /// Sets the minimum time between answers to `times` the usual one. It is used while the room is
+    /// overloaded, since each answer is more work for all members.
     pub(crate) fn slow_down(&mut self, times: u32) {
         self.interval = limits::PRESENCE_INTERVAL * times;
     }

@@ -1,6 +1,7 @@
 //! Writes and reads the [`NameNotes`]: files outside the state directory that list a node's private room
-//! names. `pub` and `sub` read these *notes* when they cannot ask the node, and the node reads its own note
-//! when its state is lost.
+//! names. The commands `warren pub` and `warren sub` read these *notes* when they cannot ask the node, so
+//! that they do not mistake a private room for a public one. The node reads its own note when its state is
+//! lost.
 //!
 //! A note has the format of [`known_names`](super::known_names), with private names only. Every user can read
 //! the note beside a control socket, so that note has the SHA-256 of each name instead.
@@ -131,7 +132,7 @@ pub(crate) fn is_private(path: &Path, room: &Room) -> io::Result<Option<bool>> {
     }
 }
 
-/// Reads a file of names. See [`parse`] for the result.
+/// Reads a file of names. Returns each name with whether it is private, and whether the file was intact.
 fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
     store::read(path, limits::ROOM_NAMES_FILE_BYTES).map(|bytes| parse(&text_input::decode(&bytes)))
 }
@@ -141,6 +142,7 @@ fn text(names: impl Iterator<Item = String>) -> String {
     names.fold(HEADER.into(), |text, name| text + "private " + &name + "\n")
 }
 
+/// Returns the hash that stands for a room's name in the note beside the control socket.
 fn digest(room: &Room) -> String {
     base64::encode_url(&sha256(room.as_str()))
 }

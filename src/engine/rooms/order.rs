@@ -1,9 +1,13 @@
 //! The ordering stage of a room. Live, fetched and stored messages pass through it, and leave for the room's
 //! log in their authors' order. It does no I/O and takes the time as an argument.
 //!
-//! A *post* is a validated envelope, which has any number of lines. An author numbers its lines from 0 after
-//! each start, and one such sequence is a *run*. A post whose number follows the previous one is appended to
-//! the log at once. Any other post is *held*, and neighbours are asked in a [`Round`]. There are two cases:
+//! The *log* has the room's messages in the order in which this node delivers them, and an *offset* is a
+//! position in it. *Readers* are the clients that follow the log. A *neighbour* is a connected member.
+//!
+//! A *post* is a validated envelope, which has any number of *lines* (single messages). An author numbers its
+//! lines from 0 after each start, and one such sequence is a *run*. A post whose number follows the previous
+//! one is appended to the log at once. Any other post is *held*, and neighbours are asked in a [`Round`].
+//! There are two cases:
 //!
 //! - **A beginning**: the first post of an author or of a run, or a post without a number. Nothing shows
 //!   whether something came before it, so it waits only until the neighbours have answered.
@@ -61,6 +65,7 @@ pub(crate) struct Order {
     sequences: FlatMap<Author, Box<Sequence>>,
     /// The record of which lines of each run have arrived.
     pub(crate) ledger: Ledger,
+    /// Since when this node and its readers expect the room's lines.
     pub(crate) listening: Listening,
     /// Whether this node has compared its history with a neighbour since it was last alone.
     is_settled: bool,
@@ -86,7 +91,7 @@ pub(crate) struct Question {
 }
 
 impl Order {
-    /// Creates the ordering stage of a room that is joined at `start`.
+    /// Creates the ordering stage of a room that is joined at `start`, in this node's monotonic time.
     pub(crate) fn new(start: Steady, now: Instant) -> Self {
         Order {
             sequences: FlatMap::default(),
@@ -171,13 +176,14 @@ impl Order {
         }
     }
 
-    /// Whether a goodbye from an author's list of ended runs has yet to be appended.
+    /// Whether a *goodbye*, a post without lines that tells where a run has ended, has yet to be appended.
+    /// The goodbye comes from its author's list of ended runs.
     pub(crate) fn is_news(&self, goodbye: &Post) -> bool {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
             Some(run) => run.end == End::Open || run.next < goodbye.place.number,
-            // This node may have had all lines of the run.
+            // The ledger has forgotten runs of that age, so this node may have had all lines of the run.
             None if goodbye.said.at < self.ledger.floor(id, 0) => false,
             // In a large room, old runs would push the runs that matter out of the ledger.
             None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
@@ -217,6 +223,7 @@ impl Order {
         debug_assert_eq!(self.bytes, 0, "a forced release leaves no post held");
     }
 
+    /// Whether this node has compared its history with a neighbour since it was last alone.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_settled
     }
@@ -247,7 +254,8 @@ impl Order {
     }
 
     /// Records that a neighbour has nothing more to send, or cannot be asked. `began` is when it was last
-    /// asked. `is_answer` says that its answer is complete: it would have the messages if it could get them.
+    /// asked. `is_answer` says that the answer is complete: the neighbour would have the messages if it could
+    /// get them.
     pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_answer: bool, now: Instant) {
         if let Some(round) = self.round.as_mut().filter(|round| round.began <= began) {
             round.on_answer(peer, is_answer);
@@ -269,7 +277,8 @@ impl Order {
         }
     }
 
-    /// Records that a neighbour has answered without its disk, which may have the missing messages.
+    /// Records that a neighbour has answered while its history on disk was unavailable. That disk may have
+    /// the missing messages.
     pub(crate) fn on_disk_away(&mut self) {
         if let Some(round) = &mut self.round {
             round.has_partial_answer = true;

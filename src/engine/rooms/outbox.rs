@@ -1,6 +1,10 @@
 //! Stores this node's chat lines until another member has them. `service/sending/dispatch.rs` sends them, and
 //! `service/sending/receipts.rs` finds out when they have arrived.
 //!
+//! A *line* is one chat message, and its *envelope* is the signed form in which it travels. A *tray* is the
+//! queue of one room. A *receipt* is a neighbour's answer which shows that it has a line. The *publisher* is
+//! the part of the node that signs and sends messages.
+//!
 //! A line is signed only when a member is online. So it is encrypted with the room's latest key, which a
 //! device that was removed meanwhile lacks, and it is never too old for a history. Its envelope is stored
 //! before it is sent. After a crash the same envelope is sent again, and a member that already has it drops
@@ -56,6 +60,7 @@ pub(super) struct Outbox {
     /// One queue of lines for each room.
     pub(super) trays: Vec<RoomQueue>,
     pub(super) file: StateFile,
+    /// What the file contains, which decides whether a change can be appended.
     contents: file::Contents,
     /// Signals that an append has failed, so that the whole file has to be written.
     failures: (Sender<()>, Receiver<()>),
@@ -130,6 +135,7 @@ pub(super) struct Line {
 #[derive(Clone, Copy)]
 pub(super) struct Sent {
     pub(super) at: Instant,
+    /// The line's number in this node's sequence of messages.
     pub(super) place: SequenceNumber,
     pub(super) time: Timestamp,
     /// Number of complete history exchanges that have brought no receipt.
@@ -252,7 +258,7 @@ impl Outbox {
         }
     }
 
-    /// Waits until everything is written. The file then has each line once, as 0.4 expects.
+    /// Waits until everything is written. The file then has each line once, as warren 0.4 expects.
     pub(super) async fn flush(&mut self) {
         self.file.flush().await;
         self.compact();
@@ -283,7 +289,8 @@ impl Outbox {
         }
     }
 
-    /// Updates [`Self::held`]. Returns whether the current line has to be taken back.
+    /// Updates [`Self::held`]. Returns whether the sending of the current line has to be cancelled, because
+    /// the disk fails and a restart would load the line again.
     pub(super) fn review_disk(&mut self, now: Instant) -> bool {
         self.held = (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
         if self.held.is_none() {
@@ -408,6 +415,7 @@ impl Line {
 
     /// Whether the line still makes sense as a new line, if its envelope reaches nobody.
     pub(super) fn can_be_repeated(&self) -> bool {
+        // `text()` returns the text, and whether it is an action.
         self.corrects.is_none() && self.content.text().0 != DELETED_TEXT
     }
 

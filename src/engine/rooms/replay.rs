@@ -26,7 +26,7 @@ use crate::{base::model::Timestamp, net::shares};
 const AUTHOR_SWEEP: Duration = Duration::from_secs(60 * 60);
 
 /// How much further than the elapsed time an author's timestamps may advance after it has answered a
-/// challenge. It is twice [`limits::CLOCK_FOLLOWED`].
+/// challenge, by which it proves that a timestamp is new. It is twice [`limits::CLOCK_FOLLOWED`].
 const ECHO_SLACK: Duration = Duration::from_secs(2 * 60);
 
 /// Number of an author's latest timestamps that stay known when it answers a challenge, including those of
@@ -69,7 +69,8 @@ pub struct Replay {
     next_sweep: Timestamp,
 }
 
-/// The replay filter for plain rooms, whose messages carry a sequence number instead of a time.
+/// The replay filter for plain rooms, which use libp2p's own message format. Their messages carry a sequence
+/// number instead of a time.
 ///
 /// Some programs count that number up, and others draw it at random. So this filter can only remember the
 /// latest [`limits::PLAIN_SEEN`] messages, and an attacker that sends as many others can replay a message.
@@ -77,6 +78,7 @@ pub struct Replay {
 pub struct Seen {
     /// The index of each message in the order of arrival, by author and sequence number.
     known: HashedMap,
+    /// The number of messages remembered so far, which is the latest index.
     messages: u64,
 }
 

@@ -2,6 +2,10 @@
 //! receiver can restore their order. A *batch* is one envelope with several values, which share its
 //! signature.
 //!
+//! A *value* is a message for programs, labelled with a *subject* such as `kitchen/temp`. An *envelope* is a
+//! signed message as it travels. A *retained* value is kept as the current one of its subject, and the
+//! payload of a *large* value is fetched separately.
+//!
 //! ```text
 //! Data::series = id u32, number u32, qos u8, properties      (big-endian; the last two are those of a single value)
 //! record       = qos u8, three lengths u16, subject, properties, bytes
@@ -49,7 +53,9 @@ pub struct Value<'a> {
 
 /// An iterator over the values of an envelope. It stops at the first malformed record.
 pub struct Values<'a> {
+    /// The only value of an envelope that is no batch, until it is returned.
     single: Option<Value<'a>>,
+    /// The records of a batch that are yet to be returned.
     records: &'a [u8],
 }
 

@@ -12,8 +12,11 @@
 //! passes on after each step.
 //!
 //! A *post* is a validated message on its way to the readers. A *neighbour* is a connected member, and an
-//! *exchange* is a stream on which two neighbours compare their histories. docs/start/glossary.md defines the
-//! other terms of these files.
+//! *exchange* is a stream on which two neighbours compare their histories. A *line* is one message. The *log*
+//! has a room's lines in the order of delivery, and an *offset* is a position in it. A *run* is the lines
+//! that an author has numbered since one start, and the *ledger* records which of them have arrived. A *leaf*
+//! is a node outside the room, which exchanges lines with one member, its *hub*. docs/start/glossary.md
+//! defines the other terms of these files.
 
 pub(super) mod bridge;
 mod bridged_line;
@@ -103,13 +106,18 @@ use crate::{
 /// All rooms that a node is in, and what it publishes there.
 pub struct Rooms {
     shared: Shared,
+    /// Validates incoming messages.
     intake: Intake,
+    /// Fetches missed messages from neighbours.
     recovery: Recovery,
     readers: Readers,
     sending: Sending,
     confirmations: Confirmations,
+    /// Searches for edits that the deletion of their line has missed.
     stray_edits: StrayEdits,
+    /// Tracks which messages refer to large values, whose payloads are fetched separately.
     references: References,
+    /// Reads the lines that cross between a hub and a leaf from the log. Only a build with leaves has it.
     outbound: Optional<Outbound, { features::LEAVES.is_built as usize }>,
 }
 
@@ -145,8 +153,8 @@ pub enum RoomEvent {
     Neighbour(Room, PeerId),
     /// A member announces its addresses.
     Addresses(Room, PeerId, Vec<Multiaddr>),
-    /// A member announces the *card* of its mailbox, which may be empty. Only occurs in a build that
-    /// addresses single peers.
+    /// A member announces the *card* of its mailbox, the node that stores its direct messages while it is
+    /// offline. The card may be empty. Only occurs in a build that addresses single peers.
     Card(PeerId, Vec<u8>),
     /// A member left.
     Gone(Room, PeerId),
@@ -285,6 +293,7 @@ impl Rooms {
             }
             MemberEvent::NewKey(room) => self.sending.reseal(&room, &mut self.shared),
             MemberEvent::NewNotice(room) => {
+                // The room's new signed state may have keys for messages that were unreadable so far.
                 if self.intake.take_unread(&room) {
                     self.shared.compare_anew(&room);
                 }
@@ -400,8 +409,8 @@ impl Rooms {
         if let Need::Wants(runs) = &errand.need {
             self.sending.note_listed(&errand.room, &errand.peer, runs, &self.shared);
         }
-        // The neighbour treats the exchange as a receipt for its outbox and its queue, so the lines must be
-        // stored.
+        // The neighbour takes the exchange as proof that this node has its lines, and may then drop them from
+        // its outbox and its queue. So the lines must be stored soon.
         self.shared.log.hurry_commit();
         recovery::run_errand(errand, &mut self.shared);
         self.route_answers();

@@ -1,9 +1,10 @@
 //! Detects members that have failed without a goodbye. It does no I/O and takes the time as an argument.
 //!
-//! A node that loses a neighbour (in a large room: a neighbour in its gossip mesh) *suspects* that member,
-//! and sends the room a *question* about it. The member is removed unless it answers with an announcement. So
-//! a quiet room has no traffic for this, and a question about a live member achieves nothing. Members with
-//! 0.1 and 0.2 do not answer, so only their own neighbours suspect them, and only in a small room.
+//! A *neighbour* is a member to which this node is connected. A node that loses a neighbour (in a large room:
+//! a neighbour in its gossip mesh) *suspects* that member, and sends the room a *question* about it. The
+//! member is removed unless it answers with an *announcement*, the message that says that it is online. So a
+//! quiet room has no traffic for this, and a question about a live member achieves nothing. Members with
+//! warren 0.1 and 0.2 do not answer, so only their own neighbours suspect them, and only in a small room.
 //!
 //! A member with a [pulse](crate::engine::pulse), which means that it sends heartbeats, has less time to
 //! answer, and can be suspected even while it is connected.
@@ -26,8 +27,8 @@ use crate::{
 /// Meanwhile the member may return, or another member may ask.
 const MISSING_DELAY: Duration = Duration::from_secs(1);
 
-/// How long the lines of a failed member do not make it a member again. A node that receives nothing can keep
-/// sending until its connections time out.
+/// How long the messages of a failed member, other than announcements, do not make it a member again. A node
+/// that receives nothing can keep sending until its connections time out.
 const FAILURE_MEMORY: Duration = DEAD_LINK;
 
 /// Maximum number of failed members that are remembered. It bounds the memory that made-up members can take.
@@ -81,7 +82,8 @@ impl Member {
         !self.neighbour || self.pulse.is_some()
     }
 
-    /// Returns how long the member has to answer a question.
+    /// Returns how long the member has to answer a question. `patience` is the room's current minimum
+    /// `--offline-after`.
     fn answer_timeout(&self, patience: Option<OfflineAfter>) -> Duration {
         self.pulse.map_or(limits::MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
@@ -91,6 +93,7 @@ impl Suspicion {
     /// Whether the member has shown no sign of life since the suspicion began. This is checked lazily, so
     /// that it adds no cost to each message.
     fn still_applies(&self, member: &Member) -> bool {
+        // For a member that does not answer questions, any message counts as a sign of life.
         let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.deadline;
         member.may_be_suspected() && member.announced == self.announced && is_silent
     }
@@ -178,8 +181,8 @@ impl Members {
         }
     }
 
-    /// Whether a peer has failed so recently that only an announcement makes it a member again. A line does
-    /// not prove that the peer can receive.
+    /// Whether a peer has failed so recently that only an announcement makes it a member again. Another
+    /// message does not prove that the peer can receive.
     pub(crate) fn has_just_failed(&self, peer: &PeerId, now: Instant) -> bool {
         self.suspicions.failed.iter().any(|(failed, time)| failed == peer && now < *time + FAILURE_MEMORY)
             && self.member(peer).is_none()

@@ -1,8 +1,10 @@
 //! Records since when this node and its readers have listened in a room. The ordering stage uses that to
 //! distinguish lost lines from lines that were written before anybody here listened.
 //!
-//! A *run* is the sequence of lines that an author has numbered from 0 since a start. A line is *heard* if it
-//! was written while this node listened, so that its absence is a loss.
+//! A *line* is one message, and a *run* is the sequence of lines that an author has numbered from 0 since a
+//! start. A line is *heard* if it was written while this node listened, so that its absence is a loss. A
+//! *reader* is a client that follows the room, and its *cursor* records how far it has read. `Steady` is this
+//! node's monotonic time, and the fields `said` tell in that time when a line was written.
 
 use std::time::Instant;
 
@@ -31,7 +33,7 @@ pub(crate) struct Listening {
     pub(crate) local: Option<PeerId>,
     /// When this node joined the room since its latest start.
     joined: Steady,
-    /// The start points of the latest readers. A reader may have listened for longer than this node.
+    /// Where the latest readers began or resumed. A reader may have listened for longer than this node.
     readers: Vec<StartPoint>,
     /// When this node first had all the messages that its neighbours had.
     caught_up: Option<Instant>,

@@ -1,5 +1,9 @@
 //! Tracks a *round*: one request to a few neighbours for missing messages, and their answers.
 //! [`Order`](super::Order) begins the rounds, and `waiting.rs` decides from their state when to stop waiting.
+//!
+//! A *neighbour* is a connected member of the room. It is asked in a history *exchange*, a stream on which
+//! two nodes compare their stored messages. A *post* is a received message that may have to wait for earlier
+//! messages (*lines*) of its author.
 
 use std::time::{Duration, Instant};
 
@@ -35,7 +39,7 @@ pub(super) struct Round {
     pub(super) has_early_answer: bool,
     /// Whether a neighbour is waiting for messages of an author that it can ask directly.
     pub(super) neighbour_awaits_author: bool,
-    /// Whether a neighbour has answered without its disk.
+    /// Whether a neighbour has answered while its history on disk was unavailable.
     pub(super) has_partial_answer: bool,
     asked: Vec<PeerId>,
     /// The asked neighbours that have neither answered nor failed yet.
@@ -114,8 +118,9 @@ impl Round {
         self.answered.contains(peer)
     }
 
-    /// Whether the next round may bring lines of an author. Nodes that have asked the author directly must
-    /// not keep each other waiting.
+    /// Whether the next round may bring lines of an author. A neighbour that waits for an author counts only
+    /// if this node has not asked the author itself. Otherwise two nodes that have both asked the author
+    /// would keep each other waiting.
     pub(super) fn may_bring_lines_of(&self, author: &PeerId) -> bool {
         self.is_spreading && !self.has_answer_of(author)
             || self.neighbour_awaits_author && !self.asked.contains(author)

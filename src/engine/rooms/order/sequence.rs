@@ -1,10 +1,17 @@
 //! The ordering state of one author in one room: how far its posts have been appended to the log, and which
 //! posts are held until earlier lines arrive. [`Order`](super::Order) has one [`Sequence`] for each author.
 //!
-//! A *post* is a validated envelope. A *run* is the sequence of lines that an author has numbered from 0
-//! since a start, and a [`SequenceNumber`] is a run with a line number. A post without lines, such as an announcement
-//! or a goodbye, only shows how far its author has counted. A line is *heard* if it was written while this
-//! node listened, so that its absence is a loss.
+//! A *post* is a validated envelope with any number of *lines* (single messages). A *run* is the sequence of
+//! lines that an author has numbered from 0 since a start, and a *place* ([`SequenceNumber`]) is a run with a
+//! line number. Run 0 means that the post has no number. A post without lines, such as an announcement or the
+//! *goodbye* that ends a run, only shows how far its author has counted. Such a post is *cut* if its author
+//! has crashed, and does not know whether the run had more lines.
+//!
+//! A line is *heard* if it was written while this node listened, so that its absence is a loss. Missing lines
+//! are a *hole*, and a *gap* if this node or a *reader* (a client that follows the room) would miss them. The
+//! *ledger* records which lines of each run have arrived. In a *round*, this node asks a few connected
+//! members, its *neighbours*, for missing lines. `said` is the time at which a post was written, by this
+//! node's monotonic clock.
 
 use std::{
     collections::VecDeque,
@@ -48,6 +55,7 @@ pub(super) struct Sequence {
     pub(super) author: PeerId,
     /// The timestamp of the author's latest live post, and when that post arrived.
     pub(super) live: Option<(Timestamp, Steady)>,
+    /// The estimate of the author's clock.
     pub(super) clock: AuthorClock,
     /// The lines of the author's latest run that have arrived, whether appended or not.
     pub(super) arrived: Spans,
@@ -83,6 +91,7 @@ pub(super) struct Held {
     count: u32,
     /// When the post arrived. For a post that was fetched during a round, it is the beginning of that round.
     arrived: Instant,
+    /// When the post was really added to the held posts, even if it came during a round.
     held_since: Instant,
     /// The next number to append in the post's run, if any of the run has been appended. This field and the
     /// next four are valid only for the first held post.
@@ -91,7 +100,8 @@ pub(super) struct Held {
     is_heard: bool,
     /// Whether this node or a reader would miss the lines before the post.
     is_missed: bool,
-    /// See [`Appended::unseen_until`].
+    /// If the post's run began before this node listened: until when the *unseen* lines before the post may
+    /// have been written. See [`Appended::unseen_until`].
     unseen_until: Option<Steady>,
     /// Whether the post has no lines, and some unseen lines before it may have been written while this node
     /// listened.
@@ -129,7 +139,8 @@ fn series_of(post: &Post) -> Option<SequenceNumber> {
 }
 
 impl SharedState<'_> {
-    /// Assigns a released post its offset, and queues it for the log.
+    /// Assigns a released post its offset, which is its position in the room's log, and queues it for the
+    /// log.
     pub(super) fn append(&mut self, appended: Appended) {
         self.ready.push_back(self.ledger.assign_offset(appended));
     }
@@ -180,6 +191,7 @@ impl Sequence {
         }
     }
 
+    /// Returns the key of this sequence, as `key_of` gives it for the sequence's posts.
     pub(super) fn key(&self) -> Author {
         author_of(&self.author) | Author::from(self.is_series)
     }
@@ -206,8 +218,8 @@ impl Sequence {
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));
         let expected = self.expected(place, shared.ledger);
         if self.is_late(&post, place, expected) {
-            // Readers were notified that the post would not come, or would mistake it for the latest value of
-            // its subject.
+            // A late post is marked as old in two cases: readers were already notified that it would not
+            // come, or they would mistake it for the latest value of its subject.
             let is_retained = post
                 .message
                 .as_ref()
@@ -370,6 +382,7 @@ impl Sequence {
             .is_some_and(|held| !held.post.is_live() && held.post.time <= until)
     }
 
+    /// Returns the next line to append, and where the latest gap ends.
     pub(super) fn progress(&self) -> Progress {
         Progress { next: self.next.unwrap_or_default(), gap_end: self.gap_end }
     }

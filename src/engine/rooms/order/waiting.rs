@@ -3,6 +3,9 @@
 //!
 //! No other code gives up a *hole*, which is a range of missing lines. A hole that a reader would miss is a
 //! *gap*, and is awaited much longer.
+//!
+//! A *line* is one message, a *reader* is a client that follows the room, and a *neighbour* is a connected
+//! member. In a *round*, this node asks a few neighbours for the missing lines.
 
 use std::time::Instant;
 
@@ -26,8 +29,8 @@ pub(super) enum Trigger<'a> {
     Alone,
     /// Neighbours were asked in this round, which has reached this state.
     Asked(&'a Round, RoundState),
-    /// This node has written a line, which never waits. Its earlier lines are released first, unless lines
-    /// that a reader would miss are absent before them.
+    /// This node has written a line, which never waits. The node's own earlier lines are released first,
+    /// unless they wait behind a gap.
     Written,
     /// The post cannot be held: the memory is full, or this node leaves the room.
     Forced,
@@ -79,8 +82,8 @@ impl Trigger<'_> {
                 } else if round.may_bring_lines_of(&sequence.author) {
                     has_waited_longest
                 } else {
-                    // The first answers of a long round are out of date by its end, so the round has to begin
-                    // after the wait.
+                    // The first answers of a long round are out of date by its end. So the lines are given up
+                    // only by a round that began when they had already been missing for `ORDER_PATIENCE`.
                     let seen = round.began.checked_sub(limits::ORDER_PATIENCE);
                     seen.is_some_and(|seen| sequence.waits_since <= seen && sequence.knew_hole_at(seen))
                 }

@@ -10,6 +10,9 @@
 //!          or only 10: the IDs of lines that are gone, as varints
 //! ```
 //! Changes are appended. A record replaces an earlier one with the same ID, and takes its position.
+//!
+//! A *tray* is the queue of lines for one room. The *envelope* is the signed line, and the *meeting point*
+//! identifies a private room.
 
 use std::str::FromStr;
 
@@ -122,6 +125,7 @@ fn seal_changed(trays: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
     (bytes, count)
 }
 
+/// Appends a record to `bytes`, preceded by its length.
 fn push(bytes: &mut Vec<u8>, record: &[u8]) {
     write_varint(bytes, record.len() as u64);
     bytes.extend_from_slice(record);
@@ -173,6 +177,7 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
     seal(record, key)
 }
 
+/// Encrypts a record to this node's own key, unless the build has no private rooms.
 fn seal(record: Vec<u8>, key: &Keypair) -> Option<Vec<u8>> {
     if features::PRIVATE.is_built {
         sealed::seal(key, &sealed::public_key(key)?, &record)

@@ -1,5 +1,6 @@
-//! Limits of the outbox. A *question* asks a neighbour which lines it has, and a *receipt* is an answer which
-//! shows that it has a line.
+//! Limits of the outbox, which keeps this node's chat messages (*lines*) until another member has them. A
+//! *question* asks a connected member, a *neighbour*, which lines it has. A *receipt* is an answer which
+//! shows that the neighbour has a line.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use crate::{base::rate_limit::Rate, engine::rooms::history::limits::HISTORY_PACE
 /// Maximum number of waiting lines in all rooms: more than a person types while the others are on holiday.
 pub(crate) const LINES: usize = 1000;
 
-/// The pause after the publisher has refused a line, so that the node does not spin.
+/// The pause after an attempt to send a line was refused, so that the node does not spin.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 
 /// Delay from sending a line to asking for its receipt. Gossip usually arrives first, so one question is
@@ -21,8 +22,8 @@ pub(crate) const DOUBLINGS: u32 = 10;
 /// Number of questions without a receipt after which the user is notified, which is about 9 s after the line.
 pub(crate) const QUIET_QUESTIONS: u32 = 5;
 
-/// Rate limit for questions. Each is a history exchange, and half of the exchanges that a neighbour allows
-/// are left for fetching missed messages.
+/// Rate limit for questions. Each is an *exchange*, in which two nodes compare their histories. Half of the
+/// exchanges that a neighbour allows are left for fetching missed messages.
 pub(crate) const QUESTIONS: Rate = Rate { burst: 16, interval: HISTORY_PACE_PER_OWNER.saturating_mul(2) };
 
 /// Number of exchanges after which a neighbour evidently does not accept an envelope. Normally one exchange

@@ -9,6 +9,10 @@
 //! ```text
 //! rest = keep u8, number of zeros u8, salt, signature of the frame, zeros, rest of the envelope
 //! ```
+//!
+//! `Parts::rest` has the bytes that are always sent. `keep` is the frame's flag that asks storing nodes to
+//! keep it. The zeros are padding, which hides the length of the message. An `Epoch` has the room's keys for
+//! one period.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -25,7 +29,8 @@ use crate::{
     net::gossip::link::{Abridger, Parts, Proof},
 };
 
-/// The tag of the envelope in a frame's plaintext. A frame that also has an admission is sent whole.
+/// The tag of the envelope in a frame's plaintext. A frame that also has an admission (a newcomer's proof
+/// that it was invited) is sent whole.
 const ENVELOPE: u64 = 1;
 
 impl Abridger for Epoch {

@@ -2,8 +2,13 @@
 //! owner also changes the room, and a *keeper* verifies messages that it stores but cannot read.
 //!
 //! The state comes from a *notice*, which an owner has signed. A notice lists the members and invitations,
-//! and has the secret of the current *epoch*, encrypted to each of them. This module does no I/O, except for
-//! drawing random keys.
+//! and has the secret of the current *epoch* (the period until the room's key changes), encrypted to each of
+//! them. This module does no I/O, except for drawing random keys.
+//!
+//! A *frame* is an encrypted message, with the author's signed *envelope* inside. A *ticket* is the part of
+//! an invitation that opens notices. A *newcomer* has proved its invitation with an *admission*, but no
+//! notice lists it yet. An *ephemeral* member is never listed, and is a member only until its invitation
+//! expires. A *fork* is a notice that has lost against a concurrent one.
 
 mod amendment;
 mod forks;
@@ -55,6 +60,7 @@ pub struct Access {
     owner: Vec<u8>,
     /// The chain of keys that the owners have had.
     pub(super) lineage: Lineage,
+    /// The version of the notice, which decides whether another notice is newer.
     revision: Revision,
     /// The encoded notice as an owner signed it, to pass on to peers.
     notice: Arc<[u8]>,
@@ -63,6 +69,7 @@ pub struct Access {
     ticket: Option<Ticket>,
     /// A further invitation, which may open a later notice.
     pub(super) spare: Option<Ticket>,
+    /// Which ephemeral invitations have expired.
     pub(super) expiries: Expiries,
     keys: Keys,
 }
@@ -84,6 +91,7 @@ struct KeeperKeys {
 
 /// The keys and the decrypted state of a member.
 struct MemberKeys {
+    /// The keys of the current and of earlier epochs.
     ring: KeyRing,
     /// The decrypted content of the current notice.
     state: State,
@@ -99,7 +107,9 @@ struct MemberKeys {
     /// The state merged with the forks, if there are any. [`Access::review`] sets this field and the next
     /// three.
     merged: Option<State>,
+    /// Why this member must not write at present, if there is a reason.
     hold: Option<Hold>,
+    /// The `person/device` name of each member that has one.
     names: FlatMap<PeerId, RosterName>,
     /// The recovery code's X25519 key, as verified under the current owners' key, or empty. It is kept when a
     /// notice lacks that key, as one by an owner with 0.3 does.
@@ -141,7 +151,9 @@ pub enum Source {
 /// The effect of a notice on a room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Update {
+    /// The notice is not newer than the current one.
     Nothing,
+    /// The state has changed, but the key is the same.
     State,
     /// The room has another key, and so another topic.
     Key,
@@ -227,6 +239,8 @@ impl Access {
         let mut newcomers = FlatMap::default();
         let mut admission = None;
         let listed = state.present(&own.peer);
+        // This node is new if it is not listed, or if its invitation makes it an owner and the list does not
+        // say so yet.
         let is_new = listed.is_none_or(|listed| owner.is_some() && !listed.is_owner);
         if is_new && let Some(invited) = invited {
             let proof = Admission::new(&id, &invited, &member, &own.peer)?;
@@ -362,6 +376,7 @@ impl Access {
     /// this room has signed the notice.
     pub fn update(&mut self, data: &[u8], own: &Identity) -> Result<Update, Denied> {
         let notice = Notice::read(data).ok_or(Denied::Forged)?;
+        // The heads are the owners' keys that have not been replaced.
         let heads = self.lineage.heads();
         let is_successor = notice.owner != self.owner;
         // In a dispute between several owners' keys, this node stays with the key that it has.
@@ -436,8 +451,8 @@ impl Access {
         }
     }
 
-    /// Returns the abridger with which gossip links shorten the frames of the current topic. A keeper has
-    /// none.
+    /// Returns the *abridger*, with which a gossip connection leaves out the parts of a frame that the other
+    /// end already knows. It applies to the current topic. A keeper has none.
     pub(crate) fn abridger(&self) -> Option<Arc<dyn Abridger>> {
         Some(Arc::new(Epoch::new(self.member()?.ring.present().secret()).ok()?))
     }
@@ -506,8 +521,8 @@ impl Access {
         self.member().is_some_and(|keys| keys.state.open_invitations().count() < PRIVATE_INVITATIONS)
     }
 
-    /// Returns the proofs with which this node and a peer show each other that they may have the room's
-    /// messages.
+    /// Returns a *pass*: the proofs with which this node and a peer show each other that they may have the
+    /// room's messages.
     pub fn pass(&self, own: &PeerId, peer: &PeerId) -> Pass {
         self.pass_by(public_key(self.topic()), own, peer)
     }

@@ -41,7 +41,8 @@ impl Admission {
         Ok(Admission { invitation: number(&public(&invited.signer)?), seal, signature })
     }
 
-    /// Builds the roster entry for the admitted `peer`.
+    /// Builds the entry for the admitted `peer` in the room's list of members. `changed` is the entry's
+    /// timestamp.
     pub(super) fn member(&self, peer: &PeerId, is_owner: bool, changed: u64) -> Member {
         let peer = peer.to_bytes();
         let seal = self.seal.clone();
@@ -49,7 +50,8 @@ impl Admission {
         Member { peer, seal, via, is_owner, changed, ..Member::default() }
     }
 
-    /// Verifies the proof, and returns the invitation that it was made with.
+    /// Verifies the proof, and returns the invitation that it was made with. The invitation of a *keeper*,
+    /// which only stores the room's messages, admits nobody.
     pub(super) fn invitation<'a>(
         &self,
         room: &RoomId,
@@ -77,6 +79,7 @@ pub(crate) fn invitation_id(secret: &Secret) -> Result<InvitationId, FrameError>
     Ok(InvitationId(number(&public(&PartyKeys::new(&secret.seed)?.signer)?)))
 }
 
+/// Whether `key` is an X25519 public key to which others can encrypt.
 fn is_sealable(key: &[u8]) -> bool {
     key.try_into().is_ok_and(|seal| is_recipient(&seal))
 }

@@ -22,6 +22,7 @@ use crate::{
 /// The keys of an epoch. Any peer that has them can read and write.
 pub(super) struct Epoch {
     secret: Zeroizing<KeyBytes>,
+    /// Derives further keys from the secret.
     keys: Derivation,
     signer: Keypair,
     topic: Room,
@@ -62,7 +63,7 @@ impl Epoch {
     }
 
     /// Encrypts and signs a message. `time` is the timestamp of the envelope in it, and `keep` says whether
-    /// keepers should store it.
+    /// *keepers*, which store a room's messages without reading them, should store this one.
     ///
     /// # Errors
     /// The message has more than [`limits::FRAME_MESSAGE_BYTES`], or the system has no random numbers.
@@ -116,7 +117,8 @@ impl Epoch {
         Ok(message.to_vec())
     }
 
-    /// Encrypts the room's state for a notice. `sender` must be unique to that notice.
+    /// Encrypts the room's list of members and invitations for a *notice*, the state that an owner signs.
+    /// `sender` is the notice's one-time public key, and must be unique to that notice.
     pub(super) fn seal_state(&self, sender: &[u8], state: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         encrypt(&self.keys.cipher(b"state", sender)?, state)
     }

@@ -58,6 +58,7 @@ pub(super) struct StoredExpiry {
 
 /// The state of one ephemeral invitation.
 struct Tracked {
+    /// The number that identifies the invitation.
     invitation: u32,
     /// The invitation's end, in seconds since 1970.
     expires: u32,
@@ -157,6 +158,8 @@ impl Tracked {
             self.confirmed_end = Some(end_by_clock);
         }
         let has_passed = |deadline: Option<Steady>| deadline.is_some_and(|deadline| deadline <= clock.steady);
+        // The clock has reached the end by running, and not by a jump, if the time that was left at the
+        // previous reading has also elapsed.
         let has_run_out = clock.time >= end && has_passed(self.expected_end);
         self.status = if has_run_out || has_passed(self.lifetime_end) || has_passed(self.confirmed_end) {
             Status::Ended

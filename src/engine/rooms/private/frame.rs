@@ -12,6 +12,10 @@
 //! }
 //! ```
 //! Like an envelope, a frame has exactly one valid encoding.
+//!
+//! The *envelope* is the author's signed message. An *epoch* is the period in which one room key is in use,
+//! and the room's gossip topic is the public half of the epoch's signing key. A *keeper* stores frames, but
+//! cannot read them.
 
 use libp2p::identity::{PublicKey, SigningError, ed25519};
 use prost::Message as _;
@@ -34,6 +38,7 @@ pub(super) const SIGNATURE_BYTES: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame(Wire);
 
+/// The protobuf form of a frame. The module's documentation describes the fields.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 struct Wire {
     #[prost(fixed64, tag = "1")]
@@ -163,6 +168,7 @@ impl Frame {
         Timestamp::from_bits(self.0.time)
     }
 
+    /// Returns the first four bytes of the key that the frame claims to be signed with.
     pub(super) fn epoch(&self) -> u32 {
         self.0.epoch
     }

@@ -1,6 +1,9 @@
 //! Cryptographic building blocks of private rooms: key derivation with HKDF-SHA256, ChaCha20-Poly1305 with
 //! single-use keys, and the key pairs of members, invitations and recovery codes. Ed25519 keys sign, and
 //! others *seal* (encrypt) to X25519 keys.
+//!
+//! A *recovery code* is a secret that makes any node an owner of a room. A *notice* is the room's signed
+//! state, whose secrets are sealed to each reader. A *keeper* stores a room's messages but cannot read them.
 
 use hkdf::Hkdf;
 use libp2p::{PeerId, identity::Keypair};
@@ -52,6 +55,7 @@ impl Derivation {
         cipher(&*self.secret(what, of)?)
     }
 
+    /// Derives the Ed25519 key pair.
     pub(super) fn signer(&self) -> Result<Keypair, FrameError> {
         signer(*self.secret(b"sign", &[])?)
     }
@@ -115,6 +119,7 @@ pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<K
 /// The keys of an invitation, a keeper, or a member: one to sign, and one to which others encrypt.
 pub(super) struct PartyKeys {
     pub(super) signer: Keypair,
+    /// The X25519 secret key.
     pub(super) seal: Zeroizing<KeyBytes>,
 }
 
@@ -149,7 +154,7 @@ pub(super) struct CodeKeys {
 }
 
 impl CodeKeys {
-    /// Derives the keys as 0.4 does, without binding them to the room's first key.
+    /// Derives the keys as warren 0.4 does, without binding them to the room's first key.
     pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
         let signer = keys.signer()?;

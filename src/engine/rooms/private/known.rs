@@ -2,6 +2,11 @@
 //!
 //! A room is *open* if the node has a notice (the room's signed state) that admits it. It is *closed* while
 //! the node has only an invitation or a recovery code, and after the node was removed.
+//!
+//! A *revision* is the version of a notice. The *lineage* is the chain of the owners' keys, and a *fork* is a
+//! notice that has lost against a concurrent one. A *ticket* is the part of an invitation that opens notices.
+//! A *keeper* stores the room's messages but cannot read them. An *ephemeral* member is one only until its
+//! invitation expires.
 
 use std::{sync::Arc, time::Instant};
 
@@ -38,6 +43,7 @@ pub(super) struct KnownRoom {
     /// Set while a peer has proved the same key, but this node still waits for others that may know a later
     /// one.
     pub(super) proven: Option<Proven>,
+    /// What this node has seen of each device: its nickname, its version, and when it was last there.
     pub(super) sightings: Sightings,
     /// The invitation with which the user has chosen a side in a dispute over the recovery code. It is kept
     /// until a notice from that side arrives.
@@ -71,8 +77,8 @@ pub(super) struct ClosedRoom {
     pub(super) unread: Option<Box<StoredRoom>>,
     /// The room as this node could last read it. A merge or a recovery may admit the node again.
     pub(super) former: Option<Box<Access>>,
-    /// The notice that has shut this node out. It is passed on, since its owner may have lost it before a
-    /// member got it.
+    /// The notice that has shut this node out. It is passed on, since the owner that issued it may have lost
+    /// it before a member got it.
     pub(super) notice: Option<Arc<[u8]>>,
 }
 
@@ -86,6 +92,7 @@ impl ClosedRoom {
         ClosedRoom::new(Secret::new(Role::Member, BY_CODE, room, code.reader, &code.key), Revision::default())
     }
 
+    /// Whether the secret is that of a recovery code, rather than of an invitation.
     pub(super) fn is_of_code(&self) -> bool {
         self.secret.issued == BY_CODE
     }
@@ -102,6 +109,7 @@ impl ClosedRoom {
         }
     }
 
+    /// Whether this node can use nothing but the room's name. See `Self::lost`.
     pub(super) fn is_lost(&self) -> bool {
         self.secret.room == [0; 16]
     }
@@ -196,7 +204,8 @@ impl KnownRoom {
         self.proven = None;
     }
 
-    /// Whether the keys may be deleted when the user leaves the room for good.
+    /// Whether the keys may be deleted when the user leaves the room for good. `was_joined` is false if the
+    /// user had left the room before.
     pub(super) fn may_forget(&self, was_joined: bool) -> bool {
         match &self.status {
             RoomStatus::Open(access) => !was_joined && !access.is_owner(),
@@ -262,6 +271,8 @@ impl KnownRoom {
         }
     }
 
+    /// Returns the revision of the current notice, or for a closed room that of the notice that refuses this
+    /// node.
     pub(super) fn revision(&self) -> &Revision {
         match &self.status {
             RoomStatus::Open(access) => access.revision(),

@@ -80,6 +80,7 @@ impl KnownRooms {
         self.iter().filter(|(_, known)| predicate(known)).map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns the keys and state of each room to which this node has access.
     pub(super) fn into_readable(self) -> Vec<Access> {
         self.0.into_values().filter_map(KnownRoom::into_access).collect()
     }
@@ -98,9 +99,9 @@ impl KnownRooms {
         hasher.finish()
     }
 
-    /// Returns the secrets by which this node finds the members of its joined rooms in the DHT: at most twice
-    /// [`limits::RELATIONS`], plus the boards. A *board* is the DHT slot that all members of a room write.
-    /// Rooms take turns, so that a large room cannot use up the limit.
+    /// Returns the *relations*, which are the secrets by which this node finds the members of its joined
+    /// rooms in the DHT: at most twice [`limits::RELATIONS`], plus the boards. A *board* is the DHT slot that
+    /// all members of a room write. Rooms take turns, so that a large room cannot use up the limit.
     pub(super) fn relations(&self, own: &Identity) -> Vec<(Room, Relation)> {
         let mut all = Vec::new();
         for (name, known) in self.joined() {
@@ -108,6 +109,7 @@ impl KnownRooms {
             match &known.status {
                 RoomStatus::Open(access) => access.relations(own, &mut relations),
                 RoomStatus::Closed(closed) if closed.is_refused() => {}
+                // A room that this node cannot read yet has only the relation with the inviter.
                 RoomStatus::Closed(closed) => {
                     relations.extend(of_invitation(&closed.secret.seed, With::Host))
                 }

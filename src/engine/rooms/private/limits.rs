@@ -1,4 +1,9 @@
-//! Limits of private rooms. [The parent module](super) explains notice, epoch and lineage.
+//! Limits of private rooms. [The parent module](super) explains how they work.
+//!
+//! A *notice* is a room's state, signed by an owner: its members and its key. An *epoch* is the period in
+//! which one room key is in use. The *lineage* is the chain of signed links between the owners' keys and the
+//! *recovery codes*, which are secrets that make any node an owner. Numbers such as 0.2 are versions of
+//! warren.
 
 use std::time::Duration;
 
@@ -22,8 +27,8 @@ pub const PRIVATE_EPOCHS: usize = 32;
 /// new key each week for 39 years. Each takes 32 bytes of the file, and about 500 of memory.
 pub(crate) const KEPT_EPOCHS: usize = 2048;
 
-/// How long after a pairing its invitation counts as new, whatever the clocks say. An owner lists the guest
-/// within seconds.
+/// How long an invitation that the pairing of two nodes delivers counts as new, whatever the clocks say. An
+/// owner lists the guest within seconds.
 pub(crate) const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
 
 /// Maximum number of private rooms that a node knows, including those that it is not in now.
@@ -66,8 +71,8 @@ pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// each owner that has acted without contact to the others.
 pub(crate) const FORKS: usize = 8;
 
-/// Maximum number of keys that a merged notice takes from one fork. Half of its earlier keys stay the
-/// winner's.
+/// Maximum number of keys that a merged notice takes from one fork. So at least half of the notice's earlier
+/// keys are still those of the notice that has won.
 pub(crate) const FORK_EPOCHS: usize = PRIVATE_EPOCHS / 2;
 
 /// Maximum number of successions (changes of the owners' key) in a lineage. A newcomer checks a signature for

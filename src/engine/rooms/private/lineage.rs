@@ -1,9 +1,13 @@
-//! Decides which key may sign the notices of a private room. `docs/design/succession.md` has the rules.
+//! Decides which key may sign the *notices* of a private room, which state its members and its key.
+//! `docs/design/succession.md` has the rules.
 //!
 //! A *lineage* is a chain of signed links that begins at the *root*, the first key of the owners. A
 //! *succession* hands the room to a new owners' key. A *code* link names a recovery code. A *recovery* is
 //! signed by that code, and names an owners' key that overrules all earlier ones. A *head* is an owners' key
 //! that was neither succeeded nor overruled.
+//!
+//! A *recovery code* is a secret that makes any node an owner. A *thief* is whoever has stolen that code or
+//! an owners' key. Numbers such as 0.4 are versions of warren.
 //!
 //! ```proto
 //! message Lineage {
@@ -141,9 +145,10 @@ impl Lineage {
         self.self_signed_seal().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
     }
 
-    /// Returns the first key to which the current code is bound, given the code's unbound `reader`. That key
-    /// is later than the root if the code's maker did not know the room's past. Returns `None` if 0.4 has
-    /// made the code, or if the links give a wrong key for it.
+    /// Returns the first key to which the current code is bound. `reader` is the seed that the code yields
+    /// for opening notices, before it is bound to a key. The result is later than the root if the code's
+    /// maker did not know the room's past. Returns `None` if 0.4 has made the code, or if the links give a
+    /// wrong key for it.
     pub(super) fn bound_root(&self, reader: &Seed) -> Option<&Vec<u8>> {
         let seal = self.claimed_seal()?;
         self.keys().find(|key| bound_reader(reader, key).is_ok_and(|bound| is_seal_of(&bound, seal)))
@@ -290,7 +295,7 @@ impl Lineage {
         self.sign(room, &code.signer, link)
     }
 
-    /// Signs the lineage with its head, for the peers that know no other key of it.
+    /// Signs the lineage with its head. A peer that knows only the head can then trust the earlier keys, too.
     pub(super) fn endorse(&mut self, room: &RoomId, head: &Keypair) {
         if !self.links.is_empty() {
             self.endorsement = head.sign(&self.endorsed(room)).unwrap_or_default();

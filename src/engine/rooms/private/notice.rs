@@ -1,6 +1,7 @@
 //! The *notice*: the state of a private room. An owner signs it, any peer can pass it on, and only members
-//! can read it. It has the secret of the current *epoch* in one encrypted *box* for each reader. A *keeper*,
-//! which stores messages without reading them, gets only the topic.
+//! can read it. It has the secret of the current *epoch* (the period until the room's key changes) in one
+//! encrypted *box* for each reader. A *keeper*, which stores messages without reading them, gets only the
+//! topic.
 //!
 //! ```proto
 //! message Notice {
@@ -74,7 +75,8 @@ pub(super) struct Notice {
     signature: Vec<u8>,
 }
 
-/// The decrypted part of a notice: who may read the room, and its earlier keys.
+/// The decrypted part of a notice: who may read the room, and its earlier keys. The module's documentation
+/// describes the fields.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct State {
     #[prost(string, tag = "1")]
@@ -138,6 +140,7 @@ pub(super) struct InvitationEntry {
     /// When it expires, in seconds since 1970, or 0 for never.
     #[prost(fixed32, tag = "3")]
     pub(super) expires: u32,
+    /// The `Role` that it grants, as a number.
     #[prost(uint32, tag = "4")]
     pub(super) role: u32,
     /// The timestamp at which an owner opened or closed it.
@@ -329,10 +332,12 @@ impl State {
             .chain(Some(&self.code).filter(|code| !code.is_empty()))
     }
 
+    /// Returns the X25519 keys of the keepers' open invitations.
     fn keepers(&self) -> impl Iterator<Item = &Vec<u8>> {
         self.open_invitations().filter(|invited| invited.is(Role::Keeper)).map(|invited| &invited.seal)
     }
 
+    /// Returns the X25519 keys of the owners, and of the open invitations for owners.
     fn owners(&self) -> impl Iterator<Item = &Vec<u8>> {
         let members = self.all_present().filter(|member| member.is_owner);
         let invited = self.open_invitations().filter(|invited| invited.is(Role::Owner));
@@ -452,6 +457,7 @@ pub(super) fn number(key: &[u8]) -> u32 {
     key.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
 }
 
+/// Decrypts the box for the secret key `party` among the concatenated `boxes`.
 fn open(content: BoxContent, boxes: &[u8], sender: &[u8], party: &KeyBytes) -> Option<KeyBytes> {
     boxes::open(content, boxes.as_chunks().0, &sender.try_into().ok()?, party)
 }

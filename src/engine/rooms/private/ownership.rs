@@ -1,5 +1,9 @@
 //! A snapshot of who owns a private room. `KnownRoom::update` compares the snapshots before and after it
 //! applies a notice (the room's signed state), so that the user can be notified of the changes.
+//!
+//! A *recovery* makes a node an owner with the room's secret recovery code. A code can name its own
+//! successor. If it names two, one of them is a thief's, and the code is *disputed* until this node knows
+//! which. The `Lineage` is the chain of signed links that records all this.
 
 use libp2p::PeerId;
 
@@ -21,6 +25,7 @@ pub(super) struct Ownership {
 /// A change in who controls a room, to be reported to the user.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum OwnershipChange {
+    /// Owners were added or removed.
     Owners {
         added: Vec<PeerId>,
         removed: Vec<PeerId>,
@@ -46,6 +51,7 @@ impl Ownership {
         }
     }
 
+    /// Returns what has changed from the snapshot `before` to this one.
     pub(super) fn changes_since(&self, before: &Ownership) -> Vec<OwnershipChange> {
         let added = self.owners_not_in(before);
         let removed = before.owners_not_in(self);

@@ -1,4 +1,5 @@
-//! Encrypts bytes so that only one peer can read them. Direct messages and the outbox use it.
+//! Encrypts bytes so that only one peer can read them. Direct messages use it, and so does the file of chat
+//! messages that wait to be sent.
 //!
 //! The result is a one-time X25519 public key, followed by ChaCha20-Poly1305 ciphertext. HKDF derives its key
 //! from the shared secret and both public keys. The recipient's secret is derived from its identity, so it
@@ -34,10 +35,12 @@ pub(crate) fn open(identity: &Keypair, sealed: &[u8]) -> Option<Vec<u8>> {
     decrypt(&cipher(&*shared(&secret, sender)?, sender, &public_x25519(&secret))?, bytes.to_vec()).ok()
 }
 
+/// Derives this node's X25519 secret key from its identity.
 fn secret(identity: &Keypair) -> Option<Zeroizing<KeyBytes>> {
     Derivation::new(b"warren-mail", &crate::base::identity::encode(identity)?).secret(b"seal", &[]).ok()
 }
 
+/// Derives the key of one message from the shared secret and both public keys.
 fn cipher(shared: &[u8], sender: &[u8], recipient: &[u8]) -> Option<LessSafeKey> {
     Derivation::new(b"warren-sealed", shared).cipher(sender, recipient).ok()
 }

@@ -4,6 +4,11 @@
 //! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms,
 //! `KeyFile` stores them, `Questions` queues the questions to each peer, and `Exchanges` runs them on
 //! streams.
+//!
+//! A *question* asks one peer for its notice of one room. A room's key is *confirmed* once a peer has proved
+//! that it has the same key, and the others have had time to report a later one. A room is *untidy* if an
+//! owner has changes to issue, such as newcomers to list. A *keeper* stores a room's messages but cannot read
+//! them. The holders of an *ephemeral* invitation are members only until it expires.
 
 mod exchange;
 #[cfg(test)]
@@ -185,7 +190,8 @@ impl PrivateRooms {
         Some((Frame::read(data).ok()?.time(), self.own.peer))
     }
 
-    /// Whether this node may send in a room. A private room needs a confirmed key and no hold.
+    /// Whether this node may send in a room. A private room needs a confirmed key, and no *hold*: a reason
+    /// not to write, such as a dispute between owners.
     pub fn is_confirmed(&self, room: &Room) -> bool {
         self.known(room).is_none_or(|known| known.is_confirmed) && self.hold(room).is_none()
     }
@@ -235,6 +241,7 @@ impl PrivateRooms {
             .collect()
     }
 
+    /// Marks this node and the connected keepers as online in a roster.
     fn with_presence(&self, mut roster: Roster) -> Roster {
         for device in &mut roster.devices {
             device.is_local = device.peer == self.own.peer;
@@ -258,14 +265,16 @@ impl PrivateRooms {
         }
     }
 
-    /// See [`Sightings::is_namesake`](super::sightings::Sightings::is_namesake).
+    /// Whether another member had a nickname like this peer's first. See
+    /// [`Sightings::is_namesake`](super::sightings::Sightings::is_namesake).
     pub(crate) fn is_namesake(&self, name: &Room, peer: &PeerId, nick: &Nick, by_presence: bool) -> bool {
         let Some(known) = self.known(name) else { return by_presence };
         let is_member = |other: &PeerId| known.access().is_some_and(|access| access.is_lasting_member(other));
         known.sightings.is_namesake(peer, nick, by_presence, &is_member)
     }
 
-    /// Records the version and the backlog that an admitted device has announced.
+    /// Records what an admitted device has announced: its version, and how many of its messages no other
+    /// member has.
     pub(crate) fn on_announced(&mut self, name: &Room, peer: &PeerId, header: &envelope::Header) {
         if let Some(known) = self.rooms.get_mut(name) {
             known.sightings.on_announced(peer, &header.release, header.backlog);
@@ -291,6 +300,7 @@ impl PrivateRooms {
         let is_expired = secret.expires() != 0 && secret.expires() <= seconds(time);
         if let Some((name, known)) = same {
             let name = name.clone();
+            // The invitation may decide a dispute over the room's recovery code.
             known.choose(secret);
             match &mut known.status {
                 RoomStatus::Open(access) if is_expired && access.would_gain(secret.role, time) => {
@@ -469,7 +479,7 @@ impl PrivateRooms {
         self.questions.ask_all(name, but, |peer| known.lists(peer));
     }
 
-    /// Waits for the next event, which the caller passes to [`Self::on_event`].
+    /// Waits for the next event, which the caller passes to `Self::on_stream`.
     pub async fn next(&mut self) -> Incoming {
         let Self { exchanges, file, .. } = self;
         let stored = async {
@@ -585,8 +595,9 @@ impl PrivateRooms {
     /// Issues a new notice in each room that this node owns and that has pending changes.
     fn amend_untidy(&mut self, time: Timestamp) {
         let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
-        // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests
-        // do not wait, because this node may be the only one that knows of them.
+        // Wait for a confirmed key, since another owner may have updated the notice already. Merging
+        // concurrent notices (forks) and listing newcomers (guests) do not wait, because this node may be the
+        // only one that knows of them.
         let is_due = |known: &KnownRoom| {
             known.is_joined
                 && known.access().is_some_and(|access| {
@@ -607,6 +618,7 @@ impl PrivateRooms {
         if features::PRIVATE.is_built { self.file.doubt() } else { None }
     }
 
+    /// Returns the names of all known private rooms, including one whose record in the file is cut off.
     pub(crate) fn names(&self) -> impl Iterator<Item = &Room> {
         self.rooms.iter().map(|(name, _)| name).chain(self.file.truncated_room())
     }

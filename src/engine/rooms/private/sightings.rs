@@ -1,5 +1,6 @@
 //! Records this node's *sightings* of each device of a private room: its nickname, its version, and when it
-//! was last seen. The roster shows these facts beside those that the owners have signed.
+//! was last seen. The *roster*, the list of the room's devices, shows these facts beside those that the
+//! owners have signed.
 
 use libp2p::PeerId;
 
@@ -26,10 +27,11 @@ pub(super) struct Sighting {
     /// When the device was last seen, in seconds since 1970, or 0.
     #[prost(fixed32, tag = "3")]
     seen: u32,
-    /// See [`Device::is_old`].
+    /// Whether the device runs warren 0.2 or 0.3. See [`Device::is_old`].
     #[prost(bool, tag = "4")]
     is_old: bool,
-    /// The number of the device's invitation if the device is a keeper, or else 0.
+    /// The number of the device's invitation if the device is a *keeper*, which stores the room's messages
+    /// without reading them, or else 0.
     #[prost(fixed32, tag = "5")]
     keeper: u32,
     /// Whether the device ran 0.5 or later when it was last connected, and so honours the terms of
@@ -39,7 +41,8 @@ pub(super) struct Sighting {
     /// The version of warren that the device has announced last. It is empty for releases before 0.5.
     #[prost(string, tag = "7")]
     version: String,
-    /// See [`Device::backlog`].
+    /// How many of the device's messages no other member had at its latest announcement. See
+    /// [`Device::backlog`].
     #[prost(uint64, tag = "8")]
     backlog: u64,
     /// Whether another device had a similar nickname first.
@@ -47,7 +50,7 @@ pub(super) struct Sighting {
     is_namesake: bool,
 }
 
-/// The version of a peer, as far as an exchange of notices reveals it.
+/// The version of a peer, as far as an exchange of *notices* (the room's signed states) reveals it.
 #[derive(Clone, Copy)]
 pub(super) struct Release {
     /// Whether the peer runs 0.2 or 0.3.
@@ -91,6 +94,7 @@ impl Sightings {
             return false;
         }
         let before = std::mem::replace(&mut entry.nick, nick.as_str().into());
+        // Nicknames that are easy to confuse have the same look.
         if look(&before) != look(nick.as_str()) {
             let is_namesake = self.with_nick_like(nick).any(|(other, _)| other != peer);
             self.entry_mut(peer).is_namesake = is_namesake;
@@ -98,7 +102,9 @@ impl Sightings {
         before.is_empty() || self.entry_mut(peer).is_namesake
     }
 
-    /// Whether a device took its nickname after another device that `is_member` had a similar one.
+    /// Whether a device is a *namesake*: it took its nickname after another member had a similar one.
+    /// `is_member` tells which devices are members.
+    ///
     /// `by_presence` is the answer according to the order in which members came online, which every restart
     /// changes. That answer is returned unless the stored order contradicts it.
     pub(super) fn is_namesake(

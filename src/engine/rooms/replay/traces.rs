@@ -79,7 +79,8 @@ impl Traces {
 
     /// Returns the time up to which the messages of unknown authors are stale.
     pub(super) fn floor(&self, now: Timestamp) -> Timestamp {
-        // What an attacker makes this node drop must not silence authors whose clocks are right.
+        // An attacker can raise `self.floor` by filling the table. So the floor is capped a little before the
+        // present, or it would silence authors whose clocks are right.
         now.back(limits::STALE_AFTER).max(self.floor.min(now.back(limits::CLOCK_SLACK)))
     }
 

@@ -3,6 +3,11 @@
 //!
 //! Removing an owner needs a *succession*, which replaces the owners' shared key. A *head* is an owners' key
 //! that has not been replaced. `docs/design/succession.md` has the rules.
+//!
+//! The *lineage* is the chain of the owners' keys. A *fork* is a notice that has lost against a concurrent
+//! one. A *newcomer*, or *guest*, has joined with an invitation, and waits for a notice to list it. A
+//! *keeper* stores the room's messages but cannot read them. A *thief* is whoever has stolen an owner's key
+//! or the recovery code.
 
 use libp2p::PeerId;
 use prost::Message as _;
@@ -42,6 +47,7 @@ pub(crate) struct Amendment<'a> {
     access: &'a Access,
     keys: &'a MemberKeys,
     own: &'a Identity,
+    /// The members and invitations, with the changes so far.
     state: State,
     lineage: Lineage,
     /// The secret of the new owners' key, if the room gets one.
@@ -84,6 +90,8 @@ impl Access {
         let keys = self.member().ok_or(FrameError::Keeper)?;
         let state = keys.roster().clone();
         let lineage = self.lineage.clone();
+        // The changes must be dated after all earlier ones, even if this node's clock is slow. Newcomers are
+        // listed first, at the time `listed`, and all other changes follow.
         let latest = state
             .members
             .iter()
@@ -122,9 +130,9 @@ impl Access {
         self.move_expiries(time, &|invited| is_far(invited).then(|| end(invited, time)))
     }
 
-    /// Returns a notice in which an open invitation has the latest possible end, until
-    /// [`Self::shorten_invitations`] dates it by a confirmed clock. Returns `None` if the invitation is
-    /// closed, or this node is no owner.
+    /// Returns a notice in which an open invitation has the latest possible end.
+    /// [`Self::shorten_invitations`] gives it a proper end once this node's clock is known to be right.
+    /// Returns `None` if the invitation is closed, or this node is no owner.
     pub(in crate::engine::rooms::private) fn prolong_invitation(
         &self,
         id: InvitationId,
@@ -325,8 +333,8 @@ impl Amendment<'_> {
             let removes_owner = self.state.members.iter().any(|member| self.needs_succession(member));
             if removes_owner || heads.len() > 1 {
                 let secrets = Zeroizing::new(heads.iter().map(|head| &head[..]).collect::<Vec<_>>().concat());
-                // Owners that end a dispute concurrently derive the same key, so they do not start the next
-                // one.
+                // Owners that end a dispute concurrently derive the same key, so they do not start another
+                // dispute.
                 let joint = Derivation::new(b"warren-heads", &secrets).secret(b"owner", &[])?;
                 let key =
                     self.change_owners_key(if removes_owner { Zeroizing::new(random()?) } else { joint })?;
@@ -397,6 +405,7 @@ impl Amendment<'_> {
         let epoch = if successor.is_some() { 0 } else { access.revision.epoch };
         let epoch = epoch.checked_add(needs_key.into()).ok_or(FrameError::Key)?;
         lineage.endorse(&access.id, &signer(**owner)?);
+        // If the room has a code that this node's lineage lacks, the lineage is incomplete and is left out.
         let knows_past = lineage.code().is_some() || keys.state.code.is_empty();
         let settled = lineage.settled;
         let lineage = lineage.shared().encode_to_vec();

@@ -4,6 +4,10 @@
 //!
 //! The *lineage* is the chain of the owners' keys, and a *head* is a key that has not been replaced. A
 //! *rival* is a notice by another head. `docs/design/succession.md` has the rules.
+//!
+//! An *epoch* is the period in which one room key is in use, and a *frame* is an encrypted message. The
+//! *code* is the room's recovery code, a secret that makes any node an owner. A *keeper* stores the room's
+//! messages but cannot read them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,6 +41,7 @@ pub(super) struct Fork {
     pub(super) owner: Option<Zeroizing<KeyBytes>>,
     /// The secret of its epoch.
     pub(super) secret: Zeroizing<KeyBytes>,
+    /// Its decrypted members and invitations.
     pub(super) state: State,
 }
 
@@ -144,6 +149,8 @@ impl Access {
             Some(keys) => (Lineage::read(&keys.state.lineage), &keys.state.code[..]),
             None => Default::default(),
         };
+        // `seal` is the code's X25519 key according to the notice. An offered lineage that has a code is used
+        // only if the notice has no lineage of its own, and does not contradict that code.
         let is_offer_sound = match offered.claimed_seal() {
             None => true,
             Some(_) if !signed.root.is_empty() => false,

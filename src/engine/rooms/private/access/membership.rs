@@ -3,6 +3,10 @@
 //!
 //! The holders of an *ephemeral* invitation are never listed. They stay newcomers until the invitation
 //! expires.
+//!
+//! An *admission* is a newcomer's proof of its invitation. The *roster* is the notice's list of members and
+//! invitations, merged with the *forks*, which are notices that have lost against a concurrent one. A
+//! *keeper* stores the room's messages, but cannot read them.
 
 use libp2p::PeerId;
 
@@ -47,8 +51,8 @@ impl Access {
         {
             // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
-                // This is later than all that this notice says of the peer, and no later than the next
-                // notice.
+                // The newcomer's entry is dated just after the current notice. So it is later than all that
+                // this notice says of the peer, and no later than the next notice.
                 let changed = self.revision.time.saturating_add(1);
                 let newcomer = admission.member(peer, invited.is(Role::Owner), changed);
                 if keys.newcomers.len() >= NEWCOMERS {
@@ -234,7 +238,7 @@ impl Access {
         })
     }
 
-    /// Whether nodes that are not listed may have the room's lines: keepers, or ephemeral members.
+    /// Whether nodes that are not listed may have the room's messages: keepers, or ephemeral members.
     pub(crate) fn has_unlisted(&self) -> bool {
         self.has_keeper()
             || self

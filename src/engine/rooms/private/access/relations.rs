@@ -4,6 +4,9 @@
 //! Only the secret of the *board*, a DHT slot that all members write as a shortcut, depends on the room's
 //! key. The others must not: a newcomer has no key yet, a member that was offline has an old one, and a
 //! removed member knows the last one.
+//!
+//! The *seed* is the secret from which an invitation's keys are derived. This node's *guests* are the holders
+//! of its invitations, and its *host* is the node that has invited it.
 
 use libp2p::PeerId;
 
@@ -37,7 +40,8 @@ pub(in crate::engine::rooms::private) fn of_invitation(seed: &Seed, with: With) 
 
 impl Access {
     /// Appends the relations with this node's inviter, with its latest guests, with the board, and with some
-    /// members. Owners are chosen first, then the members with the nearest keys, since nearness is mutual.
+    /// members. Owners are chosen first, then the members whose keys are nearest by XOR distance. That
+    /// distance is the same in both directions, so those members are likely to choose this node, too.
     pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
         all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
         let (Some(member), Ok(party)) = (self.member(), PartyKeys::of_member(own, &self.id)) else { return };

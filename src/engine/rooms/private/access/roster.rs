@@ -1,5 +1,10 @@
-//! Builds the roster that `warren members` prints from a private room's notice, which is its state as an
-//! owner has signed it. Also looks up the names, owners and keepers in that notice.
+//! Builds the *roster*, the list of a private room's devices and invitations that `warren members` prints. It
+//! comes from the room's *notice*, which is its state as an owner has signed it. This module also looks up
+//! the names, owners and keepers in that notice.
+//!
+//! A *keeper* stores the room's messages but cannot read them. A *newcomer* has proved an invitation, but is
+//! not listed yet. `Sightings` are this node's own observations of the devices, such as when each was last
+//! seen.
 
 use libp2p::PeerId;
 
@@ -22,6 +27,7 @@ use crate::{
 };
 
 impl Access {
+    /// Returns the `person/device` name of a member, if it has one.
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<&RosterName> {
         self.member()?.names.get(peer)
     }
@@ -105,7 +111,8 @@ impl Access {
         Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.code_seal })
     }
 
-    /// Whether the room has a code, and only a recovery can establish which X25519 key is that code's.
+    /// Whether the room has a recovery code whose X25519 key this node cannot verify. Only a recovery with
+    /// that code can then establish the key.
     pub(crate) fn doubts_recovery_key(&self) -> bool {
         let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return false };
         let is_doubtful =

@@ -1,6 +1,11 @@
 //! Merges the states of a private room that owners have signed while they could not reach each other. The
 //! winning state absorbs each losing one, which is called a *fork*. `docs/design/succession.md` has the
 //! rules.
+//!
+//! A *thief* is whoever has stolen an owner's key. A *recovery* takes the room back with its recovery code,
+//! and may *pardon* members, which undoes their removal. A *rival* is a state that a competing owners' key
+//! has signed. In an entry, `changed` is the time of its last change, and `via` is the invitation that
+//! admitted the member.
 
 use super::{Member, State};
 use crate::engine::rooms::private::limits;
@@ -75,8 +80,8 @@ impl State {
     pub(in crate::engine::rooms::private) fn merge_keys(&mut self, present: &[u8], fork: &State, key: &[u8]) {
         let is_known = |key: &[u8]| key == present || self.past.iter().any(|known| known == key);
         let keys = [key].into_iter().chain(fork.past.iter().map(Vec::as_slice)).take(limits::FORK_EPOCHS);
-        // A full list has dropped its oldest keys. The fork's keys after a common key are those, and stay
-        // dropped.
+        // A full list has dropped its oldest keys. The fork lists its keys latest first, so those after the
+        // first key that both have are the dropped ones, and must not come back.
         let count = if self.past.len() < limits::PRIVATE_EPOCHS {
             limits::FORK_EPOCHS
         } else {

@@ -123,8 +123,8 @@ pub struct Message {
     /// The sender's notice, if the receiver needs it.
     #[prost(bytes = "vec", tag = "6")]
     notice: Vec<u8>,
-    /// A signature that shows that the sender has the room's present key, or is a keeper. See
-    /// [`Access::pass`].
+    /// A signature that shows that the sender has the room's present key, or is a *keeper*, which stores the
+    /// room's messages without reading them. See [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
     /// Whether the caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
@@ -142,7 +142,8 @@ pub struct Message {
     /// Some of the sender's forks, if the digests differ and the receiver is a member.
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
-    /// Whether the sender, as an owner, honours the terms of invitations. Nodes before 0.5 do not.
+    /// Whether the sender, as an owner, honours the *terms* of invitations, such as a chosen lifetime or
+    /// single use. Nodes before warren 0.5 do not.
     #[prost(bool, tag = "13")]
     knows_terms: bool,
 }
@@ -178,6 +179,7 @@ impl Message {
         self.has_lost && self.release().is_old
     }
 
+    /// Returns what the message reveals about its sender's version of warren.
     pub(super) fn release(&self) -> Release {
         Release { is_old: self.digest.is_empty(), knows_terms: self.knows_terms }
     }
@@ -364,6 +366,7 @@ impl Question {
         Ok(Some(push))
     }
 
+    /// Sends the request, reads the answer, and sends the push if one is needed. Returns the answer.
     async fn exchange(&self, stream: impl Future<Output = io::Result<Stream>>) -> io::Result<Message> {
         let mut stream = stream.await?;
         frame::write(&mut stream, &self.request).await?;

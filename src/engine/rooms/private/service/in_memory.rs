@@ -1,4 +1,5 @@
 //! Runs the exchanges of notices between two [`PrivateRooms`] without streams, for tests in virtual time.
+//! A *notice* is a private room's signed state, and a *question* asks a peer for its notice.
 
 use std::{io, time::Instant};
 
@@ -19,6 +20,7 @@ impl PrivateRooms {
         self.put_questions(other, now) | other.put_questions(self, now)
     }
 
+    /// Delivers this node's questions to `other`, and handles the answers. Returns whether there were any.
     fn put_questions(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
         let caller = self.own.peer;
         let peer = other.own.peer;

@@ -1,6 +1,9 @@
 //! The methods of [`PrivateRooms`] that create invitations and close the expired ones. The *terms* of an
 //! invitation are its lifetime, whether it works only once, and whether it is *ephemeral*, which means that
 //! its holders are members only until it expires.
+//!
+//! Invitations are listed in the room's *notice*, its state as an owner has signed it. So each change here
+//! issues a new notice.
 
 use std::time::Instant;
 
@@ -32,8 +35,9 @@ impl PrivateRooms {
         self.invite_on(name, role, None, Terms::default(), time)
     }
 
-    /// Makes an invitation. If this node has no name in the roster and its nickname is the person of `guest`,
-    /// it also names itself as a device of that person.
+    /// Makes an invitation. `guest` is the `person` or `person/device` name that its holders get. If this
+    /// node has no such name yet, and its nickname is the person of `guest`, it also names itself as a device
+    /// of that person.
     pub(crate) fn invite_on(
         &mut self,
         name: &Room,
@@ -56,6 +60,7 @@ impl PrivateRooms {
         let own_name = guest.filter(is_own).and_then(|guest| guest.person().as_str().parse().ok());
         self.edit(name, time, &mut |amendment| {
             if features::MAINLINE.is_built {
+                // A derived seed can be computed again later, to find the invitation's holders in the DHT.
                 secret.seed = amendment.invitation_seed().unwrap_or(secret.seed);
             }
             if let Some(name) = &own_name {
@@ -125,7 +130,7 @@ impl PrivateRooms {
     }
 
     /// Shortens the invitations that an owner has made under a fast clock, which could otherwise stay open
-    /// for years. `time` must come from a confirmed clock.
+    /// for years. `time` must come from a clock that NTP or a neighbour has confirmed.
     pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
         for name in self.rooms.names_of(&|known| known.is_joined && known.is_confirmed) {
             if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))

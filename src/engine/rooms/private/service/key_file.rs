@@ -120,6 +120,7 @@ impl KeyFile {
         self.has_activity = true;
     }
 
+    /// Makes a write due once recorded activity has waited for `SIGHTINGS_PACE`.
     pub(super) fn poll(&mut self, now: Instant) {
         debug_assert!(self.has_activity || self.activity_due.is_none(), "a write clears the deadline");
         if self.has_activity {
@@ -162,6 +163,7 @@ impl KeyFile {
     }
 }
 
+/// Tells the user what to do about the damaged file.
 fn advice(damaged: &dyn Display) -> String {
     format!(
         "'{damaged}' is a damaged file of private rooms; restore a backup or get new invitations, then remove it and restart"

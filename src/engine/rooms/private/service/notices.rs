@@ -3,6 +3,10 @@
 //!
 //! A key is *proven* once one peer has shown the same key. It is *confirmed*, so that this node may send,
 //! once the other peers have had time to report a later key.
+//!
+//! A *question* is this node's request for a peer's notice. A *fork* is a notice that has lost against a
+//! concurrent one, and the *lineage* is the chain of the owners' keys. A room is *untidy* if this node, as an
+//! owner, has changes to issue. A *keeper* stores a room's messages but cannot read them.
 
 use std::{io, time::Instant};
 
@@ -58,6 +62,7 @@ impl PrivateRooms {
         let name = name.clone();
         let access = known.access()?;
         let reply = Reply::new(&self.own.peer, peer, request, access);
+        // A member with an old version sends its fork only in an answer, so an owner has to ask for it.
         let asks_back = request.offers_legacy_fork() && access.is_owner();
         self.on_proof(peer, &name, &request.proof, now);
         self.on_seen(&name, peer, request);
@@ -94,6 +99,7 @@ impl PrivateRooms {
                 && !answer.lost.is_empty()
             {
                 access.merge_lost(&answer.lost, &self.own);
+                // With the time 0, no invitation counts as expired.
                 self.is_untidy |= access.is_untidy(0);
             }
             self.on_proof(peer, name, &answer.proof, now);
@@ -202,6 +208,7 @@ impl PrivateRooms {
     pub(super) fn on_seen(&mut self, name: &Room, peer: &PeerId, message: &Message) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };
+        // The number of the keeper's invitation, 0 for a member, or `None` for a stranger.
         let keeper =
             if access.knows(peer) { Some(0) } else { access.keeper_by(&self.own.peer, peer, &message.proof) };
         if let Some(keeper) = keeper {

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// Number of successions that owners leave unused, so that they can still end a dispute.
+/// Number of *successions* (changes of the owners' shared key) that owners leave unused, so that they can
+/// still end a dispute. A room allows only a limited number of them.
 const SPARE_SUCCESSIONS: usize = 4;
 
 /// A function that applies changes to the next notice.
@@ -55,7 +56,7 @@ impl PrivateRooms {
         Ok(code)
     }
 
-    /// Returns how the recovery codes of the known rooms begin.
+    /// Returns, for each known room, the first digits that all its recovery codes share.
     pub(crate) fn code_heads(&self) -> Vec<Head> {
         self.rooms
             .iter()
@@ -150,8 +151,8 @@ impl PrivateRooms {
         self.get(name).is_some_and(|access| access.lineage.free_successions() > SPARE_SUCCESSIONS)
     }
 
-    /// Checks that `code` is the room's current code, and returns its keys. They are derived anew, so a
-    /// recovery repairs a link with a wrong X25519 key.
+    /// Checks that `code` is the room's current code, and returns its keys. They are derived anew from the
+    /// code, so a recovery repairs the room's record of the code if that has a wrong X25519 key.
     fn check_code(&self, name: &Room, code: &RecoveryCode) -> Result<(&Access, CodeKeys), Refusal> {
         let access =
             self.known(name).and_then(KnownRoom::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
@@ -170,6 +171,7 @@ impl PrivateRooms {
         Ok((access, keys.bind(root).map_err(|e| refusal(e.into()))?))
     }
 
+    /// Starts the next notice of a room, from the state that this node could last read.
     fn begin_amendment(&self, name: &Room, time: Timestamp) -> Result<(&KnownRoom, Amendment<'_>), Refusal> {
         let known = self.known(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
         let access = known.last_access().ok_or_else(|| Refusal::Closed(name.clone()))?;
@@ -198,6 +200,7 @@ impl PrivateRooms {
     }
 }
 
+/// Draws a random recovery code, and derives its keys for the room.
 fn new_code(access: &Access) -> Result<(RecoveryCode, CodeKeys), Denied> {
     let code = RecoveryCode { room: *access.id(), seed: random::<16>()?.into() };
     let keys = CodeKeys::new(&code)?.bind(&access.lineage.root)?;

@@ -37,7 +37,8 @@ use crate::{
 };
 
 /// Maximum burst of questions, and so of streams, that this node sends to one peer. The peer closes the
-/// connection above [`STREAM_BURST`], of which the DHT needs some, and each room one to compare histories.
+/// connection above [`STREAM_BURST`] streams. The DHT needs some of those, and each room needs one to compare
+/// histories.
 const NOTICE_OWN_BURST: u32 = 32;
 
 /// Interval between questions to one peer once the burst is spent. Half of the streams that a peer accepts
@@ -83,6 +84,7 @@ struct Queue {
     has_answered: bool,
     /// The rooms whose questions have failed, for [`Questions::repeat_failed`].
     failed: Vec<Room>,
+    /// The token bucket for `PACE`.
     pace: Option<Bucket>,
 }
 
@@ -129,6 +131,7 @@ impl Questions {
         }
     }
 
+    /// Queues the failed questions again.
     pub(super) fn repeat_failed(&mut self) {
         for queue in self.queues.values_mut() {
             for room in &mem::take(&mut queue.failed) {
@@ -137,7 +140,8 @@ impl Questions {
         }
     }
 
-    /// Returns when a room's proven key counts as confirmed, if no further peer answers until then. Returns
+    /// Returns when a room's key counts as confirmed, if no further peer answers until then. After one peer
+    /// has *proved* that it has the same key, this node waits for others that may know a later key. Returns
     /// `None` if no peer has proved the key.
     pub(super) fn settled(&self, room: &Room, known: &KnownRoom) -> Option<Instant> {
         let proven = known.proven.as_ref()?;
@@ -173,6 +177,8 @@ impl Questions {
         Some((*peer, room))
     }
 
+    /// Records how a running question has ended. Once the queue is empty, this repeats the unanswered
+    /// questions if the peer has answered any other.
     pub(super) fn on_end(&mut self, peer: &PeerId, room: &Room, outcome: Outcome) {
         let Some(queue) = self.queues.get_mut(peer) else { return };
         // The question may have been asked on an earlier connection.

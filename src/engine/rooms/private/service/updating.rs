@@ -1,6 +1,10 @@
 //! Applies a received *notice*, the signed state of a private room, for `PrivateRooms::update`. The notice
 //! may change the room's members or key, open the room to this node, or shut this node out. An open room has
 //! an `Access`, and a closed room has a `ClosedRoom`.
+//!
+//! The *lineage* is the chain of the owners' keys, which decides who may sign a notice. A *recovery code* is
+//! a secret that makes any node an owner. It is *disputed* if it was replaced by two different codes. A
+//! *ticket* is the part of an invitation or code that opens notices.
 
 use super::PrivateEvent;
 use crate::{
@@ -109,6 +113,7 @@ impl ClosedRoom {
                 && (!self.secret.is_of(&notice.owner) || notice.revision() > self.refused)
         };
         let notice = Notice::read(news.notice).filter(is_new);
+        // The issue date is 0 after a removal, until the user accepts a new invitation.
         let is_invited = self.secret.issued != 0;
         if let Some(former) = &mut self.former {
             former.spare = is_invited.then(|| self.secret.ticket());
