@@ -2,9 +2,14 @@
 //! through one member, its *hub*. Each end reads lines from its own log, and the other end publishes them as
 //! its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
 //!
-//! An *offset* is a position in this node's log, and a *mark* is an offset with the ID of its log. A
-//! [`LinkProgress`] has this node's positions towards one far end. A *scope* is the beginning of a subject, such
-//! as `all` or `to/NAME`, and a *command* is a line that goes from the hub to a leaf.
+//! A *line* is one message, and the *log* has a room's lines in order. An *offset* is a position in this
+//! node's log, and a *mark* is an offset with the ID of its log. The *far end* is the other end of a link,
+//! and a [`LinkProgress`] (a *crossing*) has this node's positions towards one far end. The crossings are
+//! part of the room's *ledger*, its record of arrived lines, which a *commit* writes to the disk.
+//!
+//! A *scope* is the beginning of a subject, such as `all` or `to/NAME`. A *command* is a line that goes from
+//! the hub to a leaf, and a *gap* is a report of lost lines. A *run* is the lines that a node has numbered
+//! since one start.
 
 mod index;
 mod outbound;
@@ -136,6 +141,8 @@ impl Bridge<'_> {
     /// started.
     pub(crate) fn obstacle(&mut self, room: &Room) -> Option<&'static str> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
+        // `is_founded` means that the room is private and known. `is_kept` means that this node only stores
+        // it.
         if membership.subscription(room).is_none()
             || !membership.is_founded(room)
             || membership.is_kept(room)
@@ -226,7 +233,8 @@ impl Bridge<'_> {
         let LinkProgress { first, passed, .. } = *ledger.crossings.get(far.peer)?;
         let offset = match ledger.counts_of(mark.log) {
             Some(counts) => counts.length.min(mark.offset),
-            // The leaf needs the retained values, and gets the other lines only from its `due` on.
+            // The leaf needs the retained values, and gets the other lines only from `due` on, which is the
+            // offset of its first waiting command.
             None if !far.is_hub() => 0,
             None if is_foreign(mark, ledger) => passed,
             // A restored hub lacks lines that it has acknowledged.
@@ -295,7 +303,8 @@ impl Bridge<'_> {
         self.outbound.read_retained(&own, offsets, lines, self.shared)
     }
 
-    /// Returns the retained large values that a leaf lacks, and that have at most `largest` bytes.
+    /// Returns the retained large values that a leaf lacks, and that have at most `largest` bytes. `missed`
+    /// has the offsets just after those values.
     pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], largest: u64) -> Vec<BridgedLine> {
         let lines = missed.iter().filter_map(|end| self.outbound.retained_line(far, *end, self.shared));
         lines
@@ -303,7 +312,8 @@ impl Bridge<'_> {
             .collect()
     }
 
-    /// Asks for the page that [`Self::read`] needs. Returns `false` if another page is on its way.
+    /// Asks for the *page*, a part of the stored log, that [`Self::read`] needs. Returns `false` if another
+    /// page is on its way.
     pub(crate) fn ask(&mut self, room: &Room, offset: u64) -> bool {
         self.outbound.ask(room, offset, self.shared)
     }
@@ -333,7 +343,7 @@ impl Bridge<'_> {
         Some(())
     }
 
-    /// Returns the subjects of the retained values under a leaf's name, each with its size in bytes.
+    /// Returns the subject hashes of the retained values under a leaf's name, each with its size in bytes.
     pub(crate) fn retained_of(&mut self, far: &FarEnd) -> Vec<(u64, usize)> {
         let length = self.ledger(&far.room).map_or(0, |ledger| ledger.counts.length);
         self.outbound
@@ -353,6 +363,7 @@ impl Bridge<'_> {
         self.sending.stage(room, lines, marks, self.shared);
     }
 
+    /// Takes the result of the latest `Self::stage`, once there is one.
     pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {
         self.sending.take_outcome()
     }
@@ -365,5 +376,6 @@ impl Bridge<'_> {
 
 /// Whether a mark belongs to another history than the ledger does.
 fn is_foreign(mark: Mark, ledger: &Ledger) -> bool {
+    // The upper 32 bits of a log's ID identify the history.
     mark.log != 0 && mark.log >> 32 != ledger.id >> 32
 }

@@ -1,6 +1,9 @@
 //! The wire format of one message between a hub and a leaf. A *leaf* is a device that reaches a room only
 //! through one member, its *hub*. `bridge.rs` reads such lines from the log, and `sending/staging.rs`
 //! publishes them at the other end. A line has no signature, since the connection proves its sender.
+//!
+//! A *command* is a line from the hub to a leaf. A *gap* stands for lost lines. A *large value* is a message
+//! whose payload is fetched separately.
 
 use crate::{
     base::model::{Data, large::reference_in, leaf},
@@ -10,7 +13,8 @@ use crate::{
 /// Bytes that a line costs besides its subject and payload: about what it takes in memory.
 const LINE_BYTES: usize = 32;
 
-/// Bytes that a line costs instead if it needs an envelope of its own: the smallest frame of a private room.
+/// Bytes that a line costs instead if it is published in a signed envelope of its own: the size of the
+/// smallest encrypted message of a private room.
 const SINGLE_BYTES: usize = 512;
 
 /// A message, or a gap, on the link between a hub and a leaf.
@@ -22,7 +26,7 @@ pub(crate) struct BridgedLine {
     pub(crate) subject: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) bytes: Vec<u8>,
-    /// The offset in the sender's log at which to continue after this line.
+    /// The position in the sender's log at which to continue after this line.
     #[prost(uint64, tag = "3")]
     pub(crate) end: u64,
     /// How long ago the line was written.
@@ -42,7 +46,7 @@ pub(crate) struct BridgedLine {
     /// The reference to a large value, in place of the bytes.
     #[prost(bytes = "vec", tag = "9")]
     pub(crate) large: Vec<u8>,
-    /// The `end` that a large value had when the leaf got a gap for it.
+    /// The `end` that a large value had when the leaf got a gap in its place.
     #[prost(uint64, optional, tag = "10")]
     pub(crate) first_end: Option<u64>,
 }

@@ -4,6 +4,9 @@
 //! node's count of milliseconds, which nobody can set and which stands still while the node is off. Ages are
 //! measured in steady time, and by the time of day only where another node's clock confirms it. The *shown
 //! time* of a message is the time that readers see.
+//!
+//! A `Dating` tells when a message was written, in steady time. A *neighbour* is a connected member, which
+//! reports the age of each message that it passes on from its history.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -92,7 +95,8 @@ impl Clocks {
         self.hybrid.header(time)
     }
 
-    /// Creates the post of an envelope that gossip has just delivered, or that this node has just written.
+    /// Creates the *post*, the validated form for readers, of an envelope that gossip has just delivered, or
+    /// that this node has just written.
     pub(super) fn live_post(
         &self,
         envelope: Envelope,
@@ -133,8 +137,8 @@ impl Clocks {
         time > self.hybrid.now().ahead(limits::CLOCK_AHEAD)
     }
 
-    /// Whether a timestamp is close to the present. That decides only how patiently the body of a large value
-    /// is sought.
+    /// Whether a timestamp is close to the present. That decides only how long the node keeps looking for the
+    /// separately fetched payload of a large message.
     pub(crate) fn seems_young(&self, time: Timestamp) -> bool {
         time.is_near(self.hybrid.time(), HISTORY_YOUNG)
     }

@@ -1,5 +1,10 @@
 //! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part
 //! that owns the state.
+//!
+//! A *line* is one message, and a *client* is a frontend or program that gives commands. A *roster* lists the
+//! devices of a private room. A *retained* value is the current one of its subject. The *body* of a *large
+//! value* is its payload, which is fetched separately, and a *claim* names the message for whose sake a body
+//! is kept.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -44,7 +49,8 @@ impl Rooms {
         RosterEditor::new(&mut self.shared.membership, &mut self.shared.clocks)
     }
 
-    /// Borrows what the link between a hub and a leaf needs. Returns `None` if this build has no leaves.
+    /// Borrows what the link between a hub and a leaf needs. A *leaf* is a device that reaches a room only
+    /// through one member, its *hub*. Returns `None` if this build has no leaves.
     pub(crate) fn bridge(&mut self) -> Option<Bridge<'_>> {
         Some(Bridge {
             shared: &mut self.shared,
@@ -159,7 +165,7 @@ impl Rooms {
         self.confirmations.confirm(room, lines, answer, &self.sending, &self.shared);
     }
 
-    /// Lists the lines that wait in the outbox, room by room.
+    /// Lists the lines that wait in the outbox because no other member has them yet, room by room.
     pub(crate) fn list_outbox(&self) -> Answer {
         self.sending.list_outbox()
     }
@@ -190,7 +196,8 @@ impl Rooms {
         self.sending.has_just_sent(&self.shared)
     }
 
-    /// Sets the card of this node's mailbox, which announcements carry from now on.
+    /// Sets the *card* that describes this node's mailbox, the node that stores its direct messages while it
+    /// is offline. Announcements carry the card from now on.
     pub fn set_card(&mut self, card: Vec<u8>) {
         self.sending.set_card(card);
     }
@@ -213,6 +220,7 @@ impl Rooms {
         self.readers.follow(room, start, has_last, client, &own_run, &mut self.shared)
     }
 
+    /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
     /// See [`RoomLog::check_input`].
     pub(crate) fn check_input(
         &mut self,
@@ -225,8 +233,8 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// Returns the next retained values and deletions of a walk. Without a walk, returns the subjects of all
-    /// retained values.
+    /// Returns the next retained values and deletions of a *walk*, which records how far the client has read
+    /// them. Without a walk, returns the subjects of all retained values.
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Retained, Refusal> {
         readers::list_retained(room, walk, &mut self.shared)
     }
@@ -268,7 +276,7 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// Returns the payloads of the retained values of some subjects.
+    /// Returns the payloads of the retained values of some subjects, which are given as hashes.
     pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Vec<Vec<u8>> {
         listing::payloads(room, subjects, &self.shared)
     }

@@ -1,5 +1,6 @@
-//! Answers a waiting client, such as `warren pub`, once the neighbours have got its lines or are known not
-//! to.
+//! Answers a waiting client, such as `warren pub`, once the *neighbours* (the connected members) have got its
+//! *lines* (messages) or are known not to. This node numbers its lines from 0 in each *run*, which begins at
+//! a start. A *gap* is a range of lines that a neighbour has given up waiting for.
 //!
 //! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads
 //! again, an *exchange* of histories sends it the dropped lines, and the client's answer waits for the
@@ -29,8 +30,8 @@ use crate::{
 /// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
-    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a receiver has
-    /// their lines.
+    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a member that
+    /// stays or reads has their lines.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
     /// The lagging neighbours, at most [`limits::LAGGING`] for each joined room.
@@ -43,6 +44,7 @@ struct Confirmation {
     /// The number of the client's first line in this node's run.
     first: u32,
     answer: Sender<Result<Answer, Refusal>>,
+    /// When the client gets its answer at the latest.
     give_up: Instant,
 }
 
@@ -136,6 +138,7 @@ impl Confirmations {
             lagging.passed = passed;
             lagging.active = shared.clocks.now();
         }
+        // Only a neighbour with 0.2 sends no terms.
         let is_done = if ended.window.terms.is_some() { passed >= until } else { !ended.has_pushed };
         if is_done && ended.result.is_ok() && ended.sweep.is_some() {
             lagging.state = State::Passed { gap_end: progress.gap_end };
@@ -146,6 +149,8 @@ impl Confirmations {
         self.lagging.retain(|lagging| lagging.room != *room);
     }
 
+    /// Schedules exchanges with the lagging neighbours that read again, and answers the clients whose result
+    /// is known.
     pub(super) fn poll(&mut self, sending: &Sending, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_acknowledgements(shared, cx);
         let now = shared.clocks.now();

@@ -4,6 +4,10 @@
 //! An *envelope* is a signed message as it travels, and a *post* is a validated envelope. A message is
 //! *stale* if its timestamp cannot rule out a replay. Its author is then asked for an *echo*, the answer to a
 //! challenge.
+//!
+//! A *line* is one message of a user or program, and a *run* is the lines that an author has numbered since
+//! one start. An *announcement* says that its author is online. A *neighbour* is a connected member, and an
+//! *exchange* compares its history with this node's.
 
 mod fetched;
 
@@ -39,7 +43,7 @@ pub(super) struct Intake {
     /// The messages of plain rooms that were already shown.
     plain_seen: Seen,
     /// The rooms in which a fetched message was unreadable. Their histories are compared again after the
-    /// owners' next notice, which may bring the key.
+    /// owners' next *notice*, the room's signed state, which may bring the key.
     unread: Vec<Room>,
 }
 
@@ -50,6 +54,7 @@ struct Delivery {
     from: PeerId,
     /// The SHA-256 of the message's data, which gossipsub has already computed.
     id: MessageId,
+    /// Whether the message came on the room's current topic, or on the one from before a change of the key.
     source: Source,
 }
 
@@ -150,6 +155,8 @@ impl Intake {
                 Freshness::Fresh => {
                     let author = envelope.author;
                     match envelope.body {
+                        // A mark is never stored. It says that its author is typing, or asks for missing
+                        // members.
                         Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) => {
                             shared.membership.on_mark(&envelope, &header, kind, &missing, &shared.clocks)?;
                         }
@@ -198,6 +205,7 @@ impl Intake {
             if was_unsure && !shared.clocks.hybrid().is_unsure() {
                 shared.membership.announce_soon(shared.clocks.now());
             }
+            // The message has moved this node's clock far, so all histories are compared again.
             if !shared.clocks.time().is_near(time, limits::STALE_AFTER) {
                 shared.compare_all();
             }
@@ -227,9 +235,9 @@ impl Intake {
                 }
             }
             Freshness::Stale => {
-                // Either clock may be wrong. An announcement asks the author for an echo, and gives it the
-                // time if it has none. The announcement is not hurried, since two members may each find the
-                // other stale for long.
+                // Either clock may be wrong. This node's next announcement asks the author for an echo, and
+                // tells the author the time if it has no working clock. The announcement is not hurried,
+                // since two members may each find the other stale for long.
                 shared.echoes.ask(room, author, shared.clocks.now());
                 if let Some(presence) = shared.membership.presence_mut(room) {
                     presence.answer_by_chance(shared.clocks.now());
@@ -290,7 +298,7 @@ impl Intake {
     }
 }
 
-/// Gives a new envelope to [`accept_live`], unless its author sends more than the operator allows.
+/// Gives a new envelope to [`accept_live`], unless its author sends more than `--author-rate` allows.
 fn accept_within_rate(
     envelope: Envelope,
     header: &Header,
@@ -326,6 +334,7 @@ fn accept_live(
     // A new run of line numbers shows that the member has restarted, perhaps without seeming to leave. The
     // member has to learn the others' names again.
     let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
+    // `Body::Here` is an announcement.
     if matches!(envelope.body, Body::Here(..))
         && run.is_some_and(|run| run != 0 && run != place.run)
         && let Some(presence) = shared.membership.presence_mut(room)

@@ -30,7 +30,8 @@ pub(super) struct JoinedRooms {
     order: Vec<Room>,
     /// When to look for members that have been silent for long.
     expire_due: Instant,
-    /// This node's `--offline-after`.
+    /// This node's `--offline-after`: the silence after which a member that sends heartbeats counts as
+    /// offline.
     offline_after: Option<OfflineAfter>,
 }
 
@@ -150,7 +151,8 @@ impl JoinedRoom {
         }
     }
 
-    /// Returns the room's current gossip topic, or `None` if the room is private and closed to this node.
+    /// Returns the room's current gossip topic, or `None` if the room is private and this node cannot read
+    /// it.
     pub(super) fn topic(&self) -> Option<TopicId> {
         self.subscription.topic()
     }
@@ -159,19 +161,19 @@ impl JoinedRoom {
         self.presence.members()
     }
 
-    /// Whether a neighbour is in the room only to send.
+    /// Whether a *neighbour*, a connected member, is in the room only to send.
     pub(super) fn is_sender(&self, peer: &PeerId) -> bool {
         self.presence.senders().contains(peer)
     }
 
-    /// Returns the number of neighbours that stay or read.
+    /// Returns the number of neighbours that stay in the room or read it, as opposed to only sending.
     pub(super) fn receiving_neighbours(&self) -> usize {
         let members = self.members();
         members.neighbours()
             - self.presence.senders().iter().filter(|peer| members.is_neighbour(peer)).count()
     }
 
-    /// Records that a member which stays or reads has these lines of this node.
+    /// Records that a member which stays or reads has the messages of this node whose numbers are in `span`.
     pub(super) fn note_received(&self, span: Span, mesh: &mut Router) {
         if let Some(spans) = self.topic().and_then(|topic| mesh.acknowledged(topic)) {
             spans.insert(span);

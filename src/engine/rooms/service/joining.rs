@@ -2,7 +2,9 @@
 //! every part.
 //!
 //! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
-//! connected. A private room is *closed* while this node cannot read it.
+//! connected. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
+//! even an invitation. It is *founded* once this node has created it, or has a key or an invitation for it. A
+//! *line* is one message.
 
 use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -168,7 +170,8 @@ impl Rooms {
         }
     }
 
-    /// Ends this node's run in a room, and gives the readers the posts that the ordering stage still holds.
+    /// Ends this node's *run*, its sequence of numbered lines, in a room. Also gives the readers the messages
+    /// that still wait for their authors' earlier lines.
     fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
         self.sending.end_run(room, &mut self.shared, cx);
         self.shared.log.end_order(room, &self.shared.clocks);
@@ -185,6 +188,7 @@ impl Rooms {
         secret: &Secret,
         cx: &mut Context<'_>,
     ) -> Result<Room, Refusal> {
+        // Such an invitation enrols a leaf, a device that reaches the room only through one member.
         if secret.is_leaf {
             return Err(Refusal::NotBuilt(features::LEAVES.noun));
         }
@@ -209,8 +213,8 @@ impl Rooms {
     }
 
     /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is
-    /// founded as private. The invitation has the given `terms`, and is optionally for a named person or
-    /// device.
+    /// founded as private. The invitation has the given `terms`, such as its lifetime, and is optionally for
+    /// a named person or device.
     pub(crate) fn invite_as(
         &mut self,
         name: &Room,
@@ -262,7 +266,7 @@ impl Rooms {
         self.join_private(name, was_keyless, cx)
     }
 
-    /// Joins the room of a recovery code.
+    /// Joins the room of a *recovery code*, a secret that makes its holder an owner.
     pub(crate) fn open_by_code(
         &mut self,
         name: &Room,

@@ -1,6 +1,9 @@
-//! Collects the references to large values that enter the log. The message of a large value only names its
-//! *body*, which travels separately. The node takes the references from here, and passes them to the store
-//! that fetches and keeps bodies.
+//! Collects the references to large values that enter a room's log of messages. The message of a *large
+//! value* only names its *body*, the payload, which travels separately. The node takes the references from
+//! here, and passes them to the store that fetches and keeps bodies.
+//!
+//! A *line* is one message, and a *post* is a validated one. An *attachment* is a large value that carries a
+//! file for the chat. A *retained* value is kept as the current one of its subject.
 
 use super::{privacy::decode_post, shared::Shared};
 use crate::{
@@ -63,7 +66,7 @@ impl References {
     }
 
     /// Collects the large values among a room's retained values after they were read from disk. Older
-    /// retained values have no offset in the log, and so never reach [`Self::note_large`].
+    /// retained values have no position in the log, and so never reach [`Self::note_large`].
     pub(super) fn note_retained(&mut self, room: &Room, shared: &Shared) {
         for entry in shared.log.history().retained(room) {
             self.note_stored(room, entry, shared);

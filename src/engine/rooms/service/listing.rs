@@ -1,5 +1,9 @@
 //! Answers a client's request for a page of a room's history. A program asks for the next page by the time of
 //! its oldest message, so a page may exceed its limit in order not to end within a millisecond.
+//!
+//! An *entry* is a signed envelope as the history stores it, and can have several *lines*, which are single
+//! messages. A *retained* value is the current one of its subject. A *large* value, such as an attachment,
+//! has a payload that is fetched separately.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -26,7 +30,9 @@ use crate::{
 
 /// A page that is being collected.
 pub(crate) struct Listing {
+    /// Which kind of messages the client wants.
     wanted: Earlier,
+    /// Whether the client wants attachments, too.
     has_attachments: bool,
     /// The number of lines that the client has asked for.
     limit: usize,
@@ -71,8 +77,8 @@ pub(super) fn on_listing_page(
     }
 }
 
-/// Returns the payloads of the retained values of some subjects. A subject without a value has an empty
-/// payload.
+/// Returns the payloads of the retained values of some subjects, which are given as hashes. A subject without
+/// a value has an empty payload.
 pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Vec<Vec<u8>> {
     let payload = |subject: &u64| {
         let entry = shared.log.history().last(room, *subject)?;

@@ -1,5 +1,6 @@
-//! Finds the line that a user wants to reply to, edit or delete, for `Sending::revise`. The history is
-//! searched page by page, on the disk if the node has one.
+//! Finds the *line* (chat message) that a user wants to reply to, edit or delete, for `Sending::revise`. The
+//! history is searched page by page, on the disk if the node has one. An *entry* is a stored envelope, which
+//! can have several lines.
 
 use async_channel::Sender;
 
@@ -29,7 +30,8 @@ pub(crate) struct Lookup {
     before: (u64, Timestamp, MessageId),
     /// Whether a line has matched, but is by another author. That decides which refusal the user gets.
     has_matched_other: bool,
-    /// See [`FoundLine::corrections`].
+    /// How many edits and deletions this node had sent when the search began. It shows later whether the line
+    /// may have changed meanwhile. See [`FoundLine::corrections`].
     corrections: u32,
 }
 
@@ -75,6 +77,7 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
         let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared).into_iter();
         let Some(message) = lines.rfind(|line| name.fits(line)) else { continue };
         let is_own = message.author == Some(shared.membership.local());
+        // A reply to the latest line means the latest line of somebody else. Only own lines can be changed.
         let is_match = match deed {
             ReviseAction::Reply(_) => !is_own || *name != MessageSelector::Latest,
             ReviseAction::Edit(_) | ReviseAction::Delete => is_own,

@@ -13,6 +13,9 @@
 //! - [`Outlet`]: the events for the frontends and the rest of the node.
 //!
 //! The methods of `Membership` pass each event to the owners that it concerns, and report what has changed.
+//!
+//! A *neighbour* is a connected member. A *roster* lists the devices of a private room, and such a room is
+//! *closed* while this node cannot read it. A *line* is one message, and an *envelope* is its signed form.
 
 mod admissions;
 mod exclusion;
@@ -69,13 +72,14 @@ pub(crate) struct Membership {
     events: VecDeque<MemberEvent>,
     /// Whether rooms carry bare text instead of envelopes (`--plain`).
     is_plain: bool,
-    /// Whether typing marks are sent and shown.
+    /// Whether this node signals that its user is typing, and shows those signals of others.
     has_typing: bool,
     /// Whether this node has said goodbye, and so closes its connections itself.
     is_ending: bool,
     /// The room whose MQTT broker this node is.
     mqtt_room: Option<Room>,
-    /// The room in which this node is a leaf: a device that reaches the room only through a hub.
+    /// The room in which this node is a *leaf*: a device that reaches the room only through one member, its
+    /// *hub*.
     leaf: Option<LeafRoom>,
 }
 
@@ -85,7 +89,7 @@ pub(super) enum MemberEvent {
     Neighbour { room: Room, peer: PeerId, is_spare: bool },
     /// A message that has waited for a member, or for this node's admission, may now be sent.
     MayPublish(Room),
-    /// The room has a new key, so a waiting envelope has to be sealed again.
+    /// The room has a new key, so a waiting envelope has to be signed and encrypted again.
     NewKey(Room),
     /// The owners' notice, which lists members and keys, may have changed and unlocked unreadable messages.
     NewNotice(Room),
@@ -208,7 +212,7 @@ impl Membership {
         self.privacy.note_public(room);
     }
 
-    /// Records whether an option or a `join` has named the lobby.
+    /// Records whether the *lobby*, the public default room, was chosen explicitly by an option or a `join`.
     pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
         self.privacy.set_lobby_named(is_named);
         self.show_rooms();
@@ -314,7 +318,8 @@ impl Membership {
         self.visits.is_visited(room)
     }
 
-    /// Whether this node fetches the bodies of a room's large values even if no client asks for them.
+    /// Whether this node fetches the *bodies* (the separate payloads) of a room's large messages even if no
+    /// client asks for them.
     pub(crate) fn keeps_bodies(&self, room: &Room) -> bool {
         self.joined.contains_key(room) && !self.is_visited(room)
     }

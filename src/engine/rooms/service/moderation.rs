@@ -1,8 +1,10 @@
 //! Decides whose messages are accepted and shown, for `Membership`.
 //!
 //! The user *mutes* a peer in a frontend. Until it is unmuted, no frontend shows its messages, but the node
-//! still stores and forwards them. The operator *denies* a peer or limits the authors' rate, and the node
-//! then ignores the messages concerned.
+//! still stores and forwards them. Whoever runs the node can *deny* a peer or limit the authors' rate in the
+//! settings, and the node then ignores the messages concerned.
+//!
+//! A *leaf* is a device that reaches a room only through one member, its *hub*.
 
 use std::time::Instant;
 
@@ -55,8 +57,8 @@ impl Moderation {
         self.authors.denies(author)
     }
 
-    /// Counts the lines of a new message against its author's rate limit. Returns whether they are within the
-    /// limit.
+    /// Counts a new envelope with `lines` messages against its author's rate limit. Returns whether they are
+    /// within the limit.
     pub(super) fn take_rate(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         let is_taken = self.authors.take(author, lines, now);
         if !is_taken && let Some(count) = self.authors.report(lines, now) {
@@ -65,7 +67,9 @@ impl Moderation {
         is_taken
     }
 
-    /// Like [`Self::take_rate`], for a message from a neighbour's history. See [`Authors::take_old`].
+    /// Like [`Self::take_rate`], for an envelope from a neighbour's history. `sent` has its timestamp and its
+    /// number of messages. `paces` counts what each author has sent within the comparison of histories that
+    /// started at `began`. See [`Authors::take_old`].
     pub(super) fn take_old(
         &self,
         author: &PeerId,

@@ -49,8 +49,8 @@ impl Outlet {
         self.notify(problem);
     }
 
-    /// Queues a warning for the frontends without logging it, as for an active fault. The frontends may not
-    /// have subscribed yet, so the event waits for the next poll.
+    /// Queues a warning for the frontends without logging it, for a problem that is reported as a standing
+    /// fault anyway. The frontends may not have subscribed yet, so the event waits for the next poll.
     pub(super) fn notify(&mut self, problem: String) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);

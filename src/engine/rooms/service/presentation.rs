@@ -1,5 +1,9 @@
 //! Turns stored messages into what frontends show: with current names, with quotes, and without the messages
 //! of muted peers. The readers, the listings of the history and the searches all use it.
+//!
+//! An *entry* is a signed envelope as the history stores it, and a *post* is its decoded form. Either can
+//! have several *lines*, which are single messages. A *leaf* is a device that reaches the room only through
+//! one member, its *hub*, which publishes the leaf's messages.
 
 use super::{privacy::decode_post, shared::Shared};
 use crate::{
@@ -28,11 +32,13 @@ pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
     {
         post.message = None;
     }
+    // For a retained value: whether it has won or lost against the other values of its subject.
     post.standing = shared.log.standing(room, post, &shared.clocks);
     let is_earlier = post.is_earlier();
     if let Some(message) = &mut post.message {
         message.nick = post.nick.clone();
         if let Some(links) = &mut message.links {
+            // An edited line is shown under the ID of its original.
             message.id = links.original.unwrap_or(message.id);
             links.quote = match links.reply {
                 Some(line) if features::HAS_EDITING => quote(room, line, post.time, shared),
@@ -49,6 +55,7 @@ pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
 fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
     let membership = &shared.membership;
     let Some(data) = message.content.data() else { return false };
+    // Only a message that has crossed between a hub and a leaf has `taken_ms`.
     features::LEAVES.is_built
         && message.taken_ms.is_some()
         && message.author == Some(membership.local())

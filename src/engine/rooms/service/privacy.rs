@@ -4,6 +4,9 @@
 //! A name that was private never becomes a public room by accident: not when its key is lost, and not by a
 //! typing error. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
 //! even an invitation.
+//!
+//! The *lobby* is the public room that a node joins by default. A *roster* lists the devices of a private
+//! room. A *keeper* stores such a room's messages but cannot read them.
 
 use std::time::Instant;
 
@@ -45,7 +48,8 @@ pub(crate) struct Privacy {
     is_unreviewed: bool,
     /// The stored list of which names are private and which are public.
     names: KnownNames,
-    /// The names of the private rooms as they are noted for commands. They can outlast the keys.
+    /// The names of the private rooms as they are noted in files outside the state directory, for commands
+    /// that cannot ask the node. They can outlast the keys.
     noted: NotedNames,
     /// Joined rooms that were private when this node joined them.
     joined: Vec<Room>,
@@ -53,7 +57,7 @@ pub(crate) struct Privacy {
     never_public: Option<Room>,
     /// Whether this node refuses to join any public room.
     forbids_public: bool,
-    /// Whether an option or a `join` has named the lobby, so that the user means to write there.
+    /// Whether an option or a `join` has chosen the lobby explicitly, so that the user means to write there.
     is_lobby_named: bool,
 }
 
@@ -110,7 +114,7 @@ impl Privacy {
         Err(Refusal::WhichRoom(list.join(", ")))
     }
 
-    /// Records whether an option or a `join` has named the lobby.
+    /// Records whether an option or a `join` has chosen the lobby explicitly.
     pub(super) fn set_lobby_named(&mut self, is_named: bool) {
         self.is_lobby_named = is_named;
     }
@@ -214,6 +218,7 @@ impl Privacy {
     /// Fails if a name of unknown privacy may be private, because this node may have private rooms that it
     /// does not know.
     fn check_public(&self, room: &Room) -> Result<(), Refusal> {
+        // There is a doubt if the file of private rooms is unreadable or damaged.
         if let Some(why) = self.keys.doubt()
             && self.names.is_private(room).is_none()
         {
@@ -307,7 +312,8 @@ impl Privacy {
         joined.iter().any(|room| self.keys.get(room).is_some_and(|access| access.includes(peer)))
     }
 
-    /// Whether a text contains a recovery code.
+    /// Whether a text contains a *recovery code*, the secret that makes its holder an owner of a private
+    /// room.
     pub(super) fn has_code(&self, text: &str) -> bool {
         features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.keys.code_heads())
     }
@@ -382,7 +388,7 @@ pub(super) fn decode_stored(private: &PrivateRooms, room: &Room, data: &[u8]) ->
     read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
-/// Decodes a stored message into a post for readers.
+/// Decodes a stored message into a *post*, the form in which readers get it.
 pub(super) fn decode_post(
     private: &PrivateRooms,
     room: &Room,

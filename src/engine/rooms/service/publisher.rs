@@ -1,6 +1,10 @@
 //! Turns this node's messages into envelopes, for `Sending`. `Publisher` checks a message for size and leaked
 //! secrets, *seals* it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also
 //! holds the batch that is being sent.
+//!
+//! A *line* is one message of a client, and an *envelope* is the signed form in which one or several lines
+//! travel. An *announcement* says that this node is online. A *recovery code* is a secret that makes its
+//! holder an owner of a private room. A *keeper* stores a private room's messages but cannot read them.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -44,7 +48,8 @@ use crate::{
 /// This node's key, the guards against leaking secrets, and the batch that is being sent.
 pub(super) struct Publisher {
     key: Keypair,
-    /// The encoded card of this node's mailbox, for announcements. It is empty without a mailbox.
+    /// The encoded description of this node's *mailbox*, the node that stores its direct messages while it is
+    /// offline. Announcements carry it. It is empty without a mailbox.
     card: Vec<u8>,
     /// The signer for plain rooms, which have bare text instead of envelopes.
     plain: Option<Signer>,
@@ -54,7 +59,7 @@ pub(super) struct Publisher {
     /// The clients whose latest command has sent all of its lines, the latest first.
     pub(super) chains: Vec<u32>,
     /// The number of edits and deletions that this node has sent. It shows whether a line may have changed
-    /// since a lookup.
+    /// since it was looked up for an edit or a deletion.
     pub(super) corrections: u32,
     /// The rooms in which texts share envelopes.
     batch_texts: Vec<Room>,
@@ -85,16 +90,20 @@ pub(super) struct Target<'a> {
     pub(super) room: &'a Room,
     pub(super) state: &'a JoinedRoom,
     pub(super) membership: &'a Membership,
+    /// The challenges and answers against replays that the next announcement carries.
     pub(super) echoes: &'a Echoes,
     pub(super) run: &'a mut OwnRun,
     /// The version that a retained value has to exceed.
     pub(super) seen: Version,
-    /// When the lines were first published, if they have crossed between a hub and a leaf.
+    /// When the lines were first published, if they have crossed between a *leaf* (a device outside the room)
+    /// and its *hub*, the member that it connects to.
     pub(super) taken_ms: Vec<u64>,
     /// The number of this node's lines that no other member is known to have.
     pub(super) backlog: u64,
     pub(super) clock: &'a mut PersistentClock,
+    /// The records of how this node's earlier runs have ended.
     pub(super) endings: &'a mut Endings,
+    /// The current time by this node's monotonic clock, which continues across restarts.
     pub(super) steady: Steady,
     pub(super) now: Instant,
 }
@@ -110,7 +119,7 @@ pub(super) struct Batch {
     pub(super) is_impatient: bool,
     /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
-    /// Whether the batch holds the line that the outbox is sending.
+    /// Whether the batch holds the line that the *outbox*, the store of undelivered chat lines, is sending.
     pub(super) is_from_outbox: bool,
     /// The messages that are not sent yet.
     pub(super) lines: VecDeque<Line>,
@@ -295,14 +304,14 @@ impl Publisher {
     }
 
     /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many lines it
-    /// carries.
+    /// carries. `is_linked` is set if the lines reply to or correct another line, and so are sent one by one.
     pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>, is_linked: bool) -> (Body, usize) {
         let first = &lines[0].0;
         let is_batched = lines.len() > 1
             && !is_linked
             && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
-            // Readers with 0.2 lose what they cannot accept at once. Only a signature for each line keeps
-            // their node slow enough.
+            // Readers with warren 0.2 lose the lines that they cannot accept at once. While such a member is
+            // there, each line gets its own signature, whose check keeps that member's node slow enough.
             && !target.state.members().has_older(target.now);
         if is_batched
             && let Some((content, count)) =
@@ -357,6 +366,8 @@ impl Publisher {
             header.version = seen.next(header.shown(time));
         }
         let run_age = now.saturating_duration_since(run.began);
+        // The run's ID is the timestamp of its beginning, so the run's age is sent only if the timestamps do
+        // not show it.
         if !Timestamp::before_run(run.place.run).ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
@@ -383,7 +394,8 @@ impl Publisher {
         Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, header }))
     }
 
-    /// Seals a [mark](envelope::marks). Returns `None` if the mark cannot be sent.
+    /// Seals a [mark](envelope::marks): a message that is never stored, which says that the user is typing or
+    /// asks for missing members. Returns `None` if the mark cannot be sent.
     pub(super) fn seal_mark(
         &self,
         target: &mut Target<'_>,
@@ -467,8 +479,8 @@ fn is_named_by_code(data: &Data) -> bool {
 /// Returns the bytes of a message that are searched for secrets.
 fn searched(content: &Content, is_private: bool) -> &[u8] {
     match content.data() {
-        // Values of a series are not searched: a refusal would stall the series, and by default only private
-        // rooms have one.
+        // Values of a series, which the MQTT server sends in numbered order, are not searched: a refusal
+        // would stall the series, and by default only private rooms have one.
         Some(data) if !is_private && data.series.is_empty() && !data.is_large() => &data.bytes,
         _ => content.text().0.as_bytes(),
     }

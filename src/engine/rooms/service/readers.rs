@@ -3,6 +3,10 @@
 //!
 //! A *post* is a validated message, and its *offset* is its position in this node's log of the room. A *feed*
 //! is the state of one reader in one room. A *follower* is a reader with a cursor, from which it can resume.
+//!
+//! A *line* is one message, and a *run* is the lines that an author has numbered since one start. A *gap*
+//! reports lost lines. A *backlog* collects earlier messages to show them in one piece. A *neighbour* is a
+//! connected member.
 
 mod backlog;
 mod log_pages;
@@ -72,6 +76,7 @@ impl Readers {
         if appended.gap > 0 {
             report_gap(room, post, appended.gap, is_ending, shared, cx);
         }
+        // The author has crashed while this node listened, so the last lines of its run may be lost.
         if post.is_cut && appended.is_heard {
             // A gap of 0 lines has an unknown size.
             report_gap(room, post, 0, is_ending, shared, cx);
@@ -127,8 +132,8 @@ impl Readers {
         let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
         let cursor = start_point.cursor.clone();
         // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch.
-        // Such lines are the node's own from before a restart, for which its new lines do not wait, or all
-        // lines from before a visit.
+        // That can happen in two cases. This node's new lines do not wait for its own lines from before a
+        // restart. And a node that has only visited the room has not fetched any lines from before the visit.
         let own = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
@@ -140,8 +145,8 @@ impl Readers {
         let is_from_other_log = start_point.is_from_other_log;
         let mut feed = Feed::follow(room.clone(), start_point, walk, state.order.ledger.counts.length);
         if shared.membership.leaf(&room).is_some() {
-            // A leaf has no neighbour to fetch from, and its hub does not repeat what an earlier start has
-            // acknowledged.
+            // A leaf reaches the room only through one member, its hub. So it has no neighbour to fetch from,
+            // and the hub does not repeat what an earlier start of the leaf has acknowledged.
             if is_from_other_log && !shared.log.has_disk() {
                 let peer = Some(shared.membership.local());
                 let nick = leaf::HUB.parse().ok();

@@ -1,5 +1,10 @@
 //! Adds posts to the log that gossip has not delivered directly: lines from a neighbour's history, and the
-//! [replacements](crate::base::model::links) of edited or deleted lines. The intake is the main caller.
+//! [replacements](crate::base::model::links) of edited or deleted lines. The code that validates received
+//! messages is the main caller.
+//!
+//! A *line* is one message, a *post* is a validated envelope, and a *neighbour* is a connected member. A
+//! *replacement* is the new version of a line, and a *correction* is the message that carries it. A *series*
+//! is the numbered envelopes of an MQTT server.
 //!
 //! The *ledger*, which records the lines that have arrived, has a replaced line's number. So an outdated
 //! version is never mistaken for a new line. The history keeps that version's ID, so a neighbour that
@@ -54,6 +59,7 @@ pub(super) fn post_recovered(
     let since_join = shared.clocks.now() - state.joined;
     let now = shared.clocks.time();
     let bytes = entry.size();
+    // Run 0 means that the line has no number, so the ledger cannot tell whether it was delivered.
     let was_shown = post.place.run == 0 && post.time >= now.back(since_join) && was_live;
     let young = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
     let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
@@ -111,6 +117,7 @@ pub(super) fn accept_version(
     let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
     shared.log.replace(room, &post, &entry, &shared.clocks);
 
+    // Gossip must no longer pass on the versions that this one replaces.
     for other in shared.log.history().entries(room, time).take_while(|other| other.time == time) {
         if entry.replaces(other) {
             cx.mesh.withdraw(&other.id);
@@ -142,6 +149,7 @@ fn is_only_late(post: &Post, since_join: Duration, now: Timestamp, shared: &Shar
 /// Returns the latest timestamp at which this node may have joined a room that it has been in for
 /// `since_join`. The node may have shown earlier messages before its restart.
 fn latest_arrival(since_join: Duration, shared: &Shared) -> Timestamp {
+    // A node that has taken its time from a peer may be a little behind.
     let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
     shared.clocks.time().back(since_join).ahead(lag)
 }

@@ -4,7 +4,9 @@
 //!
 //! An *exchange* is one stream on which two neighbours compare a *window*, which is a span of time. A *sweep*
 //! is the series of windows that covers a history. The *terms* of an exchange are the limits of a side, such
-//! as its budget.
+//! as its budget. A *neighbour* is a connected member, and a *line* is one message. The *ordering stage*
+//! holds received lines until their authors' earlier lines have arrived. A *retained* value, or *last* value,
+//! is the current one of its subject.
 
 mod supply;
 
@@ -221,6 +223,7 @@ impl Recovery {
             }
             let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
                 shared.exchanges.schedule.sweep(&room, peer);
+            // Each halving halves how much one exchange compares.
             let halvings = halvings.max(if shared.log.is_low_on_memory() { SHORT_HALVINGS } else { 0 });
             if is_optional
                 && let Some(topic) = shared.membership.subscription(&room)
@@ -243,8 +246,8 @@ impl Recovery {
                 only_fetches,
                 ..Window::default()
             };
-            // A reduced window also bounds what is fetched, since the neighbour may have as many bytes again
-            // that this node lacks.
+            // A reduced window also bounds what is fetched. The window limits only this node's own messages,
+            // and the neighbour may have as many bytes again that this node lacks.
             let most = if halvings > 0 { window.step() } else { usize::MAX };
             if is_there
                 && let Some(offer) =
@@ -286,7 +289,8 @@ impl Recovery {
 
     /// Keeps a peer's exchange unanswered until [`is_withheld`] no longer holds.
     fn withhold(&mut self, call: WithheldCall, shared: &mut Shared) {
-        // The wait for a confirmation is bounded from the first proof on.
+        // The peer has proved that it has the same key. The first such proof starts a bounded wait, after
+        // which the key counts as confirmed.
         shared.membership.privacy_mut().keys.on_other_proof(&call.room, shared.clocks.now());
         self.withheld.retain(|other| other.peer != call.peer || other.room != call.room);
         if self.withheld.len() < WITHHELD_CALLS {
@@ -311,8 +315,8 @@ impl Recovery {
         let window = hello.window();
         let mut offer = self.offer(&room, peer, window, pass, shared)?;
         offer.own.window.terms = window.terms.map(|_| own_terms(&room, shared));
-        // A member page compares by time alone. After a long absence it needs old chat, so a room that keeps
-        // its chat for ever offers all of it.
+        // A browser that is a member (a member page) sends no terms, and compares by time alone. After a long
+        // absence it needs old chat, so a room that keeps its chat for ever offers all of it.
         if features::HISTORY.is_built
             && window.terms.is_none()
             && shared.log.age(&room, true) == Duration::MAX
@@ -436,8 +440,9 @@ fn requested_room(peer: &PeerId, hello: &Hello, shared: &Shared) -> Option<(Room
     pass.accepts(&hello.proof).then(|| (room.clone(), pass))
 }
 
-/// Whether this node must not share a room's history yet, because no peer has confirmed the room's key. The
-/// node has queued messages, and the peer that would get them may have been removed while this node was away.
+/// Whether this node must not share a room's history yet, because no peer has confirmed that the room's key
+/// is current. This applies if the node has queued messages, which no other member has: the peer that would
+/// get them may have been removed while this node was away.
 fn is_withheld(room: &Room, shared: &Shared) -> bool {
     shared.membership.private().is_unconfirmed(room)
         && shared.log.logged(room).is_some_and(|state| state.order.ledger.queued > 0)
@@ -455,6 +460,7 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
         .into_iter()
         .flat_map(|topic| mesh.subscribers(topic).copied())
         .collect();
+    // The members that can have the room's lines are known only in a private room that lists all of them.
     let mut holders = shared
         .membership
         .private()

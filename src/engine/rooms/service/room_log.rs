@@ -1,4 +1,5 @@
-//! The log of each room, into which the intake and sending put messages, and from which the readers get them.
+//! The log of each room, into which received and sent messages are put, and from which the *readers* (the
+//! clients that follow the room) get them.
 //!
 //! A validated message, or *post*, is first stored as an *entry* of the history. It then waits in the
 //! ordering stage for its author's earlier lines, and gets its *offset*. An offset counts the lines of a room
@@ -6,6 +7,9 @@
 //!
 //! An author numbers its lines from 0 in each *run*. A room's *ledger* records which lines of each run have
 //! arrived. Releases before 0.3 number no lines, and their run is 0.
+//!
+//! A *line* is one message, and a post can have several. A *retained* value is the current one of its
+//! subject. *Steady time* is this node's monotonic clock, which continues across restarts.
 
 mod lone;
 mod queries;
@@ -81,7 +85,7 @@ pub(super) enum LogEvent {
     Appended { room: Room, appended: Appended, end: u64 },
     /// A line has a later version. `is_latest` is set if the node knows no version that is later still.
     Replaced { room: Room, post: Post, entry: Box<Entry>, is_latest: bool },
-    /// This node's line with the shown time `time_ms` may have edits that its deletion has missed.
+    /// This node's line that is dated `time_ms` may have edits that its deletion has missed.
     MayHaveStrayEdits { room: Room, time_ms: u64 },
 }
 
@@ -194,6 +198,7 @@ impl RoomLog {
             );
         }
         if appended.lost_offsets() > 0 || appended.unseen_until.is_some() {
+            // The ledger has changed, so it has to be committed.
             self.touch(room, clocks.now());
         }
         let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
@@ -398,7 +403,7 @@ impl RoomLog {
         }
     }
 
-    /// Forgets the messages of the authors that the operator has denied.
+    /// Forgets the messages of the authors that the settings deny.
     pub(super) fn deny(&mut self, authors: &[PeerId], privacy: &Privacy, now: Instant) {
         self.history.drop_data(|room: &Room, data: &[u8]| {
             decode_stored(&privacy.keys, room, data).is_some_and(|message| authors.contains(&message.author))
@@ -475,6 +480,8 @@ impl RoomLog {
             }
             runs += order.ledger.len().saturating_sub(RUNS);
         }
+        // With a disk, the memory only caches messages, and the rest of the budget is reserved. Without one,
+        // the runs beyond `RUNS` take their bytes from the budget.
         let all = history.keep().bytes;
         history.reserved =
             if archive.is_some() { all.saturating_sub(CACHE_BYTES) } else { (runs * RUN_BYTES).min(all / 2) };

@@ -1,8 +1,10 @@
 //! Indexes where a room's log has lines for each leaf, so that a hub need not read the messages of all leaves
 //! for each leaf. `Outbound` keeps one index for each room. It does no I/O.
 //!
-//! A *command* is a line for leaves. Its *scope* is the hash of the subject's beginning, such as `all` or
-//! `to/NAME`, and its *offset* is its position in the log.
+//! A *leaf* is a device that reaches a room only through one member, its *hub*, and each is the other's *far
+//! end*. A *line* is one message, and a *command* is a line for leaves. A command's *scope* is the hash of
+//! its subject's beginning, such as `all` or `to/NAME`, and its *offset* is its position in the log. Subjects
+//! appear here as hashes, too. A *retained* value is kept as the current one of its subject.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +27,7 @@ const LEAST_DELAY: Duration = Duration::from_secs(1);
 /// The commands and the retained values of one room's log, by scope.
 #[derive(Default)]
 pub(super) struct Index {
-    /// The ID of the ledger whose offsets these are.
+    /// The ID of the log whose offsets these are.
     pub(super) log: u64,
     /// The offset from which on `commands` is complete. Before this offset, the log has to be read entry by
     /// entry.
@@ -80,6 +82,7 @@ impl Index {
         }
     }
 
+    /// Returns how late the command at an offset has reached the hub, or 0 if no delay is recorded.
     pub(super) fn delay_ms(&self, offset: u64) -> u64 {
         self.delays.get(&offset).map_or(0, |(_, delay)| delay.as_millis() as u64)
     }

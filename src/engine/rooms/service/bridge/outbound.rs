@@ -1,6 +1,12 @@
-//! Reads from the log the lines that a hub sends to a leaf, or a leaf to its hub, for `Bridge`. The other end
-//! of the link is the *far end*, and a line for leaves is a *command*. `Rooms` passes each appended post
-//! here, so that an index knows at which *offsets* of the log each leaf has commands.
+//! Reads from the log the *lines* (messages) that a hub sends to a leaf, or a leaf to its hub, for `Bridge`.
+//! A *leaf* is a device that reaches a room only through one member, its *hub*. The other end of the link is
+//! the *far end*, and a line for leaves is a *command*. `Rooms` passes each appended *post* (a validated
+//! envelope) here, so that an index knows at which *offsets*, or positions in the log, each leaf has
+//! commands.
+//!
+//! An *entry* is an envelope as the history stores it, and a *gap* reports lost lines. The room's *ledger*
+//! has the ID and the length of the log, and the *crossings*, which are this node's positions towards each
+//! far end.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -34,6 +40,7 @@ pub(crate) struct Outbound {
     page: Option<BridgePage>,
     /// Whether the log has yet to answer the query for a page.
     is_asking: bool,
+    /// Tracks which first levels of subjects the members use.
     pub(crate) prefixes: PrefixTracker,
 }
 
@@ -89,6 +96,7 @@ impl Outbound {
         add_value(index, room, post, shared);
         note_delay(index, room, post, offset, shared);
         let Some(ledger) = shared.log.ledger_mut(room) else { return };
+        // A node that has a position towards a hub is a leaf, and sends no commands.
         if ledger.is_ending || ledger.crossings.get(LinkProgress::HUB).is_some() {
             return;
         }
@@ -158,7 +166,8 @@ impl Outbound {
             let mut found = lines_of(far, entry, shared);
             found.retain(|line| line.end > offset);
             if let Some(end) = self.end_of_late(far, entry, offsets.end, shared) {
-                // A hub's own late commands were never acknowledged, or the gap for its crash or restore
+                // Late commands are not sent, and the leaf gets a gap instead. The hub's own late commands
+                // need no gap: either they were never acknowledged, or the gap for the hub's crash or restore
                 // stands for them.
                 let is_own = entry.author() == author_of(&shared.membership.local());
                 if !is_own && found.iter().any(BridgedLine::is_queued_command) {
@@ -187,7 +196,8 @@ impl Outbound {
         if end == offset {
             return self.read_retained(far, hole, lines, shared).map_or(Read::End, Read::Until);
         }
-        // At a hub, most of the missing lines were for others.
+        // At a hub, most of the missing lines were for other leaves. So the hub reports 0, which means an
+        // unknown number.
         let lost = if far.is_hub() { (end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
         lines.push_back(BridgedLine::gap(lost, end));
         Read::Until(end)
@@ -230,8 +240,8 @@ impl Outbound {
         Some(end)
     }
 
-    /// Returns the far end's retained values at the first of these offsets that has any. Only old values
-    /// share an offset.
+    /// Returns the far end's retained values at the first of these offsets that has any. Several values share
+    /// an offset only if they are old ones, which take no offset of their own.
     fn retained<'a>(&self, far: &FarEnd, offsets: Range<u64>, shared: &'a Shared) -> Vec<&'a Entry> {
         let Some(index) = self.indexes.get(&far.room) else { return Vec::new() };
         let mut found: Vec<&Entry> = Vec::new();
@@ -294,6 +304,7 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
 
     let is_leaf =
         shared.log.crossings(room).is_some_and(|crossings| crossings.get(LinkProgress::HUB).is_some());
+    // A hub sends the subjects that are addressed to leaves (*downward*), and a leaf sends all others.
     if leaf::is_downward(data.subject.as_str()) != is_leaf
         && let Some(offset) = last(subject).and_then(offset_of)
     {

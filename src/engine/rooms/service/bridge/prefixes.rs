@@ -1,6 +1,9 @@
 //! Keeps a hub's [`UsedPrefixes`] up to date: from each new message, and by one search of the earlier
-//! messages. A leaf publishes under its name, so the hub has to know whether members already use a name as
-//! the first level of their subjects.
+//! messages. A *leaf* is a device that reaches a room only through one member, its *hub*. A leaf publishes
+//! under its name, so the hub has to know whether members already use a name as a *prefix*, the first level
+//! of their subjects. A prefix is stored as a *key*, a hash that is the same for names that look alike.
+//!
+//! The search reads the room's log page by page, and an *offset* is a position in that log.
 
 use crate::{
     base::{
@@ -114,6 +117,7 @@ impl PrefixTracker {
     }
 }
 
+/// Returns the prefixes that are known to be used in a room, or `None` if they are not tracked there.
 fn used<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
     shared.log.crossings(room)?.prefixes.as_ref()
 }
@@ -126,6 +130,7 @@ fn is_readable(shared: &Shared) -> bool {
 /// Returns the prefixes that a member's post uses, and that a leaf could have as its name. Chat, the messages
 /// of leaves and the deletion of a retained message use none.
 fn prefixes_of(post: &Post) -> impl Iterator<Item = &str> {
+    // Only a message that has crossed between a hub and a leaf has `taken_ms`.
     let message =
         post.message.as_ref().filter(|message| message.taken_ms.is_none() && !message.content.is_chat());
     let data = message.and_then(|message| message.content.data());

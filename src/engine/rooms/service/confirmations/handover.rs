@@ -2,9 +2,10 @@
 //! it has left, so its client waits until a *receiver* has them: a member that stays or reads. That wait is a
 //! *handover*.
 //!
-//! A receiver acknowledges lines as they arrive (`crates/gossip/src/router/senders.rs`). Older versions,
-//! browsers and keepers do not, so the sender compares histories with them. A comparison also resends the
-//! lines that were lost with a connection.
+//! A *line* is one message. A receiver acknowledges lines as they arrive
+//! (`crates/gossip/src/router/senders.rs`). Older versions, browsers and *keepers* (nodes that store a room
+//! without reading it) do not, so the sender compares histories with them, in an *exchange*. A comparison
+//! also resends the lines that were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};
 
@@ -27,6 +28,7 @@ use crate::{
 /// The wait until receivers have all lines of a client.
 pub(super) struct Handover {
     confirmation: Confirmation,
+    /// The numbers of the client's lines.
     span: Span,
     /// How many of the lines no receiver is known to have.
     missing: u32,
@@ -44,7 +46,8 @@ struct Candidate {
     peer: PeerId,
     /// When the peer counts as a receiver, if it is still in the room.
     due: Instant,
-    /// Whether the peer is known to be a visitor. A visitor that writes is assumed to be there only to send.
+    /// Whether the peer is known to be a *visitor*, which is in the room only while a client is connected. A
+    /// visitor that writes is assumed to be there only to send.
     is_visitor: bool,
 }
 
@@ -61,6 +64,7 @@ impl Confirmations {
         let Some(state) = shared.membership.joined().get(&ended.room) else { return };
         let peer = ended.peer;
         let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
+        // Only an exchange that this node has begun has a sweep.
         if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
             return;
         }
@@ -70,6 +74,7 @@ impl Confirmations {
         for handover in self.handovers.iter_mut().filter(is_match) {
             let is_visitor = match ended.result.as_ref().map_err(std::io::Error::kind) {
                 Ok(()) if !has_span(ended, handover.span) => continue,
+                // A peer that wants retained values is more than a passing visitor.
                 Ok(()) if ended.wants_last || is_keeper => {
                     state.note_received(handover.span, cx.mesh);
                     continue;

@@ -2,8 +2,10 @@
 //! gives the new ones to the log. `Rooms` calls `take_fetched` for one message at a time, so that a large
 //! history does not block the node.
 //!
-//! A *replacement* is the new version of an edited or deleted line. Neighbours compare either *by numbers*,
-//! and then report each message's age, or *by time*.
+//! A *neighbour* is a connected member. An *envelope* is a signed message as it travels, and a *post* is a
+//! validated one. A *replacement* is the new version of an edited or deleted *line* (message), and a
+//! *correction* is the message that carries it. Neighbours compare either *by numbers*, the numbers that
+//! authors give their lines, and then report each message's age, or *by time*.
 
 use std::cmp::Reverse;
 
@@ -199,6 +201,8 @@ impl Intake {
         };
         entry.arrived = shared.clocks.steady();
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+        // A line below the floor belongs to a forgotten part of the history, and may have been delivered
+        // before. So it counts only as a retained value.
         if is_last_only || shared.log.is_below_floor(room, &entry) {
             return Ok(!is_ignored && shared.log.append_retained(room, post, entry, &shared.clocks, cx));
         }
@@ -215,8 +219,8 @@ impl Intake {
         Ok(post_recovered(room, post, entry, source, shared, cx))
     }
 
-    /// Records a fetched message that this node cannot read now. A later notice of the owners may make it
-    /// readable.
+    /// Records a fetched message that this node cannot read now. A later *notice*, the room's state as its
+    /// owners have signed it, may bring the key.
     fn note_unread(
         &mut self,
         room: &Room,
@@ -228,8 +232,8 @@ impl Intake {
         if !self.unread.contains(room) {
             self.unread.push(room.clone());
         }
-        // A neighbour that compares by numbers does not repeat the message, since the checkpoint moves past
-        // it.
+        // A neighbour that compares by numbers does not repeat the message, since the next exchange continues
+        // after it.
         if !is_by_numbers {
             remember_unwanted(room, data, peer, shared);
         }
@@ -290,8 +294,8 @@ fn notify_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     }
 }
 
-/// Stores only the ID of an unreadable message that members do not want, so that the neighbour does not send
-/// it again.
+/// Stores only the ID of an unreadable message, so that the neighbour does not send it again. A message whose
+/// key may yet arrive, through a merge of the owners' concurrent changes, is not recorded.
 fn remember_unwanted(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
     let keys = &shared.membership.privacy().keys;
     if keys.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
@@ -303,8 +307,8 @@ fn remember_unwanted(room: &Room, data: &[u8], from: &PeerId, shared: &mut Share
 }
 
 /// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown.
-/// Keepers and older nodes, which report no ages, send deleted lines along with their deletions. Returns
-/// `false` if no envelope was left to search.
+/// *Keepers* (nodes that store a room without reading it) and older nodes, which report no ages, send deleted
+/// lines along with their deletions. Returns `false` if no envelope was left to search.
 fn preview(received: &mut Received, shared: &Shared) -> bool {
     let Received { ended, previewed, datings, replacements, .. } = received;
     let unseen = (*previewed..datings.len()).filter(|at| datings[*at].is_none());

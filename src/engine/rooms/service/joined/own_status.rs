@@ -1,6 +1,6 @@
-//! Remembers this node's own status in one private room, so that `Membership` can tell when a new notice of
-//! the owners changes that status. A *hold* is a state in which writing is unsafe, such as a dispute between
-//! owners.
+//! Remembers this node's own status in one private room, so that `Membership` can tell when a new *notice*
+//! (the room's state, signed by an owner) changes that status. A *hold* is a state in which writing is
+//! unsafe, such as a dispute between owners.
 
 use std::time::Instant;
 
@@ -11,7 +11,8 @@ use crate::net::gossip::limits::PUBLISH_PATIENCE;
 pub(crate) struct OwnStatus {
     /// When the current hold began.
     held_since: Option<Instant>,
-    /// The number of the invitation by which this node has spoken in the room so far.
+    /// The number of the invitation that this node's messages have proved so far. `None` if they need no such
+    /// proof, because an owner has listed the node.
     invitation: Option<u32>,
 }
 

@@ -1,7 +1,9 @@
 //! Tracks who is online in one room, and schedules this node's own announcements there.
 //!
 //! An *announcement* is the message by which a member says that it is online. A *neighbour* is a member to
-//! which this node is connected. A member has a *pulse* if both it and this node run with `--offline-after`.
+//! which this node is connected. A member has a *pulse* if both it and this node run with `--offline-after`,
+//! and so use heartbeats. A *mark* is a message that is never stored: its author is typing, or asks whether
+//! some members are still online. A *doubted* member has to answer that question in time, or is removed.
 //!
 //! `Membership` feeds [`Presence`] with subscriptions, messages and lost connections, and reports the
 //! resulting changes. `rooms/members/suspicion.rs` decides when a silent member is gone. This module does no
@@ -129,9 +131,9 @@ impl Presence {
         change
     }
 
-    /// Records what a header reveals of its author: whether it runs 0.1 or 0.2 and, in an announcement, its
-    /// clock and its pulse. Those releases number no lines, and do not answer a [`MissingMark`]. `time` is
-    /// this node's.
+    /// Records what a header reveals of its author: whether it runs warren 0.1 or 0.2 and, in an
+    /// announcement, its clock and its pulse. Those two releases do not number their messages, and do not
+    /// answer a [`MissingMark`]. `time` is the current time by this node's clock.
     pub(crate) fn on_header(&mut self, envelope: &Envelope, header: &Header, time: Timestamp) {
         let author = &envelope.author;
         let is_numbered = header.place.run != 0;
@@ -185,7 +187,7 @@ impl Presence {
         let has_pulse = self.offline_after.is_some();
         let count = self.members.len();
         if has_pulse && count <= limits::FEW_MEMBERS {
-            // The newcomer has no watcher until it knows a member.
+            // Nobody watches the newcomer's heartbeats until it knows a member, so the answer is urgent.
             self.announcer.hurry(now, self.members.answer_pause());
         } else if has_pulse && count <= limits::WATCHED_MEMBERS {
             self.announce_in_turn(now);
@@ -244,7 +246,7 @@ impl Presence {
     }
 
     /// Answers a mark that misses this node, which is `local`, and begins to doubt the other members that the
-    /// mark names. `time` is this node's.
+    /// mark names. `time` is the current time by this node's clock.
     pub(crate) fn on_missing_mark(
         &mut self,
         mark: &MissingMark<'_>,
@@ -293,12 +295,13 @@ impl Presence {
         }
     }
 
-    /// See [`Members::on_silent`].
+    /// Begins to doubt a member whose heartbeat, or whose answer to a ping, is overdue. See
+    /// [`Members::on_silent`].
     pub(crate) fn on_silent(&mut self, peer: &PeerId, now: Instant) {
         self.members.on_silent(peer, now);
     }
 
-    /// See [`Members::on_alive`].
+    /// Stops doubting a neighbour that has answered this node directly. See [`Members::on_alive`].
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
         self.members.on_alive(peer);
     }
@@ -308,7 +311,7 @@ impl Presence {
         self.members.take_false_suspicions()
     }
 
-    /// See [`Members::take_doubted_neighbours`].
+    /// Takes the neighbours that have to be pinged. See [`Members::take_doubted_neighbours`].
     pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
         self.members.take_doubted_neighbours()
     }

@@ -19,7 +19,7 @@ use crate::{
 
 /// The gossip topics to which this node subscribes for one room.
 pub(crate) struct Subscription {
-    /// `None` while a private room is closed to this node.
+    /// `None` while a private room is *closed*, which means that this node cannot read it.
     topic: Option<TopicId>,
     /// The topic from before the latest change of the key, and when to leave that topic.
     former: Option<(TopicId, Instant)>,

@@ -1,8 +1,9 @@
 //! Chooses the time against which invitations to private rooms are checked, for `Membership`.
 //!
-//! A wrong clock must not lock out a guest. An invitation that a pairing has just delivered therefore counts
-//! as new whatever the clock shows, and an invitation that was refused as expired is tried again when the
-//! clock is corrected.
+//! A wrong clock must not lock out a *guest*, the holder of an invitation. A *pairing* introduces two nodes
+//! by a short code, and can deliver an invitation. Such an invitation therefore counts as new for a while,
+//! whatever the clock shows. And an invitation that was refused as expired is tried again when the clock is
+//! corrected.
 
 use std::time::Instant;
 
@@ -88,6 +89,7 @@ impl Admissions {
         self.refused.extract_if(.., |(_, secret)| is_valid(secret)).collect()
     }
 
+    /// Whether a pairing has given `guest` an invitation to the room so recently that it still counts as new.
     fn is_paired(&self, room: &RoomId, guest: &PeerId, now: Instant) -> bool {
         features::PAIRING.is_built
             && self.paired.iter().any(|(id, peer, until)| id == room && peer == guest && now < *until)

@@ -1,6 +1,10 @@
-//! The methods of `Membership` that decide who may write in a private room. The intake asks for each message
-//! whether the room admits its author. Sending asks whether this node itself is excluded, and the reasons for
-//! that are also reported as faults.
+//! The methods of `Membership` that decide who may write in a private room. The code that receives messages
+//! asks for each one whether the room admits its author. The code that sends asks whether this node itself is
+//! excluded. The reasons for that are also reported as *faults*, the standing problems that the node shows.
+//!
+//! An owner *lists* a member in the *roster*, which is part of the room's signed *notice*. An *ephemeral*
+//! member is never listed, and is a member only until its invitation expires. A *hold* is a state in which
+//! writing is unsafe. A room is *closed* while this node cannot read it.
 
 use std::time::{Duration, Instant};
 
@@ -238,8 +242,9 @@ impl Membership {
     }
 }
 
-/// Describes the fault of a room whose recovery key is not verified. `is_sealed` is set if the notice seals
-/// the room's key to that unverified key.
+/// Describes the fault of a room whose recovery key is not verified. That key belongs to the *recovery code*,
+/// a secret that makes its holder an owner. `is_sealed` is set if the notice encrypts the room's key to the
+/// unverified key.
 fn why_doubted(room: &Room, is_sealed: bool) -> String {
     let harm = if is_sealed {
         "a stranger may be able to read the room"

@@ -32,11 +32,12 @@ pub(super) struct Names {
     /// The look of `nick`.
     own_look: Look,
     contacts: Vec<ContactName>,
-    /// For each room, the looks of the names in its roster. They are taken for members without a roster name.
+    /// For each room, the looks of the names in its roster. A member without a roster name is marked if its
+    /// nickname has one of these looks.
     roster_looks: Vec<(Room, Vec<Look>)>,
 }
 
-/// The name that the user has given to a contact. It is taken for all other peers.
+/// The name that the user has given to a contact. Any other peer that uses this name is marked.
 struct ContactName {
     peer: PeerId,
     name: Nick,
@@ -146,6 +147,8 @@ impl Names {
         } else if look == self.own_look {
             true
         } else {
+            // Who had the name first is judged by the online members, unless a private room has stored
+            // otherwise.
             let by_presence = joined.get(room).is_some_and(|state| state.members().is_taken(look, peer));
             privacy.keys.is_namesake(room, peer, &nick, by_presence)
         };

@@ -4,7 +4,8 @@
 //!
 //! A *neighbour* is a member to which this node is connected. An *announcement* says that its author is
 //! online. A *mark* is a message that is never stored: its author is typing, or asks whether some members are
-//! still online.
+//! still online. Those members are *doubted*, and are removed unless they answer in time. A *line* is a
+//! message of a user or program.
 
 use std::{
     net::IpAddr,
@@ -171,6 +172,7 @@ impl Membership {
         cx: &mut Context<'_>,
     ) -> bool {
         let Envelope { author, room, nick, body, .. } = envelope;
+        // `Said` is a line, `Here` an announcement, and `Gone` a goodbye.
         match body {
             // A line does not bring back a member that has just failed, since the member may be unable to
             // receive.
@@ -238,8 +240,9 @@ impl Membership {
         }
     }
 
-    /// Notifies the MQTT server whether the author of a live envelope is a broker, too. A broker with 0.2,
-    /// which numbers no lines, does not announce itself as a broker, and is recognised by sending a series.
+    /// Notifies the MQTT server whether the author of a live envelope is a broker, too. A broker with warren
+    /// 0.2 numbers no lines, so its run is 0. It does not announce itself as a broker, and is recognised by
+    /// sending a *series*, the numbered envelopes of an MQTT server.
     fn note_broker(&mut self, envelope: &Envelope, place: SequenceNumber, is_announced: bool) {
         let Envelope { author, room, nick, body, .. } = envelope;
         if !self.is_broker(room) {
@@ -368,6 +371,8 @@ impl Membership {
             })
         };
         if self.joined.expire(now, &mut on_left) {
+            // Forget the members of private rooms that have only an ephemeral invitation, unless they are
+            // online.
             for (room, state) in self.joined.iter() {
                 self.privacy.keys.release(room, &|peer| state.members().member(peer).is_some());
             }
@@ -400,6 +405,7 @@ impl Membership {
             if had_neighbour && !presence.members().has_neighbour() {
                 self.privacy.keys.on_alone(&room, clocks.now());
             }
+            // Forget the peer if it had only an ephemeral invitation.
             self.privacy.keys.release(&room, &|other| *other != peer);
             if !(self.is_ending && matches!(reason, Departure::Failure)) {
                 self.event_bus().emit(Event::MemberLeft { room, peer, nick, reason });

@@ -1,6 +1,10 @@
 //! Serves the commands that change the *roster* of a private room, which is its list of devices and
 //! invitations. [`RosterEditor`] names and removes devices, revokes invitations, and regains a room by its
 //! recovery code. It checks each request, and has `PrivateRooms` sign the change.
+//!
+//! A *recovery code* is a secret that makes its holder an owner. An *ephemeral* member has no entry in the
+//! roster, and is a member only until its invitation expires. A *keeper* stores the room's messages but
+//! cannot read them.
 
 use libp2p::PeerId;
 
@@ -73,8 +77,9 @@ impl<'a> RosterEditor<'a> {
         )))
     }
 
-    /// Removes devices from a room. The answer names the first of `peers`. With `is_forced`, an owner is
-    /// removed even if devices with 0.3 or earlier would stay behind with that owner.
+    /// Removes devices from a room. The answer names the first of `peers`, and the *companions*: the other
+    /// devices that joined with the same invitations. With `is_forced`, an owner is removed even if devices
+    /// with warren 0.3 or earlier would stay behind with that owner.
     pub(crate) fn remove_devices(
         &mut self,
         room: &Room,
@@ -99,6 +104,8 @@ impl<'a> RosterEditor<'a> {
         }
         self.membership.privacy.keys.owned(room)?;
         if let Some(owner) = peers.iter().find(|peer| access.is_other_owner(peer)) {
+            // Removing an owner replaces the owners' shared key, which is possible only a limited number of
+            // times.
             if !self.membership.privacy.keys.may_succeed(room) {
                 return Err(Refusal::IsOwner(*owner));
             }

@@ -40,7 +40,8 @@ impl Membership {
         open.filter_map(|room| self.roster(room, clocks).ok()).collect()
     }
 
-    /// Returns this node's role in each joined room, or `None` for a public or closed room.
+    /// Returns this node's role in each joined room, or `None` for a public room or one that this node has no
+    /// access to.
     pub(crate) fn roles(&self) -> Vec<Option<Role>> {
         let role = |room| {
             let access = self.privacy.keys.get(room)?;
@@ -50,12 +51,14 @@ impl Membership {
         self.order().iter().map(role).collect()
     }
 
-    /// Whether a private room that this node is in lists a peer, or has it as an ephemeral member.
+    /// Whether a private room that this node is in lists a peer, or has it as an *ephemeral* member: one that
+    /// is never listed, and lasts only as long as its invitation.
     pub(crate) fn lists(&self, peer: &PeerId) -> bool {
         self.privacy.lists(peer, self.order())
     }
 
-    /// Whether a permission that is given to `grantee` applies to a peer.
+    /// Whether a permission that is given to `grantee`, which is one peer or all members of a room, applies
+    /// to a peer.
     pub(crate) fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
         match grantee {
             Grantee::Peer(named) => named == peer,
@@ -93,6 +96,7 @@ impl Membership {
             .map_or(Validity::Unknown, |access| access.validity(naming))
     }
 
+    /// Whether a recovery code is bound to the first owners' key of its room. A code from warren 0.4 is not.
     pub(crate) fn is_code_bound(&self, room: &Room, code: &RecoveryCode) -> bool {
         self.privacy.keys.is_code_bound(room, code)
     }

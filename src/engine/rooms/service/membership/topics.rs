@@ -1,6 +1,9 @@
 //! The methods of `Membership` that drive `PrivateRooms` and act on its events. The gossip topic of a private
 //! room changes with its key, so the subscription moves when a room opens, closes or gets a new key. Commands
 //! also wait here until their changes of keys or muted peers are stored.
+//!
+//! A room *opens* when this node gets access to it, and *closes* when the node loses that access. A *keeper*
+//! stores a room's messages but cannot read them.
 
 use std::{
     sync::Arc,
@@ -123,7 +126,8 @@ impl Membership {
         if has_moved {
             state.presence.on_new_key(now);
         }
-        // Even if the topic is unchanged, a keeper may have become a member, which abridges differently.
+        // Even if the topic is unchanged, a keeper may have become a member. It then has the key that the
+        // codec needs to shorten messages.
         self.codecs.register(topic, self.privacy.keys.get(room), cx.mesh);
         if !has_moved {
             return;
@@ -131,8 +135,7 @@ impl Membership {
         logs::info!("the private room '{room}' has a new key");
         self.events.push_back(MemberEvent::NewKey(room.clone()));
         self.drop_removed(room, clocks);
-        // A keeper stores the room's messages without reading them, and members need not prove anything to
-        // it.
+        // Members need not prove anything to a keeper, so all subscribers are its neighbours at once.
         if let Some(topic) = topic
             && self.privacy.is_kept(room)
         {

@@ -1,5 +1,8 @@
 //! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends
 //! for people, such as the terminal. It does no I/O.
+//!
+//! A *line* is one message, and a batch can have several. A *correction* edits or deletes a line. *Data* are
+//! messages for programs, and a *retained* value is the current one of its subject.
 
 use crate::{
     base::{
@@ -49,6 +52,7 @@ impl Backlog {
         self.messages.into_iter().partition(|message| message.content.is_conversation()).into()
     }
 
+    /// Inserts a line by its time, and trims the backlog once enough bytes were added.
     fn push_line(&mut self, message: &Message, now: Timestamp) {
         let at = self.messages.partition_point(|other| other.time_ms <= message.time_ms);
         self.messages.insert(at, message.clone());

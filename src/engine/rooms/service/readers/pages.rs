@@ -1,6 +1,8 @@
-//! Feeds the readers that are behind the end of the log, for `Readers::poll`. Such a reader has a *bookmark*,
-//! the offset at which it continues. It gets stored entries page by page, and gaps for the lines that the
-//! history no longer has.
+//! Feeds the readers that are behind the end of the log, for `Readers::poll`. A *reader* is a client that
+//! follows a room, and its *feed* is its state there. A reader that is behind has a *bookmark*, the *offset*
+//! (position in the log) at which it continues. It gets stored envelopes, or *entries*, page by page. For the
+//! *lines* (messages) that the history no longer has, it gets reports called *gaps*. A *follower* is a reader
+//! with a *cursor*, which records how far it has read so that it can resume.
 //!
 //! A *run* is the sequence of lines that an author has numbered since one start, and its *head* is a post
 //! without lines that shows how far the author has counted. The *ledger* records which lines of each run have
@@ -73,6 +75,7 @@ enum Next {
 }
 
 impl Page {
+    /// Returns the page with the entries that its query has found.
     pub(super) fn filled(self, found: Found) -> Self {
         Page { entries: found.entries.into(), has_more: found.next.is_some(), ..self }
     }
@@ -201,6 +204,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         let line = entry.line_info();
         let offsets = entry.offsets();
         let bookmark = feed.bookmark.unwrap_or_default();
+        // The reader's queue has enough for now.
         if queue.is_fed() {
             return Next::Page(page);
         }
@@ -309,6 +313,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             }
             // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the
             // crash is checked here too.
+            // A run is cut if its author has crashed, and does not know how many lines the run had.
             let is_cut = run.end == End::Unknown
                 && feed.cursor().position(run.id().0, run.id().1).is_some()
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);

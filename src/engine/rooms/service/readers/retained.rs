@@ -1,5 +1,6 @@
 //! Gives a room's retained values to a reader or a client, a bounded part at a time so that the node is not
-//! blocked. A `Walk` records how far the recipient has come.
+//! blocked. A *retained* value is the current one of its subject, and an empty one is a *deletion*. A `Walk`
+//! records how far the recipient has come. A reader follows the room, and its `Feed` is its state there.
 
 use crate::{
     base::model::{
@@ -26,6 +27,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
     let mut give = |post: Post, entry: &Entry| {
         let data = post.message.as_ref().and_then(|message| message.content.data());
         // A deletion is only for readers that may have got the value.
+        // The history numbers its changes of retained values by a `serial`, which tells what a walk has seen.
         if data.is_some_and(|data| !data.bytes.is_empty()) || before.had(entry.first_serial, history.serial) {
             let is_on_disk = shared.log.has_disk()
                 && !shared.log.is_expired(room, entry, &shared.clocks)

@@ -1,6 +1,11 @@
 //! Supplies *exchanges*, in which neighbours compare their histories, with data from the log. An exchange
 //! runs in a task of its own and cannot borrow the log, so it sends an *errand* to the node's loop.
 //! `run_errand` starts the query that the errand needs, and `supply` sends the result back.
+//!
+//! A *neighbour* is a connected member, and a *line* is one message. A *run* is the lines that an author has
+//! numbered since one start. The *ledger* records which lines of each run have arrived, and a *checkpoint* is
+//! how far a neighbour's ledger has been read. Neighbours compare either *by numbers*, using their ledgers,
+//! or by time, one *window* (span of time) after the other. A *sweep* is a series of such windows.
 
 use std::time::Duration;
 
@@ -31,10 +36,11 @@ use crate::{
 };
 
 impl Recovery {
-    /// Builds the link through which an exchange with a peer sends its errands. For `most`, see
-    /// [`Link::most`].
+    /// Builds the link through which an exchange with a peer sends its errands. `most` bounds the bytes of
+    /// the messages in a window that this node proposes: see [`Link::most`].
     pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
-        // A keeper cannot decrypt line numbers, so it sends no request by numbers.
+        // A keeper stores a private room without its key. It cannot decrypt line numbers, so it sends no
+        // request by numbers.
         let is_keeper = shared.membership.privacy().is_kept(room);
         let order = if is_keeper { None } else { shared.log.logged(room).map(|state| &state.order) };
         let checkpoint = order.and_then(|order| order.ledger.checkpoint(peer));
@@ -155,8 +161,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
 }
 
-/// Returns the time from which on this node wants lines. Even a visitor allows a margin, for the time that
-/// its request travels.
+/// Returns the time from which on this node wants lines. Even a node that only visits the room, and wants no
+/// history, allows a margin for the time that its request travels.
 fn horizon(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let has_history = shared.log.logged(room).is_some_and(|state| state.has_history);
     let age = if has_history { shared.log.age(room, true) } else { Duration::ZERO };

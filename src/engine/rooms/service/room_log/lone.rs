@@ -1,6 +1,8 @@
-//! Tracks the *lone* values: retained values that this node wrote while it had no neighbour, and so without
-//! knowing the room's current values. If a lone value loses to a value that turns out to be older, readers
-//! disregard the older value, and `Sending::repeat_lone` writes the lone value once more.
+//! Tracks the *lone* values: retained values that this node wrote while no member was connected, and so
+//! without knowing the room's current values. A *retained* value is the current one of its subject, and
+//! competes with that subject's other values, its *rivals*, by version. If a lone value loses to a value that
+//! turns out to be older, readers disregard the older value, and `Sending::repeat_lone` writes the lone value
+//! once more.
 
 use std::time::Instant;
 
@@ -25,9 +27,11 @@ use crate::{
 
 /// A value that this node wrote while it was alone.
 pub(super) struct LoneValue {
+    /// The hash of the subject.
     subject: u64,
     id: MessageId,
     data: Data,
+    /// The client that has written the value.
     client: u32,
     /// When the value was written, by two clocks that nobody can set.
     written: (Instant, Steady),
@@ -53,8 +57,8 @@ impl RoomLog {
         let lone = &mut state.lone;
         let subject = data.subject.hash();
         lone.retain(|other| other.subject != subject);
-        // A value with MQTT's properties is not repeated: only a series carries them, and a second copy has
-        // no position in a series.
+        // A value with MQTT's properties is not repeated. Only the numbered envelopes of the MQTT server (a
+        // series) carry them, and a second copy has no position in that series.
         if is_alone
             && let Origin::Client(client) = post.origin
             && data.series.len() <= HEADER_BYTES
@@ -108,6 +112,8 @@ impl RoomLog {
         let history = &self.history;
         let is_earlier = |rival: &Entry| {
             let age = clocks.now() - own.written.0;
+            // Without an exact age of the rival, its author's clock decides. A rival that is dated in the
+            // future counts as earlier only for a short while, and only if this node had no value.
             if rival.said.is_exact {
                 return rival.said.at < own.written.1;
             }

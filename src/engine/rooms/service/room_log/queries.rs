@@ -1,5 +1,9 @@
 //! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for
 //! `Rooms` to pass on: within the same step if it comes from memory, and later if it comes from the disk.
+//!
+//! A *line* is one message, an *entry* is a stored envelope, and a *post* is a decoded one. A *run* is the
+//! lines that an author has numbered since one start, and the *ledger* records which of them have arrived. A
+//! line of this node is *queued* while no other member has it.
 
 use std::time::Duration;
 
@@ -48,6 +52,7 @@ impl RoomLog {
     }
 
     /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
+    /// `has_body` tells whether the node still has the separate payload of a large message.
     pub(crate) fn check_input(
         &mut self,
         room: &Room,
@@ -114,7 +119,8 @@ impl RoomLog {
         Some(self.logged(room)?.order.ledger.id)
     }
 
-    /// Returns this node's positions towards its hub or its leaves in a room.
+    /// Returns this node's positions towards its hub or its leaves in a room. A *leaf* is a device that
+    /// reaches the room only through one member, its *hub*.
     pub(crate) fn crossings(&self, room: &Room) -> Option<&Crossings> {
         Some(&self.logged(room)?.order.ledger.crossings)
     }
@@ -138,8 +144,8 @@ impl RoomLog {
 
     /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
-        // Steady time stands still while the node is off, so a confirmed wall clock may show that the entry
-        // is older.
+        // The node's monotonic clock stands still while the node is off, so a confirmed wall clock may show
+        // that the entry is older.
         let by_wall = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
         entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
     }
@@ -153,7 +159,8 @@ impl RoomLog {
         }
     }
 
-    /// Whether a line may have arrived before, in a run that this node has forgotten.
+    /// Whether a line may have arrived before, in a run that this node has forgotten. The *floor* is the time
+    /// up to which that is possible.
     ///
     /// Neighbours send such lines if they compare by time, or have not counted the time for which they were
     /// off. A line without a number may have arrived before if a full disk has dropped such lines of its

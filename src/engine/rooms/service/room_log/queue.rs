@@ -1,5 +1,8 @@
 //! Remembers where each client's input begins among this node's *queued* lines, which no other member has
 //! yet. `RoomLog::check_input` uses that to find out whether the history has dropped any of the input.
+//!
+//! A *line* is one message, and a client's *input* is all the lines that it has queued. A *body* is the
+//! payload of a large value, which is stored separately.
 
 use crate::{
     base::{
@@ -32,7 +35,8 @@ pub(super) struct Input {
 }
 
 impl Inputs {
-    /// Records a queued line of a client. Only the client's first line and first body are kept.
+    /// Records a queued line of a client. Only the client's first line and first body are kept. The parameter
+    /// `body` is the content of the line's envelope, which may refer to such a body.
     pub(super) fn note(&mut self, client: u32, line: SequenceNumber, body: &Body) {
         let known = self.0.iter().position(|input| input.client == client);
         let mut input = known.map_or(Input { client, line, body: None }, |at| self.0.remove(at));

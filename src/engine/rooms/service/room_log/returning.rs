@@ -1,6 +1,9 @@
 //! The methods of `RoomLog` for a disk that has failed or was missing, and comes back. Its database may
 //! differ from the one that the node has had, as after a start without the disk. The node then loads that
 //! database as a start would, and appends the log in memory to the stored log.
+//!
+//! An *offset* is the position of a message in a room's log, so appending one log to another changes offsets.
+//! A room's *ledger* records which messages have arrived.
 
 use std::mem;
 
@@ -46,7 +49,8 @@ impl RoomLog {
         clocks: &Clocks,
     ) -> Option<Vec<Room>> {
         let other = self.store_mut()?.archive.take_recovered_database()?;
-        // Neighbours have not got the stored lines that they asked for meanwhile.
+        // Connected members have not got the stored messages that they asked for meanwhile, so those are
+        // offered again.
         for state in self.rooms.values_mut() {
             state.order.ledger.renew_runs();
         }
@@ -75,6 +79,8 @@ impl RoomLog {
             }
             let joined = self.rooms.get(&room).map(|state| &state.order.ledger);
             store.load(stored, joined, membership.privacy(), &mut self.history);
+            // `load` has set the stored ledger aside in `parked`. A joined room takes it, and appends its
+            // own.
             if let Some(state) = self.rooms.get_mut(&room)
                 && let Some(ledger) = store.parked.remove(&room)
             {

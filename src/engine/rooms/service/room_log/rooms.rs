@@ -3,6 +3,11 @@
 //!
 //! A room's *ledger* records which lines have arrived. A *checkpoint* is how far this node has read a
 //! neighbour's ledger. A line of this node is *queued* while no other member has it.
+//!
+//! A *line* is one message, and a *run* is the lines that an author has numbered since one start. A
+//! *neighbour* is a connected member, and an *exchange* compares its history with this node's. A node *stays*
+//! in a room that the user has joined, and only *visits* one for a client. A *cursor* records how far a
+//! reader has read. A *leaf* reaches a room only through one member, its *hub*.
 
 use std::time::Instant;
 
@@ -37,6 +42,7 @@ use crate::{
 /// The log's state of one joined room. Other parts read it, and reach its ordering stage only through
 /// [`RoomLog::in_order`].
 pub(crate) struct LoggedRoom {
+    /// The ordering stage, which holds messages until their authors' earlier lines have arrived.
     pub(crate) order: Order,
     pub(crate) joined: Instant,
     /// Whether messages from before the join are wanted. A visitor wants none, since it only sends or
@@ -195,6 +201,7 @@ impl RoomLog {
         // A cursor from before this node began gets the lines that other members have kept, however old they
         // are.
         let left = start_point.left().unwrap_or(-LONGEST);
+        // A cursor is native if it has the offsets of this node's own log.
         let wants_older =
             start_point.is_resumed && !start_point.is_native && left < listening.horizon - age / 2;
         if wants_older {
@@ -277,7 +284,8 @@ impl RoomLog {
         let has_pushed = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
         let has_served =
             outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
-        // Queued lines are safe once a peer that stays has them. Visitors want no retained values.
+        // Queued lines are safe once a peer that stays has them. A peer that wants retained values stays,
+        // since visitors want none. So does a keeper, which stores the room without reading it.
         let stays = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.result.is_ok()
             && has_served

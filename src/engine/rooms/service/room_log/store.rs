@@ -3,6 +3,10 @@
 //!
 //! The `Archive` passes writes and queries to the database's thread. A room's *ledger* records which lines
 //! have arrived, and is *parked* while this node is not in the room.
+//!
+//! A *line* is one message, an *entry* is a stored envelope, and an *offset* is a position in a room's log. A
+//! *replacement* is the new version of an edited or deleted line, and a *correction* is the message that
+//! carries it. A *retained* value is the current one of its subject.
 
 use std::{io, path::Path, time::Instant};
 
@@ -53,9 +57,9 @@ pub(super) struct Store {
     pub(super) archive: Archive<(Room, Query, Requester), Waiter>,
     /// Maximum size of the database in bytes, or `None` if the database could not be opened.
     pub(super) bytes: Option<u64>,
-    /// See [`RoomLog::missing_disk`].
+    /// A channel that exists while the disk has been missing since the start. See [`RoomLog::missing_disk`].
     pub(super) missing: Option<(Sender<()>, Receiver<()>)>,
-    /// See [`Opened::is_cut`].
+    /// Whether damage has cut off the latest commits. See [`Opened::is_cut`].
     pub(super) is_cut: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
     pub(super) parked: FlatMap<Room, Ledger>,
@@ -67,7 +71,7 @@ pub(super) struct Store {
     pub(super) restored: Vec<(Room, u64, bool)>,
     /// The stored retained values of rooms whose keys may come back.
     keyless: FlatMap<Room, Vec<Entry>>,
-    /// The authors that the operator has denied.
+    /// The authors whose messages the settings deny.
     denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
     pub(super) conversations: Vec<Room>,
@@ -83,7 +87,8 @@ pub(super) struct Store {
 pub(super) enum Waiter {
     /// The answer for a client.
     Answer(Sender<Result<Answer, Refusal>>, Box<Result<Answer, Refusal>>),
-    /// An acknowledgement for an author that only sends.
+    /// An acknowledgement for an author that only sends: the author, the room's topic, and the numbers of the
+    /// lines that have arrived.
     Acknowledgement(PeerId, TopicId, Spans),
 }
 
@@ -196,7 +201,8 @@ impl Store {
                 _ => {}
             }
         }
-        // Values that do not fit into a smaller `--keep-bytes` stay on the disk.
+        // Values that do not fit into a smaller `--keep-bytes` stay on the disk, so their evictions from
+        // memory are not passed on to it.
         history.released.clear();
     }
 
@@ -555,8 +561,9 @@ impl RoomLog {
         self.store_mut().filter(|store| !store.archive.keep.is_lazy)
     }
 
-    /// Reports as a fault that lines below a [floor](Ledger::floor) are left out, since this node may never
-    /// have had some of them. That is no fault at a node without a disk, which remembers only recent lines.
+    /// Reports as a fault that lines below a [floor](Ledger::floor) are left out. Such lines are so old that
+    /// the ledger no longer knows whether they have arrived, so this node may never have had some of them.
+    /// That is no fault at a node without a disk, which remembers only recent lines.
     pub(crate) fn report_floor(&self, room: &Room) {
         if !self.has_disk() {
             return;
