@@ -1,5 +1,5 @@
-//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/use/mqtt.md`
-//! describes what clients can rely on.
+//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects (the labels of data messages)
+//! of one room. `docs/use/mqtt.md` describes what clients can rely on.
 //!
 //! ```text
 //!  sockets ──▶ broker ──▶ outbox ──▶ room
@@ -18,6 +18,8 @@
 //! - The *log* is the room's messages, in the order in which this node delivers them. A *cursor* records how
 //!   far the broker has read the log.
 //! - The *journal* is the file in which sessions survive a crash. A *commit* is one write to the journal.
+//! - A *gap* is the node's report that some messages of the room are missing and could not be fetched.
+//! - A *leaf* is a node that takes part in the room only through one member, its *hub*.
 //!
 //! Section numbers such as (3.1.2) refer to the MQTT 5 specification.
 
@@ -85,8 +87,11 @@ pub struct MqttServer {
     /// `--mqtt-site`: see [`Self::with_site_if`].
     is_site: bool,
     listener: PolledSocket,
+    /// The password file, the ACL and the certificate.
     files: MqttFiles,
+    /// Origins whose web pages may connect even if the server has no passwords.
     origins: Vec<String>,
+    /// The files in which sessions survive a restart.
     stored: Option<SessionFile>,
 }
 
@@ -107,12 +112,14 @@ struct Server {
     tls: Option<Arc<ServerConfig>>,
     /// Origins whose web pages may connect even if the server has no passwords.
     origins: Vec<String>,
+    /// The files in which sessions survive a restart.
     stored: Option<SessionFile>,
     /// After a failed accept, the time until which no connection is accepted.
     pause: Option<Uptime>,
     /// The connected clients. Paused clients are in the order in which their packets began to wait.
     clients: Vec<Client>,
     broker: Broker,
+    /// The broker's connection to the node.
     room: RoomLink,
     /// The room's budget for retained messages.
     retained_bytes: usize,
@@ -170,10 +177,13 @@ impl MqttServer {
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
         let mut broker =
             Broker::new(config.users, retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
+        // Unless messages must be on disk before they are acknowledged, they may wait a millisecond for
+        // others to share an envelope with.
         broker.outbox.may_linger = self.stored.as_ref().is_some_and(|stored| !stored.syncs());
         broker.history = self.stored.as_ref().map(SessionFile::history_kind).unwrap_or_default();
         broker.is_site = self.is_site;
         broker.began = boot::BootTime::now();
+        // Payloads that are too large for an envelope are stored by the node, as *bodies*.
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
             stored: self.stored,
@@ -224,8 +234,8 @@ impl Future for Server {
         if server.room.poll_events(&mut server.broker, cx).is_ready() {
             return Poll::Ready(());
         }
-        // Reset the work budget, so that the room's messages cannot starve the clients. A remainder of 1
-        // still causes another turn.
+        // `work` measures what this turn has done. Reset it, so that the room's messages cannot starve the
+        // clients. If there was any work, it stays at 1, which still causes another turn.
         server.broker.work = server.broker.work.min(1);
         server.read(cx);
         server.broker.poll_uploads();
@@ -261,6 +271,8 @@ impl Server {
             faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", is_missing.then(why));
         }
         if is_missing {
+            // The stored sessions cannot get what clients publish now. A series in this range records that,
+            // so that those sessions later get these messages from the room.
             self.broker.outbox.position.series |= limits::MQTT_UNQUEUED_SERIES;
         }
         if let Some(files) = late {
@@ -323,6 +335,7 @@ impl Server {
         let Some(listener) = &mut self.listener else { return };
         let accepted = listener.poll_read(cx, |listener| {
             let (socket, from) = listener.accept()?;
+            // This fails if the socket has taken a file descriptor that must stay free for other uses.
             Caller::Mqtt.admit(&socket)?;
             let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
             let link = Link::new(socket)?.secured(self.tls.as_ref())?;
@@ -401,6 +414,7 @@ impl Server {
             loop {
                 self.broker.send(&mut client.connection);
                 let before = client.connection.unwritten().len();
+                // `gathering` may delay a write by a millisecond, so that more messages can join it.
                 if !client.connection.gathering.may_write(before, self.broker.now) || !client.write(cx) {
                     break;
                 }

@@ -1,7 +1,7 @@
 //! The time since the machine booted.
 //!
-//! The broker uses it to measure how long the node was down or suspended. Unlike the wall clock, nobody can
-//! set it.
+//! The MQTT broker uses this time to measure how long the node was down or suspended. Unlike the wall clock,
+//! it cannot be set.
 
 use std::time::Duration;
 

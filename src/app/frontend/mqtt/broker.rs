@@ -4,6 +4,15 @@
 //! the bytes for clients, and the envelopes for the room. The broker does no I/O of its own, and gets the
 //! time at the beginning of each *turn*, which is one poll of the server's task. The submodules each add a
 //! part of `impl Broker`.
+//!
+//! - A *series* is the numbered sequence of envelopes that a broker sends between its start and its stop. An
+//!   envelope's *position* is its series and its number.
+//! - The *log* is the room's messages in the order in which this node delivers them. A *gap* is a report that
+//!   some are missing.
+//! - The *journal* is the file in which sessions survive a crash, and a *commit* is one write to it.
+//! - Of two retained messages on one topic, the one with the higher *rank* wins. The room assigns the ranks.
+//! - A *leaf* is a node that takes part in the room only through one member, its *hub*. A message to a leaf
+//!   is called a *command*.
 
 mod catching_up;
 mod commits;
@@ -63,14 +72,21 @@ pub(super) struct Broker {
     /// The sessions. Connections refer to a session by its index, which is called a *slot*.
     sessions: Vec<Session>,
     users: Users,
+    /// The broker's copy of the room's retained messages.
     pub(super) retained: Retained,
     /// Access to large payloads, which the node stores.
     pub(super) bodies: Bodies,
+    /// The large payloads on their way from clients to the node.
     uploads: Uploads,
+    /// The broker's part of the node's memory budget.
     allowance: MemoryAllowance,
+    /// The clients' messages that wait to be sent to the room.
     pub(super) outbox: Outbox,
+    /// The progress of the journal.
     pub(super) commits: Commits,
+    /// Where the node keeps the room's messages.
     pub(super) history: HistoryKind,
+    /// How far the broker has read the log.
     log: LogReading,
     /// Author and position of the latest envelopes with QoS 2 from other brokers, to detect duplicates. A
     /// broker sends an envelope again if it cannot tell whether it has sent it already.
@@ -108,6 +124,7 @@ pub(super) struct Broker {
     suspended: Duration,
     /// The earliest time at which [`Self::report`] logs another warning.
     next_warning: Uptime,
+    /// The state behind the topics under `$SYS`.
     system: SystemTopics,
     /// Whether some envelopes of the room have been missed.
     pub(super) has_gap: bool,
@@ -325,6 +342,7 @@ impl Broker {
             rest = &rest[length..];
         }
         if let Some(slot) = from.session {
+            // A session is behind while its client's packets pile up. A takeover waits for those packets.
             let was_behind = self.sessions[slot].is_behind;
             let catches_up = (was_paused || was_behind) && rest.len() < input.len();
             let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
@@ -379,7 +397,8 @@ impl Broker {
         );
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
         to.is_slow &= is_long || self.now < self.no_waiting_until;
-        // A session that is behind gets further messages from the log, so nobody has to wait for it.
+        // A session that has yet to catch up with the log gets further messages from there, so nobody has to
+        // wait for it.
         if queue.bytes == 0 || queue.deferred.is_behind() || queue.deferred.awaits_own() {
             to.congested_until = None;
         } else if to.congested_until.take_if(|until| *until <= self.now).is_some() {
@@ -400,6 +419,8 @@ impl Broker {
 
     /// Handles an envelope that the room delivers in order.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
+        // `is_earlier`: the message is from before this node joined the room, or from long ago.
+        // `is_outdated`: it is a retained message whose replacement is in the log already.
         let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated, .. } = envelope;
         let Some(data) = message.content.data() else { return };
         if message.content.is_chat() {
@@ -574,6 +595,8 @@ impl Broker {
             };
             // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored
             // before a restart.
+            // `taken_ms` is set if the message has crossed between a hub and a leaf, and `is_downward` is
+            // whether it is addressed to leaves.
             let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);
@@ -595,6 +618,7 @@ impl Broker {
                 }
                 _ => None,
             };
+            // `on_mark` is true for the will of a device that has moved from another broker to this one.
             if provenance == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
                 continue;
             }
@@ -611,7 +635,8 @@ impl Broker {
                 self.losses.add(Loss::Late, 1, topic);
             }
             let is_for = &|session: &Session| match provenance {
-                // Sessions that were not restored get retained messages from the mirror.
+                // Sessions that were not restored get retained messages from the `Mirror`, which reads the
+                // room's retained messages.
                 Provenance::Mirrored => has_gap || !session.is_restored,
                 Provenance::Missed => session.is_restored || has_waited(session) && session.is_persistent(),
                 _ => true,
@@ -622,7 +647,8 @@ impl Broker {
             let is_ordered = matches!(provenance, Provenance::InOrder | Provenance::Missed);
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),
-                // A restored session may not have the later message yet.
+                // A restored session may not have the later message yet. If its payload was freed to save
+                // memory, `owe` schedules it to be fetched and sent instead.
                 Some(later) if provenance == Provenance::Missed && !self.retained.owe(topic) => {
                     self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }

@@ -20,9 +20,11 @@ use crate::{
     net::transport::{ServerConfig, readiness::PolledSocket},
 };
 
-/// The subject under which the fault is reported.
+/// The subject under which the fault is reported. A *fault* is a problem that the node shows to the user
+/// until its cause is gone, and its subject says what is affected.
 const SUBJECT: &str = "--mqtt-cert";
 
+/// The TLS configuration and the listening socket.
 type Opened = (Arc<ServerConfig>, PolledSocket);
 
 /// A future that completes when the certificate and key can be used, and the port is open again.
@@ -32,6 +34,7 @@ impl Server {
     /// Closes the port, reports the fault, and begins to retry `files`.
     pub(super) fn await_certificate(&mut self, files: CertificateFiles) {
         self.listener = None;
+        // The obstacle is the reason why the certificate cannot be used.
         if let Some(why) = self.files.obstacle() {
             report(&why, &self.room.faults);
         }

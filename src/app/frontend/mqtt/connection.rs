@@ -2,6 +2,9 @@
 //!
 //! The server appends received bytes to `input`, and writes `output` to the socket. The broker consumes
 //! `input` and fills `output`. State that outlives the connection is in `session.rs`.
+//!
+//! Some output waits for a *commit*, one write to the *journal*, the file in which sessions survive a crash.
+//! An *envelope* is the signed and numbered message in which clients' messages go to the room.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -37,6 +40,7 @@ pub(super) struct Connection {
     /// When to disconnect a client whose message could not be stored. Before MQTT 5, the protocol cannot
     /// report that failure.
     pub(super) unstored: Option<Uptime>,
+    /// Decides whether the output waits a moment, so that more messages can share one write.
     pub(super) gathering: Gathering,
     /// A large payload that is being sent. It is written before `output`.
     pub(super) download: Option<Download>,
@@ -80,9 +84,11 @@ pub(super) struct Incoming {
 pub(super) struct Receipt {
     /// The envelope's number, or `None` while the node has yet to store the message's large payload.
     pub(super) envelope: Option<u32>,
+    /// The number of the commit that has to finish first.
     pub(super) commit: u64,
     /// PUBACK or PUBREC.
     pub(super) kind: u8,
+    /// The packet identifier.
     pub(super) id: u16,
     /// The reason code of MQTT 5, which is 0 for success.
     pub(super) code: u8,

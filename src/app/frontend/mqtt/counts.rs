@@ -10,13 +10,17 @@ pub(super) enum Count {
     PacketsOut,
     BytesIn,
     BytesOut,
+    /// Published messages that clients have sent, as opposed to packets of any kind.
     MessagesIn,
     MessagesOut,
+    /// Messages that were dropped from the queues of sessions.
     Dropped,
+    /// The payload bytes of `MessagesIn`.
     PayloadIn,
     PayloadOut,
 }
 
+/// The counters, indexed by `Count`.
 #[derive(Default)]
 pub(super) struct Counts(pub(super) [u64; Count::PayloadOut as usize + 1]);
 
@@ -27,6 +31,7 @@ impl Counts {
 
     /// Counts a received packet with the first byte `first`, and also its answer if it gets one.
     pub(super) fn on_packet(&mut self, first: u8, length: usize) {
+        // The mask ignores the DUP and retain flags, so the last test excludes a PUBLISH with QoS 0.
         let is_answered = !matches!(first, PUBACK | PUBCOMP | DISCONNECT) && first & 0xf6 != PUBLISH;
         self.add(Count::PacketsIn, 1);
         self.add(Count::BytesIn, length);

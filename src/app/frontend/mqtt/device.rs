@@ -12,13 +12,14 @@ use super::{Uptime, mark::DeviceId, publication::Publication, subscriptions::SYS
 pub(super) struct Device {
     /// The ID by which other brokers recognise the device, or `None` if they cannot.
     pub(super) id: Option<DeviceId>,
+    /// When the device connected here.
     pub(super) connected: Uptime,
     /// When the device's latest packet arrived.
     pub(super) heard: Uptime,
     /// When a client with the same ID last published at another broker. If a packet arrives here after that,
     /// they are two different devices.
     pub(super) elsewhere: Option<Uptime>,
-    /// Whether the room has got a message with the device's mark.
+    /// Whether the room has got a message with the device's *mark*, a property that carries `id`.
     pub(super) is_announced: bool,
     /// The device's latest message on the topic of its will.
     pub(super) state: Option<Arc<Publication>>,

@@ -1,7 +1,8 @@
 //! Shuts the server down, while the node waits for it.
 //!
-//! First the wills are published, the room gets all envelopes, and clients get their last messages and
-//! acknowledgements. Then the connections are closed, and the sessions are stored.
+//! First the wills are published, the room gets all *envelopes* (the signed messages that carry what clients
+//! have published), and clients get their last messages and acknowledgements. Then the connections are
+//! closed, and the sessions are stored.
 
 use std::{
     task::{Context, Poll},
@@ -23,6 +24,8 @@ impl Server {
         // A router takes seconds to sign a few hundred wills, so each envelope that the room accepts extends
         // the deadline.
         let next = (broker.now.after(MQTT_STOP), broker.outbox.position.number);
+        // `stop` is `None` until the shutdown begins. It then has the deadline, and the number of the
+        // envelope that the room has to accept next. `is_awaited` is whether the node wants to stop.
         match broker.stop {
             None if !self.room.events.is_awaited() => return Poll::Pending,
             None => broker.begin_stop(next, self.stored.as_ref().is_some_and(SessionFile::is_on_disk)),
@@ -38,6 +41,7 @@ impl Server {
                 if let Some(stored) = &mut self.stored {
                     stored.save(&mut self.broker, &self.room);
                 }
+                // The node has been waiting for this call.
                 self.room.events.release();
                 self.room.client.stop_node();
                 return Poll::Ready(());

@@ -1,8 +1,8 @@
 //! Coalesces the messages of a fast stream into fewer socket writes.
 //!
 //! A write wakes the subscriber, whose PUBACK wakes the server. With ten subscribers, that costs more than
-//! the signatures. So messages that follow a write within the same millisecond wait for the next millisecond.
-//! A lone message does not wait, nor does an answer or a backlog.
+//! signing the messages for the room. So messages that follow a write within the same millisecond wait for
+//! the next millisecond. A lone message does not wait, nor does an answer or a backlog.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! The journal: the file in which sessions survive a crash.
 //!
-//! It consists of the commits that `broker/commits.rs` encodes, each in an encrypted frame. A thread appends
-//! and syncs one commit at a time, and all changes during that write share the next commit. When the file has
-//! grown too large, it is rewritten.
+//! It consists of *commits*, each of which has the changes of the MQTT sessions since the previous one, and
+//! the broker's *cursor*: how far it has read the room. `broker/commits.rs` encodes a commit, and it is
+//! stored in an encrypted frame. A thread appends and syncs one commit at a time, and all changes during that
+//! write share the next commit. When the file has grown too large, it is rewritten.
 
 pub(super) mod frames;
 
@@ -64,7 +65,8 @@ impl Journal {
     pub(super) fn open(path: &Path, key: &Keypair, faults: &FaultList) -> (Self, Vec<Vec<u8>>) {
         files::remove_leftovers(path);
         let (mut file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES, faults);
-        // At a first start, the node cannot tell that the history's disk is yet to come.
+        // The journal is beside the room's history, whose disk may be mounted only later. At a first start,
+        // the node cannot tell that, so allow writes to a disk that appears over the directory.
         file.follow_later_mounts();
         let (commits, is_damaged) = frames::read(key, bytes.as_deref().unwrap_or(FIRST_LINE));
         if is_damaged {

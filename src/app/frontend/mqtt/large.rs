@@ -1,4 +1,4 @@
-//! Transfers payloads that are too large for an envelope.
+//! Transfers payloads that are too large for an *envelope*, a signed message of the room.
 //!
 //! The message then carries only a small reference. The node stores the payload itself, which is called the
 //! *body*, once for all its readers. This module hands bodies to the node, fetches them, and streams them to
@@ -43,6 +43,7 @@ pub(super) struct Download {
     /// The bytes to write next.
     pub(super) piece: Vec<u8>,
     body: Body,
+    /// How many bytes of the body have been read.
     offset: usize,
     /// The pending read of the next piece.
     reading: Option<BoxFuture<'static, io::Result<Vec<u8>>>>,

@@ -13,13 +13,19 @@ use crate::{
 /// Why a message was lost. The variants are in the order of [`KINDS`], which describes them.
 #[derive(Clone, Copy)]
 pub(super) enum Loss {
+    /// The message was delivered, but the budget for retained messages had no space for it.
     NotRetained,
+    /// The room has dropped a retained message to make space for later ones.
     Evicted,
     QueueFull,
     TooLarge,
+    /// No member has provided the message's large payload, which is fetched separately.
     NoBody,
+    /// The message is missing from the room, and could not be fetched from any member.
     Gap,
+    /// The message has QoS 0, and is too old.
     Stale,
+    /// The message has arrived out of order.
     Late,
 }
 
@@ -82,6 +88,7 @@ impl Losses {
 
 impl Drop for Losses {
     fn drop(&mut self) {
+        // A time in the far future makes all remaining warnings due.
         self.report(Uptime(u64::MAX / 2));
     }
 }

@@ -3,7 +3,9 @@
 //!
 //! Messages are grouped into batches, each of which becomes one envelope (a signed message of the room).
 //! Messages that arrive while the node signs and stores one envelope share the next one. Closed batches do
-//! not wait for each other, so that they can share a commit.
+//! not wait for each other, so that they can share a *commit*: one write to the *journal*, the file in which
+//! sessions survive a crash. Envelopes are numbered within a *series*, which is new at each start of the
+//! broker. The series and the number form an envelope's *position*.
 //!
 //! A publisher that waits for each acknowledgement would pay for two signatures a message. So if messages
 //! need not be on disk first, those that follow an envelope within the same millisecond *linger*: they are
@@ -34,7 +36,7 @@ pub(super) struct Outbox {
     given: usize,
     /// The sum of [`Batch::cost`] over all batches.
     bytes: usize,
-    /// The numbers of the envelopes that the node has failed to store in this turn.
+    /// The numbers of the envelopes that the node has failed to store in this turn (one poll of the server).
     pub(super) unstored: Vec<u32>,
     /// Envelopes that are in the journal, and that the next commit marks as no longer needed.
     pub(super) settled: Vec<Position>,
@@ -48,16 +50,17 @@ pub(super) struct Outbox {
 /// The messages of one envelope.
 #[derive(Default)]
 struct Batch {
+    /// The encoded messages.
     records: Vec<u8>,
     /// The number of records that [`Outbox::push`] has added.
     count: usize,
     is_retained: bool,
     /// Whether more records may be added.
     is_open: bool,
-    /// The body of a large payload. It is held so that the node does not drop it before it has the message
-    /// with the reference.
+    /// A large payload, which the node stores separately from its message. It is held so that the node does
+    /// not drop it before the node has the message with the reference.
     body: Option<Body>,
-    /// The slot of the session and the packet identifier of each message with QoS 2.
+    /// The slot (the broker's index) of the session and the packet identifier of each message with QoS 2.
     exchanges: Vec<(usize, u16)>,
     /// The journal commit that has to store this batch before the room may get it.
     commit: Option<u64>,

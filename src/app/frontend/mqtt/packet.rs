@@ -64,20 +64,26 @@ pub(super) const OF_DISCONNECT: &[u8] = &[SESSION_EXPIRY, REASON_STRING];
 pub(super) enum Reason {
     /// The client has closed the connection.
     Closed = 0,
+    /// The client's message could not be stored, and the client is to send it again.
     NotStored = 0x80,
     Malformed = 0x81,
     Protocol = 0x82,
     Version = 0x84,
     ClientId = 0x85,
     Password = 0x86,
+    /// A reload has removed the client's user or password.
     Revoked = 0x87,
     Unavailable = 0x88,
     Stopping = 0x8b,
+    /// The client asks for an authentication method, and none is supported.
     Method = 0x8c,
+    /// The client has sent nothing for too long.
     Silent = 0x8d,
     TakenOver = 0x8e,
     Topic = 0x90,
+    /// The client has exceeded the server's Receive Maximum.
     InFlight = 0x93,
+    /// The client uses a topic alias, which is not supported.
     Alias = 0x94,
     TooLarge = 0x95,
     Quota = 0x97,
@@ -269,7 +275,8 @@ impl<'a> Properties<'a> {
     }
 }
 
-/// Whether a topic is valid both in MQTT and as a subject of the room, and every client accepts it.
+/// Whether a topic is valid in MQTT, is short enough for a subject (the room's name for a topic), and is
+/// accepted by every client.
 pub(super) fn is_topic(topic: &str) -> bool {
     topic.len() <= SUBJECT_BYTES && is_name(topic)
 }

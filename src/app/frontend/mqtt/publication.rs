@@ -11,7 +11,7 @@ use crate::{app::frontend::limits, base::model::large::Large, engine::rooms::ser
 
 pub(super) struct Publication {
     pub(super) topic: String,
-    /// The payload, or the reference to a large payload.
+    /// The payload, or the reference to a large payload, which the node stores separately.
     pub(super) payload: Vec<u8>,
     /// Encoded properties that are valid for a PUBLISH.
     pub(super) properties: Vec<u8>,
@@ -33,6 +33,7 @@ impl Publication {
         Arc::new(Publication { topic, payload, properties, qos: value.qos, is_retained, expires })
     }
 
+    /// Returns the message as a `Value`, the form in which the room carries it. Its `subject` is the topic.
     pub(super) fn value(&self) -> Value<'_> {
         Value { subject: &self.topic, qos: self.qos, properties: &self.properties, bytes: &self.payload }
     }
@@ -52,8 +53,8 @@ impl Publication {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    /// Appends the properties for a client: without any mark, and with the expiry reduced to the time that is
-    /// left.
+    /// Appends the properties for a client, with the expiry reduced to the time that is left. It omits any
+    /// *mark*, the property by which brokers recognise a client that moves between them.
     pub(super) fn write_properties(&self, out: &mut Vec<u8>, now: Uptime) {
         Properties(mark::strip(&self.properties)).write_without(MESSAGE_EXPIRY, out);
         if let Some(expires) = self.expires {

@@ -2,6 +2,10 @@
 //!
 //! The room stores them encrypted, and would have to decrypt all of them for each subscription. [`Retained`]
 //! also estimates how much of the room's budget they use, and [`Replays`] sends them to new subscriptions.
+//!
+//! The room calls a topic a *subject*, and gives each retained message a *rank*: on one topic, the higher
+//! rank wins. When memory is short, the copy *sheds* a payload: it keeps only the hash, and fetches the
+//! payload from the room when it is needed. A *turn* is one poll of the server's task.
 
 mod shedding;
 
@@ -46,7 +50,7 @@ pub(super) struct Retained {
     pub(super) has_lost: bool,
     /// Whether other members may have retained messages that are missing from this copy.
     has_evicted: bool,
-    /// Topics whose shed payloads are to be fetched for restored sessions.
+    /// Topics whose shed payloads are to be fetched for sessions that were restored after a restart.
     pub(super) owed: Vec<String>,
 }
 
@@ -67,6 +71,7 @@ pub(super) struct RetainedEntry {
 enum Kind {
     /// A message that this node has published.
     Own,
+    /// A message that another member has published.
     Foreign,
     Deletion,
 }
@@ -77,8 +82,8 @@ pub(super) enum Version {
     /// The room has the message. The fields are its rank there, and the last four bytes of its author's peer
     /// ID.
     Stored(u64, u32),
-    /// The message is in the outbox, in the envelope with this number. It wins over all that this node has
-    /// received.
+    /// The message waits to be sent to the room, in the envelope (a signed message) with this number. It wins
+    /// over all that this node has received.
     Pending(u32),
 }
 
@@ -152,6 +157,8 @@ impl Retained {
         // A room that is full of deletions evicts this much at once, and must not have to evict a message for
         // that.
         let part = self.budget / HISTORY_EVICTED;
+        // `spared` is the end of the budget that this message may not use. A connection that has added little
+        // may use more of it than the others.
         let spared = if total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
             part
         } else if before > 0 {
@@ -294,6 +301,8 @@ impl Retained {
 
     /// Returns an upper bound on the bytes that a message uses of the room's budget.
     fn cost(&self, message: &Publication, shed: Option<Shed>) -> usize {
+        // A private room pads a message to one of `FRAME_SIZES`. `inside` is the overhead before padding, and
+        // `outside` the overhead after it.
         let [inside, outside] = limits::MQTT_RETAINED_EXTRA_BYTES;
         let size = message.value().size() + shed.map_or(0, |shed| shed.bytes) + inside;
         let padded = FRAME_SIZES.into_iter().find(|padded| !self.is_unpadded && size <= *padded);

@@ -24,6 +24,7 @@ impl Permissions {
                 let text = line.filter.as_str();
                 let filter = match owner {
                     Some(_) => Some(line.filter.clone()),
+                    // A line for all users is a pattern, in which `%c` is the client and `%u` the user.
                     // A name with a wildcard would widen the pattern.
                     None if has_wildcard(user) || has_wildcard(client) => None,
                     None if user.is_empty() && text.contains("%u") => continue,

@@ -2,6 +2,14 @@
 //!
 //! [`RoomLink`] joins the room, sends the envelopes of the broker's outbox there, and passes the room's
 //! messages to the broker. If the node refuses the room, it reports a fault and retries.
+//!
+//! - An *envelope* is a signed message of the room, which carries MQTT messages.
+//! - The *log* is the room's messages in the order in which this node delivers them. To *follow* the room is
+//!   to read the log from a *cursor*, which records how far the broker has read.
+//! - A *gap* is a report that some messages are missing and could not be fetched.
+//! - The *journal* is the file in which sessions and unsent envelopes survive a crash. A *commit* is one
+//!   write to it.
+//! - A *fault* is a problem that the node shows to the user until its cause is gone.
 
 use std::{
     collections::VecDeque,
@@ -47,12 +55,14 @@ pub(super) struct RoomLink {
     /// Whether the cursor has moved since the journal's latest commit.
     pub(super) has_advanced: bool,
     /// A journaled envelope that has come back as an event before the node's answer for it. It is held back,
-    /// because if the cursor passed it now, a restart after a crash would not find it in the log.
+    /// because if the cursor passed the envelope now, a restart after a crash would not find it in the log.
     early: Option<Arc<Event>>,
     /// Until this time, the log may still turn out to have the envelopes that were recovered from the
     /// journal. They are not sent again before.
     recall: Uptime,
+    /// Keeps the broker's copy of the retained messages in step with the room.
     mirror: Mirror,
+    /// Fetches the retained payloads that the broker has freed to save memory.
     restorer: Restorer,
     /// The pending read of a log page for a session. It yields `None` if the node has dropped the request.
     page: Option<BoxFuture<'static, Option<LogPage>>>,
@@ -110,6 +120,8 @@ impl RoomLink {
     /// Passes the room's events to the broker, for as long as it accepts them. Returns `Ready` if the node
     /// has stopped.
     pub(super) fn poll_events(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> Poll<()> {
+        // A leaf takes part in the room through a link to one member, its hub. Tell the broker whether this
+        // node is a leaf, and which of its links are up.
         broker.leaf = self.client.leaf();
         if let Some(links) = self.client.take_links() {
             broker.on_links(links);
@@ -150,7 +162,8 @@ impl RoomLink {
                 if envelope.is_earlier {
                     self.recall = broker.now.after(MQTT_RECALL);
                 }
-                // Version 0.2 does not number its lines, so its order is not promised.
+                // Version 0.2 does not number its messages, which shows as a `run` of 0. Their order is not
+                // promised, so none of them counts as late.
                 let is_late = |step: &Step| step.is_late && step.position.next.run != 0;
                 broker.with_envelope(envelope, |broker| {
                     if envelope.position.as_ref().is_some_and(is_late) {
@@ -195,6 +208,7 @@ impl RoomLink {
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         broker.outbox.unstored.clear();
         self.restorer.poll(broker, cx);
+        // This is true if the retained messages may have changed without an event.
         if self.events.take_earlier() {
             self.mirror.is_stale = true;
         }

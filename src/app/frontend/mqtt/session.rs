@@ -3,6 +3,10 @@
 //! The broker offers each message to each session, and the session queues it if a subscription matches. A
 //! *persistent* session outlives its connection. When its queue is full, it *defers* messages, and reads them
 //! from the room's log later (see `deferred.rs`).
+//!
+//! The *log* is the room's messages in the order in which this node delivers them, and an *offset* is a
+//! position in it. The *journal* is the file in which sessions survive a crash, and a *commit* is one write
+//! to it. A payload that is too large for a message of the room is a *body*, which is fetched separately.
 
 mod changes;
 mod choosing;
@@ -51,6 +55,7 @@ pub(super) struct Session {
     pub(super) will: Option<Arc<Publication>>,
     /// Seconds between the end of the connection and the will.
     pub(super) will_delay: u32,
+    /// The state by which the broker notices that the client has moved to another broker of the room.
     pub(super) device: Device,
     pub(super) subscriptions: Subscriptions,
     /// Packet identifiers of the client's messages at QoS 2 that it has not released.
@@ -71,6 +76,7 @@ pub(super) struct Queue {
     /// The client's permissions. A message that the client may not read is not queued, and is not sent if a
     /// reload has revoked the permission.
     pub(super) permissions: Permissions,
+    /// The new subscriptions that have yet to get their retained messages.
     pub(super) replays: Replays,
     /// The messages that come after `waiting`, and are only in the room's log.
     pub(super) deferred: Deferred,
@@ -88,6 +94,7 @@ pub(super) struct Queue {
     pub(super) is_changed: bool,
     /// The serials of the deliveries that have left the queue, but are still in the journal.
     ended: Vec<u32>,
+    /// The serial (see `Delivery::serial`) that was assigned last.
     latest_serial: u32,
 }
 
@@ -163,6 +170,9 @@ impl Session {
 
     /// Queues a deferred message that was read from the log at `offset`, if the client had subscribed to it
     /// by then.
+    ///
+    /// `is_of_own_client` is true if a client of this node has published the message. `is_stale` is true if
+    /// the message has QoS 0 and is too old to be sent.
     pub(super) fn offer_deferred(
         &mut self,
         message: &Arc<Publication>,
@@ -236,6 +246,7 @@ impl Session {
                 }
                 return true;
             }
+            // A client's message is not in the log yet. The session gets it when the room delivers it.
             Source::Client(position) if (defers || queue.deferred.awaits_own()) && !options.has_no_local => {
                 queue.deferred.await_own(position);
                 return true;

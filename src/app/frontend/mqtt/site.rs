@@ -1,6 +1,8 @@
 //! `--mqtt-site`: translates between the topics of a leaf's clients and the subjects of its room.
 //!
-//! A leaf may publish only under its own name, and receives commands under `to/NAME/` and `all/`. With this
+//! A *leaf* is a node that takes part in a room only through one member, and a *subject* is the room's
+//! counterpart of a topic. A leaf may publish only under its own name, and receives messages, called
+//! *commands*, under `to/NAME/` and `all/`. These three prefixes are the *scopes* of subjects. With this
 //! translation, devices at the leaf can keep their usual topics:
 //!
 //! ```text
@@ -34,6 +36,7 @@ impl Site<'_> {
     /// response topic, and is added again when the response is published. For a message from this leaf, this
     /// undoes [`Self::properties_for_room`].
     pub(super) fn properties_for_clients(self, value: &Value<'_>) -> Vec<u8> {
+        // `is_downward` is true for a command, and `scope_to` returns `to/NAME`.
         let scope = if leaf::is_downward(value.subject) { self.0.into() } else { leaf::scope_to(self.0) };
         let response = Properties(value.properties).response_topic();
         let response =

@@ -12,6 +12,10 @@
 //! Persistent clients are refused while a file cannot be read, or while the history's disk is missing or
 //! unresponsive after a start. A new session would replace the stored one, with its subscriptions and its
 //! messages.
+//!
+//! The *history* is the node's store of the room's messages. A *commit* is one write to the journal. Both
+//! files include the broker's *cursor*, which says how far it has read the room, so `room.cursor` is set once
+//! sessions were restored.
 
 use std::{
     path::{Path, PathBuf},
@@ -49,9 +53,11 @@ const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
 
 /// The session file and the journal of one server.
 pub(crate) struct SessionFile {
+    /// The path of the session file, or `None` if the node has no place for it.
     path: Option<PathBuf>,
     /// Whether loading has begun: the sessions are restored, or `late` is reading them.
     is_begun: bool,
+    /// The session file.
     file: StateFile,
     /// Whether the session file still has the sessions from before the start, because the journal has not
     /// stored them yet.
@@ -76,7 +82,9 @@ pub(crate) struct SessionFile {
 
 /// The two opened files, each with its contents.
 pub(super) struct Files {
+    /// The session file, and its bytes if it has any.
     sessions: (StateFile, Option<Vec<u8>>),
+    /// The journal and its commits.
     journal: Option<(Journal, Vec<Vec<u8>>)>,
 }
 
@@ -221,6 +229,7 @@ impl SessionFile {
         if std::mem::replace(&mut self.is_begun, true) || self.path.is_none() {
             return;
         }
+        // This reads on a thread, and returns `None` if the disk stays silent for too long.
         let files = errands::within(DISK_SILENCE, self.reader(&room.faults));
         let Some(files) = files.filter(|files| files.unreadable(self.syncs()).is_none()) else {
             return self.read_late(None, &room.faults);
@@ -293,6 +302,7 @@ impl SessionFile {
     ) {
         let journal = self.journal.insert(journal);
         if room.cursor.is_none() {
+            // The lost end of a damaged journal may have had messages of this node's own clients.
             broker.lacks_own = journal.was_damaged;
             match broker.recover(&room.client.room, commits) {
                 Ok(cursor) => room.cursor = cursor,

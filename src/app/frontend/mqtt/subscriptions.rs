@@ -16,6 +16,7 @@ pub(super) const CONNECTIONS: &str = "$SYS/broker/connection/";
 #[derive(Clone)]
 pub(super) struct Subscription {
     pub(super) filter: Pattern,
+    /// The byte of subscription options, with the bits above.
     pub(super) options: u8,
     /// The subscription identifier, or 0 if there is none.
     pub(super) id: u32,

@@ -86,6 +86,7 @@ fn find<'a>(users: &'a [MqttUser], name: &str) -> Option<&'a MqttUser> {
     users.iter().find(|user| user.name == name)
 }
 
+/// Checks a password against a user's hash, which is either PBKDF2 or a single salted SHA-512.
 fn verify(MqttUser { iterations, salt, hash, .. }: &MqttUser, password: &[u8]) -> bool {
     if *iterations != MqttUser::SALTED_SHA512 {
         return pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA512, *iterations, salt, password, hash).is_ok();

@@ -3,6 +3,10 @@
 //! Such a session *defers* further messages: it records only where they are in the log (see
 //! `session/deferred.rs`). This module decides when a queue counts as full, and refills the queue from pages
 //! of the log, which `room.rs` requests from the node.
+//!
+//! The *log* is the room's messages in the order in which this node delivers them, and an *offset* is a
+//! position in it. It holds *envelopes*, signed messages that can each carry several MQTT messages. A session
+//! records its deferred messages as *spans* of the log. A *slot* is the index of a session in the broker.
 
 use std::{ops::Range, sync::Arc};
 
@@ -33,10 +37,12 @@ const REFILL_PART: usize = 3;
 /// Where the node keeps the messages of the room.
 #[derive(Clone, Copy, Default)]
 pub(in crate::app::frontend::mqtt) enum HistoryKind {
+    /// The node keeps no messages.
     #[default]
     Off,
     Memory,
-    /// On a disk. Without a journal, a restart keeps only `stored_bytes` of all queues.
+    /// On a disk. Without a journal (the file in which sessions survive a crash), a restart keeps only
+    /// `stored_bytes` of all queues.
     Disk {
         stored_bytes: usize,
     },
@@ -73,8 +79,8 @@ impl LogReading {
 }
 
 impl Broker {
-    /// Notes that the broker reads the room's log from `mark` on, and adapts the sessions' deferred messages
-    /// to that.
+    /// Notes that the broker reads the room's log from `mark` on, which is the ID of a log and an offset in
+    /// it. Adapts the sessions' deferred messages to that.
     pub(in crate::app::frontend::mqtt) fn on_following(&mut self, mark: Mark) {
         self.log = LogReading { id: mark.log, end: mark.offset, ..LogReading::default() };
         for session in &mut self.sessions {
@@ -103,6 +109,7 @@ impl Broker {
             return handle(self);
         }
         if self.log.expected.replace(offsets.end).is_some_and(|expected| expected != offsets.start) {
+            // The node has skipped some offsets. End each session's last span, so that it cannot cover them.
             for session in &mut self.sessions {
                 session.queue.deferred.close();
             }
@@ -184,6 +191,7 @@ impl Broker {
         self.sessions[slot].queue.deferred.begin_reading()
     }
 
+    /// Returns the size in bytes up to which a queue is refilled from the log.
     fn refill_limit(&self) -> usize {
         self.queue_limit(REFILL_BYTES).clamp(1, REFILL_BYTES)
     }
@@ -204,6 +212,8 @@ impl Broker {
         let session = &mut self.sessions[slot];
         let lost = session.queue.deferred.advance(reached, page.has_hole);
         session.queue.dropped = session.queue.dropped.saturating_add(lost);
+        // A retained message that was queued ahead of the deferred ones may since have been followed by older
+        // ones on its topic. Send it again if it is still the retained one.
         for message in session.queue.deferred.take_overtaking() {
             if self.retained.get(&message.topic).is_some_and(|last| Arc::ptr_eq(&last.message, &message)) {
                 session.offer(&message, false, Source::Unlogged, usize::MAX);
@@ -235,6 +245,8 @@ impl Broker {
                 if publication.topic.starts_with(SYSTEM) {
                     continue;
                 }
+            // A measurement of a leaf (a small device that reaches the room through one member) is never
+            // stale.
                 let is_reading = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
                 let is_stale =
                     value.qos == 0 && !data.is_retained && !is_reading && *age >= limits::MQTT_STALE;

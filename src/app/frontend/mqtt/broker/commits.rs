@@ -1,6 +1,11 @@
 //! Encodes and decodes the commits of the journal, by which sessions survive a crash, and tracks what waits
 //! for a commit. `journal.rs` writes the commits to disk.
 //!
+//! The *journal* is a file, and a *commit* is one write to it. A *slot* is the index of a session in the
+//! broker. The *cursor* records how far the broker has read the room's *log*, the room's messages in their
+//! order of delivery. An *envelope* is a signed message of the room that carries clients' messages, and is
+//! identified by its *series* (one for each start of the broker) and its number.
+//!
 //! ```text
 //! commit   = boot, seconds since then, room, cursor, entry*       fields as in `session/record.rs`
 //! entry    = END slot | SESSION slot, changes | ENVELOPE series, number, list(message) | SETTLED series, number
@@ -32,9 +37,13 @@ use crate::{
 };
 
 // The tags of a commit's entries.
+/// The session in a slot has ended.
 const END: u32 = 0;
+/// The changes of the session in a slot.
 const SESSION: u32 = 1;
+/// An envelope that the room may not have yet, and that must be sent again after a crash.
 const ENVELOPE: u32 = 2;
+/// An envelope of an earlier entry is no longer needed.
 const SETTLED: u32 = 3;
 
 /// The progress of the journal's commits, which are numbered from 1.
@@ -151,6 +160,7 @@ impl Broker {
                 put(&mut out, &[], &[END, slot as u32]);
             }
             if session.is_persistent() && session.has_changes() {
+                // Leave out the identifiers of large messages that are not published yet.
                 let published = session.unreleased.iter().filter(|id| !self.uploads.has(slot, **id));
                 let unreleased: Vec<u32> = published.map(|id| (*id).into()).collect();
                 put(&mut out, &[], &[SESSION, slot as u32]);

@@ -1,5 +1,8 @@
 //! Handles CONNECT and DISCONNECT (3.1, 3.2 and 3.14 of MQTT 5): authenticates a client, attaches its
 //! connection to a session, and detaches it again when the connection closes.
+//!
+//! A *slot* is the index of a session in the broker's table, where a session with an empty name is free. The
+//! *room* is the group of peers whose messages this broker's topics mirror.
 
 use super::{Broker, RoomState};
 use crate::{
@@ -167,6 +170,7 @@ impl Broker {
             None
         };
         self.connections = self.connections.wrapping_add(1).max(1);
+        // This state lets the broker notice that the client has moved to another broker (see `wills.rs`).
         let device = Device::new(name, will.as_deref(), self.now);
         let assigned =
             name.is_empty().then(|| format!("warren-{}-{}", self.outbox.position.series, self.connections));
@@ -191,6 +195,7 @@ impl Broker {
         session.will = will;
         session.will_delay = will_delay;
         session.device = device;
+        // The journal, in which sessions survive a crash, has to store these fields again.
         session.saved.is_head_changed = true;
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
 
@@ -205,6 +210,7 @@ impl Broker {
         from.is_slow = self.now < self.no_waiting_until;
         // One and a half times the keep alive (3.1.2.10).
         from.max_silence_ms = 1500 * u32::from(keep_alive);
+        // For a persistent session, the CONNACK waits until the journal has the session.
         self.hold_output(slot, from);
         // Resend unacknowledged messages now, because the client's acknowledgements for them may follow at
         // once.
@@ -266,6 +272,7 @@ impl Broker {
         session.offline = Some(self.now);
         session.is_behind = false;
         session.saved.is_head_changed = true;
+        // Unacknowledged messages will be sent again over the next connection.
         session.queue.rewind();
         if session.expiry == 0 {
             self.end_session(slot);

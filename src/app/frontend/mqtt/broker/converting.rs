@@ -1,7 +1,9 @@
-//! Converts between the MQTT messages of clients and the values in the room's envelopes.
+//! Converts between the MQTT messages of clients and the values in the room's envelopes. An *envelope* is a
+//! signed message of the room. It carries *values*, each of which is a payload with a label, its *subject*.
 //!
 //! An MQTT topic is the same as a subject of the room, except at a leaf with `--mqtt-site`, where `site.rs`
-//! translates between the two.
+//! translates between the two. A *leaf* is a node that takes part in the room only through one member, its
+//! *hub*, and may publish only under its own name.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,8 +25,8 @@ use crate::{
     engine::rooms::series::Value,
 };
 
-/// The user property with the time of a leaf's reading, in milliseconds since 1970. JSON has the same name
-/// for it.
+/// The user property with the time at which a leaf first published a message, in milliseconds since 1970.
+/// JSON has the same name for it.
 const TAKEN: &str = "takenMs";
 
 impl Broker {
@@ -94,6 +96,8 @@ impl Broker {
             Some(site) => site.properties_for_clients(value),
             None => value.properties.to_vec(),
         };
+        // `taken_ms` is set if the message has crossed between a hub and a leaf, in either direction.
+        // `is_downward` is whether it is addressed to leaves.
         let taken_ms = envelope.taken_ms.as_deref().and_then(|all| all.get(index));
         if let Some(ms) = taken_ms
             && !leaf::is_downward(value.subject)

@@ -1,6 +1,10 @@
 //! Encodes and decodes the record in which sessions survive a clean restart. `stored.rs` keeps the record in
 //! a file.
 //!
+//! The record includes the broker's *cursor*, which says how far the sessions have got the room's messages. A
+//! session's *deferred* messages are those that did not fit into its queue, and that it has yet to read from
+//! the room. A *slot* is a place in the broker's table of sessions.
+//!
 //! ```text
 //! sessions = room, cursor, seconds since 1970, session*        fields as in `session/record.rs`
 //! ```

@@ -1,8 +1,11 @@
 //! Keeps the broker's copy of the retained messages in step with the room.
 //!
-//! Most changes reach the broker as envelopes. The [`Mirror`] covers the rest: it loads the retained messages
-//! at the start, reads them again when some may have changed without an envelope, and finds out which ones
-//! the room has evicted.
+//! Most changes reach the broker as *envelopes*, the signed messages of the room. The [`Mirror`] covers the
+//! rest: it loads the retained messages at the start, reads them again when some may have changed without an
+//! envelope, and finds out which ones the room has evicted.
+//!
+//! Of two retained messages on one topic, the one with the higher *rank* wins. The room calls a topic a
+//! *subject*.
 
 use std::{
     task::{Context, Poll},
@@ -23,7 +26,8 @@ pub(in crate::app::frontend::mqtt) struct Mirror {
     client: RoomClient,
     /// The progress through the room's retained messages, which are read in passes.
     walk: Walk,
-    /// The pending request, and the serial that the broker's retained messages had when it was sent.
+    /// The pending request, and how many insertions the broker's copy had seen (its `serial`) when the
+    /// request was sent.
     request: Option<(Reply<Retained>, u64)>,
     /// Whether the retained messages may have changed, so that another pass is needed.
     pub(in crate::app::frontend::mqtt) is_stale: bool,
@@ -50,6 +54,8 @@ impl Mirror {
             return Ok(());
         }
         if self.request.is_none() {
+            // Without a walk, the request asks only which subjects the room still has. A walk's `bookmark` is
+            // set in the middle of a pass.
             let walk = if broker.retained.is_overfull() {
                 None
             } else if !self.is_loaded() || self.walk.bookmark.is_some() || std::mem::take(&mut self.is_stale)
@@ -94,6 +100,7 @@ impl Broker {
     ) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
+        // An envelope in this broker's own series has the messages of its own clients.
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
         } else if self.changes_retained(message, rank) {

@@ -1,7 +1,12 @@
 //! Handles a client's PUBLISH (3.3 of MQTT 5), and acknowledges it with a *receipt*: a PUBACK or PUBREC.
 //!
+//! Messages go to the room in *envelopes*, which are signed and numbered. A receipt waits until the room has
+//! the envelope, and until the *journal*, the file in which sessions survive a crash, has finished a write (a
+//! *commit*). A *slot* is the index of a session in the broker.
+//!
 //! A payload that is too large for an envelope is collected in memory, and then *uploaded*: the node stores
-//! it as a body, and returns a small reference. The message is published with that reference as its payload.
+//! it separately as a *body*, and returns a small reference. The message is published with that reference as
+//! its payload.
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
@@ -46,8 +51,10 @@ pub(super) struct Uploads {
 /// A complete payload that the node has yet to store.
 struct Upload {
     incoming: Incoming,
+    /// The pending request to the node to store the payload.
     request: Request,
     slot: usize,
+    /// The number of the connection that has sent the payload.
     connection: u32,
     is_v5: bool,
 }
@@ -83,6 +90,8 @@ impl Broker {
         let subject = body.text()?;
         let id = if qos > 0 { body.id()? } else { 0 };
         let Properties(properties) = body.properties(from.is_v5, packet::OF_PUBLISH)?;
+        // Wait for an upload on the same topic, which must not be overtaken. A large packet also waits for
+        // the previous upload of its connection.
         let is_before = |other: &Upload| {
             other.incoming.message.topic == subject || missing > 0 && other.connection == from.number
         };
@@ -171,6 +180,7 @@ impl Broker {
     pub(super) fn send_receipts(&mut self, to: &mut Connection) {
         let mut ended = self.uploads.ended.iter().find(|(connection, ..)| *connection == to.number);
         let mut is_due = true;
+        // A message that lingers, waiting briefly for others to share its envelope, is acknowledged at once.
         let lingers = self.outbox.lingers_until().is_some();
         for mut receipt in std::mem::take(&mut to.receipts) {
             if receipt.envelope.is_none()
@@ -219,6 +229,7 @@ impl Broker {
         slot: usize,
         added: &mut usize,
     ) -> bool {
+        // This adds the property by which other brokers recognise a client with a will (see `wills.rs`).
         let announced = self.announce(message, slot);
         let is_kept = self.publish(announced, slot, added);
         if message.qos == 2 && !message.topic.starts_with(SYSTEM) {

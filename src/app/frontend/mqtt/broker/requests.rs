@@ -1,5 +1,8 @@
 //! Handles the packets of a connected client other than PUBLISH: acknowledgements, subscriptions and pings
 //! (3.4 to 3.13 of MQTT 5). It also has the checks that a client's messages and wills must pass.
+//!
+//! A *slot* is the index of a session in the broker. `hold_output` delays an answer until the session's new
+//! state is on disk, if the session is one that survives a crash.
 
 use std::{sync::Arc, time::Duration};
 
@@ -82,8 +85,9 @@ impl Broker {
         let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
         Properties(value.properties)
             .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
-        // Remove the will delay before stripping marks. Otherwise a forged mark behind the delay would become
-        // the first property later.
+        // A *mark* is a first property by which brokers recognise a client (see `mark.rs`), and clients must
+        // not set one. Remove the will delay before stripping marks. Otherwise a forged mark behind the delay
+        // would become the first property later.
         Properties(&std::mem::take(&mut properties)).write_without(packet::WILL_DELAY, &mut properties);
         let value = &Value { properties: mark::strip(&properties), ..*value };
         match value.qos {
@@ -95,6 +99,7 @@ impl Broker {
 
     /// Whether a client may publish to a topic. A refusal is logged.
     pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
+        // A leaf, which takes part in the room through one member, may publish only under its own name.
         if let Some(why) = self.leaf_refusal(topic) {
             self.report(format_args!("no client may publish to '{topic}': {why}"));
             return false;
@@ -155,6 +160,7 @@ impl Broker {
                     self.sessions[slot].saved.on_filter(filter);
                     self.sessions[slot].queue.deferred.on_unsubscribe(filter);
                 }
+                // Stop sending the retained messages that this filter was still to get.
                 self.sessions[slot].queue.replays.cancel(filter);
                 if from.is_v5 {
                     answer.push(if existed { 0 } else { NO_SUBSCRIPTION });
@@ -191,6 +197,7 @@ impl Broker {
         {
             return Err(Reason::Quota);
         }
+        // Messages that the session has yet to read from the room's log do not count for a new filter.
         session.queue.deferred.on_subscribe(new.filter.as_str(), is_new, self.log.end());
         // The option Retain Handling: 0 means always, 1 only for a new subscription, and 2 never.
         let retain_handling = new.options >> 4;

@@ -16,10 +16,11 @@ use crate::{
     engine::api::Handle,
 };
 
-/// Requests shed payloads. It is a separate client of the node, so that its requests do not wait behind an
-/// envelope.
+/// Requests shed payloads. It is a separate client of the node, so that its requests do not wait behind a
+/// message that the broker is sending to the room.
 pub(in crate::app::frontend::mqtt) struct Restorer {
     client: RoomClient,
+    /// The pending request. It yields one payload for each of `messages`.
     request: Option<Reply<Vec<Vec<u8>>>>,
     /// The messages whose payloads are requested. After the answer, it holds the restored messages, which
     /// keeps them from being shed again.
@@ -51,6 +52,7 @@ impl Restorer {
             if let Some((message, is_owed)) =
                 broker.retained.restore(&wanted, &payloads.next().unwrap_or_default())
             {
+                // An owed message is one that the sessions from before a restart have yet to get.
                 if is_owed {
                     broker.distribute_to(&|session| session.is_restored, &message, None, Source::Unlogged);
                 }
@@ -61,7 +63,8 @@ impl Restorer {
 }
 
 impl Broker {
-    /// Takes the next topic whose shed payload a session is waiting for.
+    /// Takes the next topic whose shed payload a session is waiting for: either the message is owed to
+    /// sessions from before a restart, or it is to be sent to a new subscription (a replay).
     fn next_lacking(&mut self) -> Option<String> {
         let of_replay = || self.sessions.iter_mut().find_map(|session| session.queue.replays.lacking.take());
         self.retained.owed.pop().or_else(of_replay)

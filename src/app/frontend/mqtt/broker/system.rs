@@ -2,6 +2,9 @@
 //!
 //! They have this broker's statistics, and the connection states of the room's other brokers and of this
 //! node's leaves or hub. Their messages are retained, and never leave this node.
+//!
+//! A *leaf* is a node that takes part in the room only through a connection, its *link*, to one member, its
+//! *hub*.
 
 use std::{sync::Arc, time::Duration};
 
@@ -88,8 +91,8 @@ impl SystemTopics {
         self.brokers.iter().any(|other| other.1 == topic)
     }
 
-    /// Returns the topic of a link's state, or `None` if it is invalid or belongs to another broker. A leaf
-    /// chooses its own name, so a member with that name keeps the topic.
+    /// Returns the topic of a link's state, or `None` if that topic is invalid or belongs to another broker.
+    /// A leaf chooses its own name, so it must not take the topic away from a member with the same name.
     fn link_topic(&self, name: &Nick) -> Option<String> {
         Some(state_topic(name)).filter(|topic| packet::is_topic(topic) && !self.is_broker_topic(topic))
     }

@@ -10,6 +10,7 @@ use crate::{
 /// The broker's part of the node's memory budget.
 #[derive(Default)]
 pub(super) struct MemoryAllowance {
+    /// Computes from each measurement of the memory usage how much the queues may hold.
     share: Share,
     /// Limit on the sum of all [`backlog`]s. `None` if the queues' fixed limit is lower.
     backlog_bytes: Option<usize>,
@@ -27,8 +28,8 @@ impl MemoryAllowance {
 }
 
 impl Broker {
-    /// Adapts the limits to a new measurement of the memory usage. Under pressure, also sheds retained
-    /// payloads.
+    /// Adapts the limits to a new measurement of the memory usage. Under pressure, also frees ("sheds") the
+    /// larger retained payloads, which can be fetched from the room again.
     pub(in crate::app::frontend::mqtt) fn on_memory(&mut self, usage: &Usage) {
         let held = || self.sessions.iter().map(backlog).sum();
         if let Some(bytes) = self.allowance.share.follow(usage, SESSIONS, &held) {
@@ -50,6 +51,7 @@ impl Broker {
         }
     }
 
+    /// Drops messages until all queues together have at most `max` bytes.
     pub(super) fn trim_to(&mut self, max: usize) {
         self.trim_by(|session| session.queue.bytes, max);
     }

@@ -1,10 +1,10 @@
 //! Publishes wills (3.1.2.5 of MQTT 5), and suppresses the will of a device that has moved to another broker
-//! of the room.
+//! of the room. A *device* is a client with a will, and a *slot* is the index of its session in the broker.
 //!
-//! Brokers recognise a device by a *mark* on its messages (see `mark.rs`). The former broker drops the will
-//! if the device has published elsewhere since its last packet. If that broker cannot know this, as when the
-//! two brokers cannot reach each other, it publishes the will. The device's current broker then publishes the
-//! device's *state* again, which is its latest message on the will's topic.
+//! Brokers recognise a device by a *mark*, a property on its messages (see `mark.rs`). The former broker
+//! drops the will if the device has published elsewhere since its last packet. If that broker cannot know
+//! this, as when the two brokers cannot reach each other, it publishes the will. The device's current broker
+//! then publishes the device's *state* again, which is the device's latest message on the will's topic.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +32,8 @@ impl Broker {
         session.saved.is_head_changed = true;
         let Device { id, heard, elsewhere, .. } = std::mem::take(&mut session.device);
         if !has_moved && self.may_publish(slot, &will.topic) {
-            // If two devices have this ID, a mark would make the other broker dispute the will.
+            // If a packet has arrived here after the ID was seen elsewhere, two devices have this ID. A mark
+            // would then make the other broker dispute the will.
             let is_id_shared = elsewhere.is_some_and(|elsewhere| elsewhere < heard);
             let id = if is_id_shared { None } else { id };
             // The will's expiry counts from now on.
@@ -134,7 +135,7 @@ impl Broker {
         }
     }
 
-    /// Returns a copy of a message with a mark, or `None` if the copy would not fit into an envelope.
+    /// Returns a copy of a message with a mark, or `None` if the copy would be too large for the room.
     fn marked(&self, message: &Publication, kind: MarkKind, id: &DeviceId) -> Option<Arc<Publication>> {
         let value = Value { properties: &mark::add(kind, id, &message.properties), ..message.value() };
         (value.size() <= limits::MQTT_PACKET_BYTES && self.fits_room(&value))

@@ -1,4 +1,5 @@
-//! The format of the journal's file: encrypts each commit into a frame, and reads the frames back.
+//! The format of the *journal*, the file in which MQTT sessions survive a crash. Each write to it is called a
+//! *commit*. This module encrypts each commit into a frame, and reads the frames back.
 //!
 //! ```text
 //! file  = first line, [salt of 32 bytes, frame+]
@@ -78,6 +79,8 @@ pub(in crate::app::frontend::mqtt) fn read(key: &Keypair, file: &[u8]) -> (Vec<V
     };
     let commits: Vec<_> = std::iter::from_fn(|| frames.open(all)).collect();
     let is_whole = |body: &[u8]| !body.is_empty() && !body.windows(HOLE.len()).any(|bytes| bytes == HOLE);
+    // A completely written frame at or after the one that failed to decrypt shows that this is damage, and
+    // not just an interrupted write.
     let is_damaged =
         commits.is_empty() || (frames.bytes..all.len()).filter_map(|at| body(&all[at..])).any(is_whole);
     (commits, is_damaged)

@@ -79,7 +79,8 @@ impl Retained {
     }
 
     /// Returns the messages whose payloads to request from the room: that of `topic`, and the next shed ones,
-    /// which a replay needs next. Returns `None` if the payload of `topic` is not to be fetched.
+    /// since a new subscription gets the retained messages in this order. Returns `None` if the payload of
+    /// `topic` is not to be fetched.
     pub(in crate::app::frontend::mqtt) fn wanted(&self, topic: &str) -> Option<Vec<Arc<Publication>>> {
         let first = self.find(topic).ok().filter(|at| self.entries[*at].is_fetchable())?;
         let shed = self.entries[first..].iter().filter(|entry| entry.is_fetchable());

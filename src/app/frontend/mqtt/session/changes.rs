@@ -1,5 +1,9 @@
 //! Encodes and decodes the changes of a session since the journal's previous commit, for `broker/commits.rs`.
-//! A message that the client acknowledges before the next commit is never written.
+//! The *journal* is the file in which sessions survive a crash, and a *commit* is one write to it. A message
+//! that the client acknowledges before the next commit is never written.
+//!
+//! A *delivery* is a message in the session's queue, and its *serial* identifies it from one commit to the
+//! next. *Deferred* messages did not fit into the queue, and are read from the room later.
 //!
 //! ```text
 //! changes  = list(head), latest packet identifier, list(unreleased identifier), list(filter, list(options, identifier)),
@@ -166,6 +170,7 @@ impl Queue {
         }
     }
 
+    /// Appends the changes of the queue, or all of it unless the journal has the session (`is_known`).
     fn write_changes(
         &mut self,
         out: &mut Vec<u8>,

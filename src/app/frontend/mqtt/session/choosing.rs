@@ -2,6 +2,9 @@
 //!
 //! The retained messages of a new subscription go before later messages. A message whose large payload is
 //! still being fetched holds up only its own topic, and messages on other topics overtake it.
+//!
+//! Sending a new subscription its retained messages is called a *replay*. A large payload is called a *body*:
+//! the message has only a reference to it, and the node fetches it from other members.
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
@@ -41,6 +44,7 @@ pub(in crate::app::frontend::mqtt) struct SendContext<'a> {
     pub(in crate::app::frontend::mqtt) retained: &'a Retained,
     pub(in crate::app::frontend::mqtt) bodies: &'a Bodies,
     pub(in crate::app::frontend::mqtt) losses: &'a mut Losses,
+    /// The work done in this poll of the server, which the broker bounds.
     pub(in crate::app::frontend::mqtt) work: &'a mut usize,
 }
 
@@ -68,6 +72,8 @@ impl Queue {
         let is_full = self.in_flight.len() >= to.max_in_flight;
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
         for at in 0..MQTT_OVERTAKEN {
+            // Continue a replay, unless the message at this index was sent before or precedes the replay
+            // (`is_ahead`), or earlier messages have yet to be read from the room (`holds_replays`).
             if !self.replays.is_empty()
                 && !self.deferred.holds_replays()
                 && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.options.is_ahead)
@@ -127,6 +133,7 @@ impl Delivery {
             .get(&self.message.topic)
             .is_some_and(|last| last.message.payload == self.message.payload);
         let mut pause = Duration::ZERO;
+        // `is_overdue` means that an earlier request for the body has failed.
         while !options.is_overdue || is_current && may_stay {
             let request = options.body.get_or_insert_with(|| bodies.fetch(&large, pause));
             let result = std::task::ready!(bodies.poll(request));

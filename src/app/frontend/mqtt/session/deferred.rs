@@ -1,6 +1,10 @@
 //! Tracks the messages that a persistent session gets from the room's log, because its queue had no space for
 //! them. `broker/catching_up.rs` reads them from the log.
 //!
+//! The *log* is the room's messages in the order in which this node delivers them, and an *offset* is a
+//! position in it. It holds *envelopes*, signed messages that can each carry several MQTT messages. A broker
+//! numbers its own envelopes within a *series*, which is new at each start.
+//!
 //! The broker decides which sessions get a message when the message arrives. If a queue is full, the session
 //! *defers* the message: it records only the message's position in the log. It does so for all further
 //! messages until it has caught up. Neighbouring positions form a [`Span`], so that a backlog of any length
@@ -9,6 +13,8 @@
 //! A message from one of this node's clients is not in the log yet when it is published. The session records
 //! the first such message, and from there on gets these messages when their envelopes come back from the
 //! room.
+//!
+//! The state is stored with the session as a text, its *record*:
 //!
 //! ```text
 //! record = entry*                            each ends with NUL, and its fields are separated by spaces
@@ -78,13 +84,14 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     connected: u64,
     /// Retained messages that have overtaken the spans, which may have older messages on the same topics.
     overtaking: Vec<Arc<Publication>>,
-    /// Whether the record differs from the one in the journal.
+    /// Whether the record differs from the one in the journal, the file in which sessions survive a crash.
     is_changed: bool,
 }
 
 /// A part of the log in which the session gets every message that it has subscribed to.
 struct Span {
     start: LogPosition,
+    /// The offset after the span.
     end: u64,
     /// The number of deferred messages with QoS 1 or 2 that are not queued yet.
     count: usize,
@@ -254,6 +261,7 @@ impl Deferred {
         }
     }
 
+    /// Whether a current filter of the session applied already at an offset of the log.
     pub(super) fn had_filter_at(&self, filter: &str, offset: u64) -> bool {
         self.new_filters.get(filter).is_none_or(|since| *since <= offset)
     }

@@ -1,5 +1,6 @@
-//! The format in which a whole session is stored at a clean stop (see `broker/lasting.rs`). The journal
-//! encodes its fields and messages in the same way.
+//! The format in which a whole session is stored at a clean stop (see `broker/lasting.rs`). The *journal*,
+//! the file in which sessions survive a crash, encodes its fields and messages in the same way. A *delivery*
+//! is a message in the session's queue.
 //!
 //! ```text
 //! session  = name, user, expiry, will delay, latest packet identifier, list(unreleased identifier), list(will: message),
@@ -41,6 +42,7 @@ impl<'a> Reader<'a> {
         self.number(4)
     }
 
+    /// Reads a field that is prefixed with its length.
     fn field(&mut self) -> Result<&'a [u8], Reason> {
         let length = self.number_u32()?;
         self.take(length as usize)
