@@ -1,8 +1,12 @@
 //! Renders a node's answers and events as text for people.
 //!
 //! The input is always their JSON form, so the chat and the command-line clients share this code. The table
-//! of commands gives each command a template and a function that builds its lines, and [`View::fill`]
-//! combines the two.
+//! of commands (`commands/table.rs`) gives each command a template and a function that builds its lines, and
+//! [`View::fill`] combines the two. Most functions here that take a `View` are such functions, and are named
+//! after the command whose answer they format.
+//!
+//! A *leaf* is a small device that takes part in a room through one member, its *hub*. A *data message* has a
+//! *subject*, a label such as `kitchen/temp`, whereas a chat message has none.
 
 mod status;
 
@@ -98,6 +102,7 @@ pub(super) fn gap(gap: &JsonValue) -> String {
     text::gap(gap.text("room"), author, gap.number("count").unwrap_or_default() as u32)
 }
 
+/// Formats a message. `is_private` is whether its room is private, or `None` to leave that out.
 fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
     let author = match message.text("peerId") {
         _ if message.text("event") == "said" => Some("you".into()),
@@ -117,8 +122,8 @@ fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
 
 /// Labels the author of a message.
 ///
-/// A leaf is a small device that takes part in a room through one member, its hub. A message that has crossed
-/// the link between the two is signed by the receiving end, so the label includes that end's peer ID.
+/// A message that has crossed the link between a leaf and its hub has the field `takenMs`. Such a message is
+/// signed by the end that received it, so the label includes that end's peer ID.
 fn author(message: &JsonValue) -> String {
     if !may_show(features::LEAVES) || !message.has("takenMs") || !message.has("subject") {
         return label(message);
@@ -143,7 +148,7 @@ fn may_show(feature: Feature) -> bool {
     feature.is_built || features::CONTROL.is_built
 }
 
-/// Returns the reachability that the answer's `verdict` field names.
+/// Returns whether peers can dial the node, according to the answer's `verdict` field.
 fn verdict(answer: &JsonValue) -> Reachability {
     let is_given = |verdict: &Reachability| verdict.word() == answer.text("verdict");
     Reachability::ALL.into_iter().find(is_given).unwrap_or_default()
@@ -201,8 +206,8 @@ pub(super) fn qr_code(answer: &JsonValue) -> Option<String> {
     }
 }
 
-/// Removes the node's addresses from a link, where they take up most of the length. The page that the link
-/// opens contains them already.
+/// Removes the node's addresses (the parameters `a` and `m`) from a link, where they take up most of the
+/// length. The page that the link opens contains them already.
 fn without_addresses(link: &str) -> String {
     let Some((start, rest)) = link.split_once('?') else { return link.into() };
     let (parameters, secret) = rest.split_at(rest.find('#').unwrap_or(rest.len()));
@@ -218,6 +223,7 @@ pub(super) fn terms(answer: &JsonValue) -> Vec<String> {
     if answer.has("link") {
         notes.push(format!("a phone opens this link, or its QR code: {}", answer.text("link")));
     }
+    // Only an invitation to a private room has a secret, which follows the `#`.
     if answer.text("invitation").contains('#') {
         let who = if answer.has("once") { "the first device that uses" } else { "whoever has" };
         let end = answer.number("expiresMs").map_or("it is revoked".into(), |ms| local_time::date(ms as u64));
@@ -286,6 +292,7 @@ pub(super) fn history(view: &View<'_>) -> Vec<String> {
     if !features::HAS_LARGE {
         return lines;
     }
+    // Attachments come in a list of their own, since their contents are too large for a message.
     for one in view.answer.list("large") {
         let handle = one.text("messageId").get(..6).unwrap_or_default();
         let words = text::attachment(one.text("name"), count(one, "size"), handle);
@@ -312,7 +319,7 @@ pub(super) fn inbox(view: &View<'_>) -> Vec<String> {
     view.each("messages", &|one| date(one) + &text::direct(one.text("state"), &label(one), one.text("text")))
 }
 
-/// Formats the time of a message, which for a leaf's message is the time of the reading.
+/// Formats the time of a message. For a leaf's message, that is when the leaf first published it (`takenMs`).
 pub(super) fn date(message: &JsonValue) -> String {
     local_time::date(count(message, if message.has("takenMs") { "takenMs" } else { "timeMs" }))
 }
@@ -343,7 +350,8 @@ pub(super) fn transfers(view: &View<'_>) -> Vec<String> {
     view.each("files", &transfer)
 }
 
-/// Formats a transfer, as in `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
+/// Formats a transfer, which takes a file to or from one peer, as in
+/// `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
 pub(super) fn transfer(transfer: &JsonValue) -> String {
     let way = if transfer.text("direction") == "inbound" { "from" } else { "to" };
     let number = count(transfer, "transfer");

@@ -1,8 +1,9 @@
 //! Lets operators control and monitor this node remotely. An operator is a peer with the operator permission,
 //! such as one named by `--operator`, and the nodes that it manages are its fleet.
 //!
-//! Operators connect through tunnels. This module passes each connection to the JSON lines of the control
-//! socket, or to the metrics.
+//! An operator connects through a *tunnel*, a byte stream from a peer to a service of this node. The node
+//! hands each such connection over as a `Call`. This module passes it to the code that serves the control
+//! socket's JSON commands, or to the code that writes the metrics.
 
 use std::{os::fd::OwnedFd, sync::Arc};
 
@@ -36,6 +37,7 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
             }
             Service::Control => {
                 logs::info!("the operator {peer} controls this node");
+                // A limited handle has only the permissions of version 0.2, which include no downloads.
                 let handle = handle.clone().limited(true);
                 Box::pin(async move {
                     let has_files =
@@ -52,14 +54,16 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 
 /// Returns whether an operator may download files from this node.
 ///
-/// In version 0.2, `--operator` gave no access to files, so that option alone still gives none. Contacts and
-/// `warren allow` were introduced later, together with that access.
+/// In version 0.2, `--operator` gave no access to files, so that option alone still gives none. Contacts
+/// (paired peers) and `warren allow` were introduced later, together with that access.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
     use crate::engine::settings::{Grantee, contacts::Right};
 
     let Ok(all) = handle.rights().await else { return false };
     let operator = Right::Operator.to_string();
     let own = all.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
+    // Only a contact has a `name`. `rights` are the stored permissions, and `configured` are those from the
+    // command line and the configuration file.
     own.is_some_and(|own| own.name.is_some() || own.rights.contains(&operator))
         || !all.iter().any(|holder| holder.configured.contains(&operator))
 }

@@ -76,6 +76,7 @@ impl HttpServer {
         let mut connections = Connections::default();
         loop {
             let accepted = self.listener.read_with(TcpListener::accept).await;
+            // `admit` fails if the connection has taken a file descriptor that must stay free for other uses.
             let accepted = accepted.and_then(|new| Caller::Http.admit(&new.0).map(|()| new));
             match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket)?, from))) {
                 Ok((stream, from)) => {

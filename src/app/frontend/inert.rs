@@ -2,6 +2,8 @@
 //!
 //! They have the signatures of the real types, so that callers need no `#[cfg]`. Such a build rejects the
 //! options that would start a server.
+//!
+//! The methods are documented at the real types, in `metrics.rs`, `mqtt.rs`, `mqtt/stored.rs` and `web.rs`.
 
 use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
@@ -48,7 +50,7 @@ impl NoServer {
     pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
 }
 
-/// Closes an operator's connection without sending metrics.
+/// Closes the connection of an operator, a peer that monitors this node remotely, without sending metrics.
 pub async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
 
 /// Stands in for a configured MQTT server. Unlike [`NoServer`] it has a value, so that the compiler does not
@@ -93,6 +95,7 @@ impl SessionFile {
     }
 }
 
+/// Stands in for the counters of messages that the MQTT server has lost.
 pub(super) mod losses {
     pub(in crate::app::frontend) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
         std::iter::empty()

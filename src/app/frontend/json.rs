@@ -5,6 +5,13 @@
 //! forms `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
 //!
 //! Match arms that test a feature keep the encoders of absent features out of the binary.
+//!
+//! Objects are built with `Object` (see `json/object.rs`). Each of its methods adds one field: `text` a
+//! string, `show` any value as a string, `maybe` an optional value, and `flag_if` a flag only if it is true.
+//!
+//! A *gap* reports messages that are missing and could not be fetched. A client that *follows* a room keeps a
+//! *cursor*, a record of how far it has read, and advances it by the *position* that comes with each event. A
+//! *leaf* is a small device that takes part in a room through one member, its *hub*.
 
 mod contacts;
 mod devices;
@@ -119,7 +126,8 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::At(event, position) => {
             let line = Object::continued(event_line(event));
-            // Either field distinguishes this event from one that was queued before the client's `follow`.
+            // A client needs one of these two fields to tell this event from an event that was queued before
+            // its `follow` command, which has neither.
             match position {
                 Some(position) => line.show("position", position),
                 None => line.flag("unordered", true),
@@ -160,6 +168,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
     .line()
 }
 
+/// Encodes the answer to the command `name`, whose `id` is JSON already.
 fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
     let refused = |why| refusal(name, id, why);
     let ok = Object::event("ok").text("cmd", name).id(id);
@@ -381,7 +390,7 @@ fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object
     object
 }
 
-/// Adds the numbers of bytes received and sent, in builds with the web page.
+/// Adds the numbers of bytes received and sent, which `bytes` has in that order, in builds with the web page.
 fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
     match bytes {
         Some([from, to]) if features::WEB.is_built => object.number("bytesIn", *from).number("bytesOut", *to),

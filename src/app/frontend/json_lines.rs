@@ -3,6 +3,10 @@
 //!
 //! A reader passes each command to the node and queues a slot for its answer. A writer, which runs
 //! concurrently, writes the answers in that order, interleaved with the node's events.
+//!
+//! With the command `follow`, a client reads a room from a *cursor*, a record of how far it has read. Each
+//! event of that room then has a *position*, by which the client advances the cursor. A *batch* is several
+//! lines of text or data that were sent as one message.
 
 mod parts;
 
@@ -33,10 +37,13 @@ use crate::{
 enum QueuedAnswer {
     /// An answer that the node will send through `answer`.
     Awaited {
+        /// The command's name.
         name: &'static str,
+        /// The command's `id`, encoded as JSON.
         id: Option<String>,
         /// The command, if it was given as a typed line. The answer then gets its text for people, too.
         typed: Option<Box<AnswerContext>>,
+        /// A warning to add to the answer if the command succeeds.
         warning: Option<String>,
         answer: Receiver<Result<Answer, Refusal>>,
     },
@@ -109,8 +116,8 @@ pub enum Carrier {
     Stdio,
     /// One of several sockets: when its input ends, earlier commands are answered, and then the connection is closed.
     Socket,
-    /// Like `Socket`, for the web page and for remote operators, which lack the permissions of the node's
-    /// local user.
+    /// Like `Socket`, for the web page and for operators (peers that control this node remotely). They lack
+    /// the permissions of the node's local user.
     Remote,
 }
 
@@ -134,7 +141,8 @@ pub async fn run(
     carrier: Carrier,
 ) -> io::Result<()> {
     if carrier == Carrier::Remote {
-        // `--live` is meant for the programs of this machine, and not for people at the page.
+        // Deliver earlier messages despite `--live`, which is meant for the programs of this machine, and not
+        // for people at the page.
         events.want_history();
     } else {
         events.want_all_history();
@@ -183,7 +191,8 @@ async fn read(
     future::pending().await
 }
 
-/// Parses a line, and returns whether it sends a short message as well. Returns `None` for a blank line.
+/// Parses a line. The flag in the result is whether the line is a command that sends a short message. Returns
+/// `None` for a blank line.
 fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
     let is_short = matches!(&line, Line::Text(line) if line.len() <= SEND_BYTES);
     let parsed = match line {
@@ -208,7 +217,8 @@ async fn submit<'a>(
     state: &'a ClientState,
     carrier: Carrier,
 ) -> bool {
-    // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
+    // Short messages and their answers take little memory, so more of them may wait. The node can then sign
+    // and send several of them together.
     while !is_small && answers.len() > carrier.answers() {
         if space.recv().await.is_err() {
             break;
@@ -218,6 +228,7 @@ async fn submit<'a>(
         state.follows.fetch_add(1, Ordering::Relaxed);
         state.is_joined.store(*is_joined, Ordering::Relaxed);
     }
+    // `parts` handles searches and the transfer of large payloads itself, and returns any other command.
     let step = match parsed {
         Ok(parsed) => parts.take(parsed, handle, answers, &state.is_paused),
         Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
@@ -258,6 +269,7 @@ async fn write(
     let mut held: Option<(Item, usize)> = None;
     loop {
         let event = async {
+            // While events are paused, only the end of the node or an answer ends this wait.
             if features::HAS_LARGE && state.is_paused() {
                 handle.ended().await;
             }
@@ -358,6 +370,7 @@ impl QueuedAnswers<'_> {
             QueuedAnswer::Awaited { name, id, typed, warning, .. } => {
                 self.follows += usize::from(name == "follow");
                 let result = result.unwrap_or(Err(Refusal::Ended));
+                // `privacy` adds the fields that depend on the node's state, such as which rooms are private.
                 let line =
                     privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle);
                 match (typed, warning, result) {

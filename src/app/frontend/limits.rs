@@ -1,5 +1,10 @@
 //! Limits and timeouts of the frontends that are shared between files or are part of the public API. A
 //! private limit with a single user is usually defined next to that user.
+//!
+//! A *frontend* is an interface through which people or programs use a node, such as the terminal, the
+//! control socket, the web page or the MQTT server. An *operator* is a peer that controls nodes remotely, and
+//! those nodes are its *fleet*. An *envelope* is a signed message of a room, which can carry several MQTT
+//! messages. The *member page* is a web page that makes a browser a member of a room.
 
 use std::time::Duration;
 
@@ -24,7 +29,7 @@ const _: () = assert!(CURSOR_CHARS < LINE_BYTES && CURSOR_CHARS <= u16::MAX as u
 /// Number of earlier messages that a terminal shows after joining a room.
 pub const HISTORY_JOINED: usize = 20;
 
-/// How long a pairing code is valid. No pairing waits longer.
+/// How long a pairing code, which makes two nodes contacts, is valid. No pairing waits longer.
 pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
 
 /// How long the side that was given a pairing code searches for the other side. Guessing the port of a NAT
@@ -166,8 +171,9 @@ pub const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
 pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 
 /// First series number for a server that could not load its stored sessions. (A broker numbers the envelopes
-/// that it sends to the room within a series.) Messages of such a series are not in the stored queues, so the
-/// sessions get them from the room once they are loaded, even after a restart.
+/// that it sends to the room within a *series*, which lasts from its start to its stop.) Messages of such a
+/// series are not in the stored queues, so the sessions get them from the room once the sessions are loaded,
+/// even after a restart.
 pub(crate) const MQTT_UNQUEUED_SERIES: u32 = 0xffff_0000;
 
 /// Lower and upper bound of the budget for the messages of stored sessions, which is a share of
@@ -258,19 +264,19 @@ pub const MQTT_CONGESTED_BYTES: usize = 256 * 1024;
 pub const MQTT_CONGESTED: Duration = Duration::from_millis(500);
 
 /// After publishers have waited for a client in vain, they wait neither for that connection nor for a new one
-/// for this long. Waiting thus costs them a twentieth of their time.
+/// for this long. As one wait lasts `MQTT_CONGESTED`, waiting costs them a twentieth of their time.
 pub const MQTT_IMPATIENT: Duration = Duration::from_secs(10);
 
-/// Maximum bytes that are queued or compared in one turn, before the broker yields to the node and to its
-/// writes.
+/// Maximum bytes that are queued or compared in one turn (one poll of the server's task), before the broker
+/// yields to the node and to its writes.
 pub const MQTT_TURN_BYTES: usize = 512 * 1024;
 
 /// Number of full envelopes of 16 kB that may wait for the room. Publishers are slowed down while there are
 /// more.
 pub const MQTT_OUTBOX: usize = 8;
 
-/// Number of small envelopes that may wait for the room, and can share a commit: half of the commands that
-/// the node queues.
+/// Number of small envelopes that may wait for the room, and can share one write to disk: half of the
+/// commands that the node queues.
 pub(crate) const MQTT_ENVELOPES: usize = 64;
 
 /// Pause after the room refuses an envelope, after a failed accept, and for an address that sent a wrong
@@ -281,8 +287,9 @@ pub const MQTT_RETRY: Duration = Duration::from_secs(1);
 /// have never sent a right password are blocked.
 pub const MQTT_SUSPECTS: usize = 16;
 
-/// Overhead of a retained message in a private room: the envelope and the admission, which are added before
-/// padding, and the frame, which is added after it.
+/// Overhead of a retained message in a private room, which pads its messages to fixed sizes. The first number
+/// is added before padding, for the envelope and the author's admission to the room. The second is added
+/// after padding, for the frame.
 pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
 
 /// A connection may use the reserve at the end of the budget for retained messages only if it has added at

@@ -2,7 +2,7 @@
 //! `/readyz`.
 //!
 //! The numbers are the node's counters ([`Snapshot`]), which are collected and encoded only on request.
-//! `/fleet` serves the metrics of the nodes that this node operates.
+//! `/fleet` serves the metrics of the *fleet*, the other nodes that this node controls remotely.
 
 mod classic;
 mod encode;
@@ -94,9 +94,11 @@ async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
 /// fail, since it writes to a string.
 async fn own_metrics(handle: &Handle) -> Option<String> {
     // `Snapshot` was released in version 0.2 and cannot get new fields, so newer metrics need further
-    // requests.
+    // requests. For each room, `lost` counts the missing messages, and `reaches` says how much history the
+    // node has.
     let Counters { lost, reaches, mainline } =
         timeout(limits::SNAPSHOT_TIMEOUT, handle.counters()).await?.ok()?;
+    // The faults are the problems that the node currently reports.
     let faults = handle.faults.standing(Instant::now());
     let monitoring = timeout(limits::SNAPSHOT_TIMEOUT, handle.monitoring()).await?.ok()?;
     encode::encode(

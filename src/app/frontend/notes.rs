@@ -1,7 +1,9 @@
 //! Builds the `notes` of a JSON answer: sentences about the side effects and limits of a command that changes
 //! a private room's roster (its list of devices and invitations). All frontends show them unchanged.
 //!
-//! A leaf is a small device that takes part in a room through one member, its hub.
+//! A *leaf* is a small device that takes part in a room through one member, its *hub*. A message to a leaf is
+//! called a *command*. An *owner* is a member that may invite and remove others, and a *contact* is a peer
+//! that the user has paired with. An *ephemeral* invitation makes its holders members only while it is valid.
 
 use super::text;
 use crate::{
@@ -20,6 +22,7 @@ pub(super) fn of_issue(IssuedInvitation { role, terms, older_owners, .. }: &Issu
     for (applies, effect) in [
         (terms.is_once, "may admit more than one device by this invitation"),
         (terms.is_ephemeral, "makes lasting members of the holders of this invitation"),
+        // The invitation is valid for longer than older versions allow.
         (terms.are_long(), "shortens this invitation to 7 days"),
     ] {
         if applies && !older_owners.is_empty() {

@@ -90,8 +90,10 @@ impl PeerPage {
 }
 
 /// Returns a link with which a browser accepts an invitation. Returns `None` if the node does not serve the
-/// member page to other machines, or if the invitation is for a leaf or a keeper.
+/// member page to other machines, or if the invitation does not make a member: it is for a leaf (a small
+/// device that reaches the room through one member), or for a keeper (which only stores the messages).
 pub(super) fn link(invitation: &Invitation, node: &Handle) -> Option<String> {
+    // The web server sets `pages` to its address, and to the origin of its first host name if it has one.
     let (addr, origin) = node.pages.get()?;
     if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf || secret.role == Role::Keeper) {
         return None;

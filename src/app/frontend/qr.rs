@@ -39,7 +39,8 @@ pub(super) fn code(text: &str) -> Option<String> {
 /// Replaces the QR code in a text by a note if the terminal at standard output is too small to show all of
 /// it.
 ///
-/// This is a step of its own, since a node draws the code for an attached terminal without knowing its size.
+/// This is a step of its own, since a node may draw the code for a terminal in another process, whose size it
+/// does not know.
 pub(super) fn fitted(text: &str) -> Cow<'_, str> {
     if !text.contains(LINE_START) {
         return text.into();

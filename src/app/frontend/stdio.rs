@@ -35,6 +35,7 @@ const LINE_SKIP_BURST_BYTES: usize = 8 * 1024 * 1024;
 /// Reads lines from a file, such as standard input or a socket.
 pub struct Lines {
     file: File,
+    /// Buffers the input, and splits it into lines.
     splitter: Splitter,
     /// Bytes that count towards the next pause. Negative after [`Self::excuse`].
     since_pause: isize,
@@ -59,13 +60,15 @@ pub struct Output {
     file: File,
     /// Maximum size of a write that does not block once the file is ready.
     most: usize,
-    /// Does the writing in the background if standard output is a regular file, whose disk may hang.
+    /// A queue with a thread, which does the writing in the background if standard output is a regular file,
+    /// whose disk may hang.
     errands: Option<Arc<Errands>>,
 }
 
 /// A file with or without support for polling.
 enum File {
     Polled(Polled<OwnedFd>),
+    /// The file cannot be polled, and counts as always ready.
     Direct(OwnedFd),
 }
 
@@ -99,8 +102,8 @@ impl Lines {
         Self { is_throttled: true, ..Self::new(fd) }
     }
 
-    /// Exempts the input so far, and one more line, from throttling. It is called after a message, whose
-    /// sender the node slows down itself.
+    /// Exempts the input so far, and one more line, from throttling. It is called after a line that sends a
+    /// message, since the node itself slows down a client that sends too many messages.
     pub(super) fn excuse(&mut self) {
         self.since_pause = -limits::LINE_BYTES.cast_signed();
     }

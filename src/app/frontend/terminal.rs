@@ -4,6 +4,9 @@
 //! [`read`] parses and executes the input, and sends a [`ScreenUpdate`] for each result to the output side.
 //! At a terminal, that side is `interactive`, which keeps the line being typed below the messages. With a
 //! pipe, and in builds without the line editor, it is a plain writer.
+//!
+//! A terminal in another process can also *attach* to a running node, and then uses the same input side. Some
+//! commands lead to a *question*: whether the node may use BitTorrent's DHT to find peers (see `question`).
 
 mod input;
 #[cfg_attr(not(feature = "terminal"), path = "terminal/inert.rs")]
@@ -50,10 +53,11 @@ use crate::{
 
 /// An update that the input side sends to the output side.
 enum ScreenUpdate {
+    /// A text to show.
     Text(String),
     /// Typed lines go to this room from now on.
     Room(Option<Room>),
-    /// Whether the next line may answer a question.
+    /// Whether the next line may answer the question about the DHT.
     Asking(bool),
     /// A typed line that may be saved in the editor's history file.
     Keep(String),
@@ -112,6 +116,7 @@ impl Style<'_> {
         if text.is_empty() { text } else { format!("* {text}") }
     }
 
+    /// Sets `is_dialling` if a command dials an address.
     fn note_dial(self, command: &Command) {
         if self.is_quiet() && matches!(command, Command::Connect(_)) {
             self.is_dialling.store(true, Ordering::Relaxed);
@@ -122,6 +127,7 @@ impl Style<'_> {
         features::EDITOR.is_built && self.is_quiet
     }
 
+    /// Returns a text as a line of output. At a terminal, it first clears the current line.
     fn line(self, text: &str) -> String {
         let start = if self.terminal { "\r\x1b[K" } else { "" };
         format!("{start}{text}\n")
@@ -178,6 +184,7 @@ async fn read(
     let handle = style.node;
     let mut input = Input::new(source);
     let mut current = guest().and_then(|guest| guest.room.clone());
+    // `shown` collects the updates for the output side, and `sent` the pending answers for sent messages.
     let mut shown = Vec::new();
     let mut sent = Vec::new();
     // Set at the start, and after a successful command that may need the DHT.
@@ -205,6 +212,7 @@ async fn read(
                 return future::pending().await;
             }
         }
+        // After a yes, the `/invite` that raised the question is run again.
         let repeated = if Question::IS_BUILT { question.repeated.take() } else { None };
         let parsed = match repeated {
             Some(order) => ParsedLine::UserCommand(order),
@@ -288,8 +296,10 @@ async fn end(handle: &Handle, replies: Option<&Sender<ScreenUpdate>>) -> io::Res
 
 /// How a command affects the room that typed lines go to.
 enum RoomChange {
+    /// The room does not change.
     Stay,
     Join(Room),
+    /// The command accepts an invitation to this room.
     Accept(Room),
     /// An invitation to a private room, which creates the room if it is new.
     Found(Option<Room>),
@@ -309,7 +319,8 @@ impl RoomChange {
 }
 
 /// Creates the recovery code for a private room that a command has just created, if the output is a terminal.
-/// Returns the lines to append to the answer.
+/// That code is a secret which makes any node an owner of the room. Returns the lines to append to the
+/// answer.
 async fn first_recovery_code(step: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
     let room = match (step, answer) {
         _ if !style.terminal => return None,
@@ -331,6 +342,7 @@ fn refuse_if_misdirected(
     handle: &Handle,
     current: Option<&Room>,
 ) -> ParsedLine {
+    // `handle.room` returns the room that the line would go to, and whether that room is private.
     match parsed {
         ParsedLine::UserCommand(UserCommand {
             command: Command::Send { .. } | Command::Revise(_), ..
@@ -413,6 +425,8 @@ fn answered(
     }
     let RoomChange::Leave(room) = step else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
+        // This fails if the first of the remaining rooms must not become the default, since it is the public
+        // lobby and the user has never asked for it.
         if let Err(refusal) = style.node.check_default() {
             *current = None;
             return format!("{text}; {refusal}");

@@ -10,7 +10,7 @@ pub(super) use crate::base::model::label::{name, short};
 use crate::base::{model::unprintable, scan};
 
 /// Formats a room's name, followed by whether the room is private if that is given. No name can imitate the
-/// suffix, since it contains a space.
+/// suffix, since the suffix contains a space and a name cannot.
 pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
     room.to_owned()
         + match is_private {
@@ -20,7 +20,8 @@ pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
         }
 }
 
-/// Formats a message. `author` is a [`label`], or `None` if the message is unsigned.
+/// Formats a message. `author` is a [`label`], or `None` if the message is unsigned. An action is a message
+/// that was written with `/me`.
 pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text: &str) -> String {
     let author = author.unwrap_or_else(|| "unsigned".into());
     let text = printable(text);
@@ -60,8 +61,9 @@ pub(super) fn only_copies(count: u64) -> String {
     format!("{count} message{} that no other member has", if count == 1 { "" } else { "s" })
 }
 
-/// Formats a direct message. `peer` is the [`label`] of the other side. No room's name can imitate the
-/// prefix, since it contains a space.
+/// Formats a direct message, which goes to one peer. `state` is `read` or `unread` for a received one, and
+/// otherwise the state of its delivery. `peer` is the [`label`] of the other side. No room's name can imitate
+/// the prefix, since the prefix contains a space.
 pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
     let text = printable(text);
     match state {
@@ -93,6 +95,7 @@ pub(super) fn with_peer(addr: &dyn Display, peer: &dyn Display) -> String {
 /// Makes received text safe for a terminal. Indents continuation lines, so that they cannot imitate a message
 /// of another author, and replaces characters that move the cursor or hide text.
 pub(super) fn printable(text: &str) -> String {
+    // Fast path for ASCII without control characters.
     if text.is_ascii() && scan::plain_length(text.as_bytes(), [0x7f; 3], false) == text.len() {
         return text.into();
     }

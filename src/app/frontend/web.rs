@@ -2,9 +2,10 @@
 //!
 //! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries the JSON
 //! lines of the other frontends, one object per text frame. `Command::is_open` in `engine/api/command.rs` lists what a
-//! client may do. That is most of what the node's user can, so the handshake requires the token. A browser must also send
-//! the page's own `Origin` and no foreign `Host` (DNS rebinding). A program that sends `Authorization`, which no page can,
-//! need not.
+//! client may do. That is most of what the node's user can, so the handshake requires a secret *token*, which
+//! is part of the page's URL. A browser must also send the page's own `Origin` and no foreign `Host` (DNS
+//! rebinding). A program that sends the token as `Authorization`, which no page can, is exempt from these two
+//! checks.
 //!
 //! The server also serves the member page at `/peer`, with which a browser joins rooms as a peer of its own.
 //! Under a name from `--web-host`, that page connects through a WebSocket at `/`, so a reverse proxy has to
@@ -100,7 +101,7 @@ const DENY_ALL_POLICY: &str = "default-src 'none'; frame-ancestors 'none'";
 pub struct WebServer {
     server: HttpServer,
     site: Site,
-    /// Faults of the token file, if the server was opened without its node's fault list.
+    /// Problems with the token file, if the server was opened without the node's own list of problems.
     own_faults: Option<FaultList>,
 }
 
@@ -110,6 +111,7 @@ struct Site {
     addr: SocketAddr,
     /// The token that clients must have.
     token: Token,
+    /// The host names of `--web-host`.
     sites: Sites,
     /// Passes the connections of member pages to the node's transport.
     peers: Handshakes,
@@ -272,6 +274,7 @@ impl Site {
                 let upgrade: Upgrade = Box::new(move |stream, early| {
                     let is_local =
                         stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
+                    // Only a local user's page may pair and grant permissions by default.
                     let handle = handle.granting(is_local && trusts_loopback);
                     task::spawn(&executor, socket::serve(stream, early, handle, slot)).detach();
                 });
@@ -334,6 +337,8 @@ impl Site {
             // If either call fails, the client is gone.
             if let (Ok(from), Ok(socket)) = (stream.get_ref().peer_addr(), stream.into_inner()) {
                 let ip = from.ip().to_canonical();
+                // All browsers behind a proxy get one reserved address, which lacks the exemptions of
+                // loopback.
                 let ip = if is_proxied || ip.is_loopback() { BEHIND_PROXY.into() } else { ip };
                 peers.hand_over(socket, SocketAddr::new(ip, from.port()));
             }

@@ -3,6 +3,13 @@
 //! `up` appends options to the configuration file, starts the service through its manager (see `service`),
 //! and then talks to the running node. The nickname, rooms and contacts are given to that node, which stores
 //! them itself, so that no secret ends up in a file that others may read.
+//!
+//! The user may also pass an *invitation*, which lets the node join a private room, or a *pairing code*,
+//! which makes it a contact of another node. A private room has a *roster*, the list of its members, which
+//! its *owners* maintain. An invitation can instead make the node a *leaf*, which takes part in the room only
+//! through one member (its *hub*), or a *keeper*, which stores the room's messages but cannot read them.
+//!
+//! `Kind` tells the service managers apart: OpenWrt's procd, the system's or the user's systemd, or none.
 
 mod changes;
 mod hub;
@@ -72,6 +79,7 @@ struct Setup {
 /// dies, the node's input closes and it exits too.
 struct TemporaryNode {
     child: Pid,
+    /// This process's end of the child's standard input. It is only held open.
     _input: UnixStream,
 }
 
@@ -200,7 +208,8 @@ fn relays(invitation: &Invitation) -> impl Iterator<Item = String> {
         })
 }
 
-/// Fails if the node has a temporary identity. Such a node would use up an invitation, and then forget it.
+/// Fails if the node has a temporary identity, which its status lists among its current problems (`faults`).
+/// Such a node would use up an invitation, and then forget it.
 fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
     let fault = status.list("faults").iter().find(|fault| fault.text("subject") == TEMPORARY_KEY);
     fault.map_or(Ok(()), |fault| Err(CtlError::Failed(fault.text("message").into())))
@@ -288,7 +297,7 @@ impl Setup {
         read(NodeOptions { config: file.exists().then(|| os_text::encode(file)), ..options })
     }
 
-    /// Returns the path at which a node with this configuration listens.
+    /// Returns the path of the control socket at which a node with this configuration listens.
     fn socket(&self, config: &Config) -> Result<PathBuf, CtlError> {
         let options = &ReadOptions::of(&config.source).all;
         let socket = match &config.control {
@@ -296,6 +305,8 @@ impl Setup {
             _ if options.control.is_some() => None,
             _ if self.service.kind != Kind::None => self.service.socket(),
             ControlSocket::Usual(path) if options.state_dir.is_none() => Some(path.clone()),
+            // `kept` has the paths of the node's state files, and `of_state` finds the socket that belongs to
+            // a state directory.
             _ => config.kept.as_ref().map(|kept| {
                 options
                     .state_dir
@@ -431,6 +442,7 @@ impl Setup {
                 "nick" => options.nick.as_ref().is_none_or(|nick| nick == value),
                 "bootstrap" => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
                 "mainline-node" => options.mainline_node.iter().any(|node| node == value),
+                // The remaining option is `state-dir`. It may be added only while the user has no node yet.
                 _ if stored.kept == Some(Kept::in_dir(value.as_ref())) => true,
                 _ if options.state_dir.is_none()
                     && matches!(&stored.identity, IdentitySource::State(key) if !key.exists()) =>
@@ -481,6 +493,7 @@ impl Setup {
         if self.args.mainline {
             client.ask(&Object::command("mainline").text("state", "on"))?;
         }
+        // `named` lists the hosts that the user has configured: bootstrap peers, relays and STUN servers.
         if status.list("named").iter().any(|host| host.text("kind") != "stun") {
             let has_reservation = &mut || {
                 client.ask(&Object::command("nat")).is_ok_and(|nat| !nat.value.list("relays").is_empty())
@@ -493,6 +506,7 @@ impl Setup {
         } else if mainline::offer(
             client,
             TO_INVITE,
+            // An empty word means never to ask, and `unasked` to ask unless the user has answered before.
             if is_invited || self.args.json { "" } else { "unasked" },
         )? {
             self.say("other homes meet it in BitTorrent's DHT")?;
@@ -525,6 +539,7 @@ impl Setup {
             }
             return Ok(());
         };
+        // This does the same as `warren join INVITATION`. The closure declines to start a temporary node.
         orders::run(
             &Ctl { control, json, ..Ctl::default() },
             "join",
@@ -608,6 +623,7 @@ fn await_listing(client: &mut ControlClient, room: &str) {
     until(LISTING_WAIT, &mut || !client.ask(&members).is_ok_and(|roster| may_be_listed_soon(&roster.value)));
 }
 
+/// Builds a node's configuration from options, and reports invalid ones as a usage error.
 fn read(options: NodeOptions) -> Result<Config, CtlError> {
     Config::new(options).map_err(|e| CtlError::Usage(e.to_string()))
 }

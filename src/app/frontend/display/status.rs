@@ -1,5 +1,9 @@
 //! Renders the answer to `status` as rows of a name and a value. A script gets all rows. A terminal gets a
-//! verdict, followed by as many of the most important rows as fit on a screen.
+//! one-line verdict on the node's health, followed by as many of the most important rows as fit on a screen.
+//!
+//! A *fault* is a current problem that the node reports until its cause is gone. The *advice* is the node's
+//! sentence on what the user should do next. *Leaves* are small devices that take part in a room through this
+//! node.
 
 use std::fmt::Write as _;
 
@@ -60,6 +64,7 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
     lines
 }
 
+/// Returns the verdict, which is the first row at a terminal.
 fn summary(status: &JsonValue) -> String {
     match status.list("faults").len() {
         0 if status.text("advice").starts_with(NOTHING_TO_DO) => "all is well".into(),
@@ -89,6 +94,7 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     for uplink in if may_show(features::STUN) { status.list("uplinks") } else { &[] } {
         row("uplink", format!("{} {} {}", uplink.text("name"), uplink.text("addr"), uplink.text("state")));
     }
+    // This `verdict` is another one than the row of that name: it says whether peers can dial this node.
     row("dialled", verdict(status).sentence().into());
     for host in status.list("named") {
         row(host.text("kind"), named_host(host));

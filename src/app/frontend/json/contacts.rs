@@ -1,9 +1,15 @@
-//! Encodes contacts and their permissions as JSON. The schema calls permissions `rights`.
+//! Encodes contacts, which are peers that the user has paired with, and their permissions as JSON. The schema
+//! calls permissions `rights`.
 
 use super::{object::Object, value::string};
 use crate::engine::{api::Holder, settings::Grantee};
 
 /// Encodes a peer or a room with the permissions that it has at this node.
+///
+/// A peer can have three names: `name` as a contact, `device` in a private room's member list, and `leaf` as
+/// a small device that reaches a room through this node. `rights` are the stored permissions that apply now,
+/// `byName` those that are tied to the name in a member list, and `configured` those from the node's options.
+/// `namings` are the entries of member lists to which the name in the command has resolved.
 pub(super) fn holder(holder: &Holder) -> String {
     let object = match &holder.grantee {
         Grantee::Peer(peer) => Object::new().show("peerId", peer),

@@ -7,6 +7,7 @@ use crate::{
     engine::api::devices::{DeviceFault, DeviceStatus, LeafAlerts, NoLeaf},
 };
 
+/// Adds the list of devices to `ok`, the answer to `devices`.
 pub(super) fn list(ok: Object, devices: &[DeviceStatus]) -> Object {
     ok.array("devices", devices.iter().map(device))
 }
@@ -36,7 +37,8 @@ fn fault(fault: &DeviceFault) -> String {
     Object::new().text("kind", &fault.kind).text("text", &fault.text).line()
 }
 
-/// Adds the leaves that need attention to the answer to `status`.
+/// Adds the leaves that need attention to the answer to `status`: those that wait for approval, and those
+/// that are overdue.
 pub(super) fn alerts(mut object: Object, alerts: &LeafAlerts) -> Object {
     for (field, leaves) in [("waitingLeaves", &alerts.waiting), ("overdueLeaves", &alerts.overdue)] {
         if features::LEAVES.is_built && leaves.count() > 0 {
@@ -48,7 +50,9 @@ pub(super) fn alerts(mut object: Object, alerts: &LeafAlerts) -> Object {
     object
 }
 
-/// Adds `noLeaf` to the answer to `visit` if no leaf would receive messages with the client's subject.
+/// Adds `noLeaf` to the answer to `visit` if no leaf would receive messages with the client's subject. With
+/// `visit`, a client has the node join a room for as long as the client is connected. A subject is the label
+/// of a message, such as `kitchen/temp`.
 pub(super) fn no_leaf(ok: Object, why: Option<&NoLeaf>) -> Object {
     match why {
         _ if !features::LEAVES.is_built => ok,

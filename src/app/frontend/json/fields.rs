@@ -1,8 +1,12 @@
 //! Reads and validates the fields of a command.
 //!
 //! A command is either a JSON line from a program, or a typed line whose words were converted into the same
-//! fields. The table of commands builds a [`Command`] with the accessors here. Each reports an invalid field
-//! as a [`BadLine`].
+//! fields. The table of commands (`commands/table.rs`) builds a [`Command`] with the accessors here. Each
+//! accessor reports an invalid field as a [`BadLine`].
+//!
+//! A message is either *chat*, or *data*, which has a *subject*: a label such as `kitchen/temp`. A *retained*
+//! data message is kept as the current one of its subject. A *custom field* is one that a program adds to a
+//! command for its own use, and expects the node to ignore.
 
 use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
@@ -109,8 +113,8 @@ impl Fields {
         }
     }
 
-    /// Returns where to start reading messages. `cursor` takes precedence over `since`, so that a client can
-    /// resume by adding a cursor to its original command.
+    /// Returns where to start reading messages. A `cursor` is a client's record of how far it has read. It
+    /// takes precedence over `since`, so that a client can resume by adding a cursor to its original command.
     pub(in crate::app::frontend) fn start(&self) -> Result<Start, BadLine> {
         let since = self.number("since")?.map_or(Start::Now, Start::Since);
         let Some(cursor) = self.optional("cursor")? else { return Ok(since) };
@@ -218,7 +222,8 @@ impl Fields {
     }
 
     /// Returns the options for a page of history. A typed command always gets attachments, and exactly the
-    /// requested number of messages. Programs written for version 0.2 may use both names as custom fields.
+    /// requested number of messages. Programs written for version 0.2 may use `attachments` and `exact` as
+    /// custom fields.
     pub(in crate::app::frontend) fn paging(&self) -> Paging {
         let is_set = |name| self.is_typed || self.flag_if_any(name) == Some(true);
         Paging { has_attachments: is_set("attachments"), is_exact: is_set("exact") }
@@ -246,6 +251,9 @@ impl Fields {
         field(&self.value, name)?.get().copied()
     }
 
+    /// Returns how messages are to be sent. `queue` accepts them even if nobody is there to receive them,
+    /// `impatient` skips the wait for a peer that has just disconnected, and `outbox` keeps them until
+    /// another member has them.
     pub(in crate::app::frontend) fn mode(&self) -> SendMode {
         SendMode {
             is_queued: self.flag_if_any("queue") == Some(true),
@@ -293,6 +301,7 @@ pub(in crate::app::frontend) trait FromWord: Sized {
     fn parse(word: &str, is_typed: bool) -> Result<Self, String>;
 }
 
+/// Implements `FromWord` for each of the types through its `FromStr`.
 macro_rules! value_by_from_str {
     ($($type:ty),*) => {
         $(impl FromWord for $type {

@@ -1,5 +1,6 @@
-//! Encodes messages with a large payload, which carry only a reference to their bytes. They have their own
-//! event and their own list in answers, so that no program mistakes one for a data message without bytes.
+//! Encodes messages with a large payload. Such a message carries only a reference to its bytes, which are
+//! fetched separately. These messages have their own event and their own list in answers, so that no program
+//! mistakes one for an ordinary data message (a payload with a subject) that has no bytes.
 
 use super::{Object, message};
 use crate::{
@@ -40,7 +41,8 @@ pub(super) fn history(ok: Object, messages: &[Message]) -> Object {
     if large.is_empty() { ok } else { ok.array("large", large.into_iter()) }
 }
 
-/// Adds the results of `search`, in the same lists as for `history`.
+/// Adds the results of `search`, in the same lists as for `history`. `cursor` says where the search
+/// continues, if there may be more.
 pub(super) fn hits(ok: Object, search: &Search) -> Object {
     let cursor = search.next.map(|next| next.encode());
     history(ok.maybe("room", search.room.as_ref()), &search.hits).maybe("cursor", cursor.as_ref())

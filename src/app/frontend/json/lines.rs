@@ -1,7 +1,10 @@
 //! Encodes the events for messages.
 //!
-//! A message can be a batch of several lines that were sent in one envelope. Each line normally becomes an
-//! event of its own. The fields that they share are encoded once, and copied.
+//! A message can be a *batch* of several *lines* (texts or payloads) that were signed and sent together. Each
+//! line normally becomes an event of its own. The fields that the lines share are encoded once, and copied.
+//!
+//! A client that reads a room with `follow` gets a *position* with each event, by which it records how far it
+//! has read. A *correction* is a message that edits or deletes an earlier one.
 
 use std::cell::RefCell;
 
@@ -61,6 +64,7 @@ pub(super) fn of(event: &Event, end: Option<&Step>, is_joined: bool) -> String {
         whole.unpack(&mut |line| {
             // A batch without a valid value is shown whole.
             left = if line.content.batch().is_some() { 0 } else { left - 1 };
+            // `left` more lines follow this one, so its position is that many lines before the batch's end.
             let behind = |end: &Step| Step { position: end.position.before(left), ..end.clone() };
             write(body(head.clone(), line), end.map(behind).as_ref());
         });
@@ -92,6 +96,8 @@ pub(super) fn body(head: Object, message: &Message) -> Object {
     let line = content(head, &message.content)
         .number("timeMs", message.time_ms)
         .text("messageId", &hex(&message.id));
+    // `taken_ms` is set if the message has crossed the link between a small device (a leaf) and the member
+    // that serves it. It says when the line was first published.
     let line = match message.taken_ms.as_deref() {
         Some([ms, ..]) if features::LEAVES.is_built => {
             line.maybe("device", message.device().as_ref()).number("takenMs", *ms)

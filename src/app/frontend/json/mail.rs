@@ -25,6 +25,7 @@ pub(super) fn direct(object: Object, message: &Direct) -> Object {
         .text("messageId", &hex(&message.id))
 }
 
+/// Adds a direct message that was just sent, and any further `copies` of it that the same command has sent.
 pub(super) fn sent(object: Object, first: &Direct, copies: &[Direct]) -> Object {
     let object = direct(object, first);
     if copies.is_empty() { object } else { list(object, "copies", copies) }

@@ -28,6 +28,7 @@ pub(super) fn line(object: Object, line: &OutboxLine) -> Object {
         .maybe("reason", reason.as_ref())
 }
 
+/// Adds one message of the outbox, or all of them, to `ok`, the answer to a command.
 pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     match answer {
         Answer::Line(one) => line(ok, one),

@@ -1,5 +1,11 @@
 //! Encodes the roster of a private room as JSON: its devices and its open invitations. The devices include
 //! leaves, which are small devices that take part in the room through one member, their hub.
+//!
+//! A private room's *owners* invite, name and remove its members. Its *recovery code* is a secret that makes
+//! any node an owner. *Notes* are sentences for the user about the side effects of a command.
+//!
+//! `IfPrivate` wraps a value that exists only in a build with private rooms; elsewhere its `get` returns
+//! `None`.
 
 use libp2p::PeerId;
 
@@ -17,6 +23,7 @@ use crate::{
 /// Adds the answer to a roster command. A removal or a change to leaves returns only what it affected; any
 /// other command returns the whole roster.
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
+    // `fleet` has the room's leaves and the invitations for leaves. `change` is the effect of the command.
     let Some(RosterAnswer { roster, fleet, change }) = answer.get().map(AsRef::as_ref) else { return ok };
     let leaves = |is_meant: &dyn Fn(&LeafDevice) -> bool| -> Vec<String> {
         fleet.leaves.iter().filter(|one| features::LEAVES.is_built && is_meant(one)).map(leaf).collect()
@@ -47,6 +54,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
             peers(peers(ok, "remove", remove), "keep", keep).flag_if("oldCode", *is_old_code)
         }
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
+        // `companions` are the members that joined by the same invitations as the removed devices.
         RosterChange::Removed { devices: removed, companions, has_rights, effects } => {
             let ok = with_notes(ok.show("room", &roster.room), &notes::of_removal(roster, effects))
                 .array("closedInvitations", effects.closed_invitations.iter().map(invitation))
@@ -100,6 +108,7 @@ pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<IssuedInvitation>>) -> 
     )
 }
 
+/// Adds an array of peer IDs as the field `name`.
 pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
     object.array(name, peers.iter().map(|peer| string(&peer.to_base58())))
 }
@@ -114,6 +123,7 @@ fn with_notes(ok: Object, notes: &[String]) -> Object {
     if notes.is_empty() { ok } else { ok.array("notes", notes.iter().map(|note| string(note))) }
 }
 
+/// Adds the devices for which `is_meant` is true as the array `name`.
 fn devices(object: Object, name: &str, all: &[Device], is_meant: &dyn Fn(&Device) -> bool) -> Object {
     object.array(name, all.iter().filter(|one| is_meant(one)).map(device))
 }

@@ -1,5 +1,5 @@
 //! Encodes the answer to `status` as JSON: the node's identity, statistics, memory use, connectivity and
-//! faults.
+//! *faults*, which are the problems that it currently has.
 
 use super::{Object, string, uplinks, who_am_i};
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
     net::named_hosts::NamedHost,
 };
 
+/// Adds the fields of a status to `ok`, the answer to the command.
 pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     let Answer::Status {
         me,
@@ -31,6 +32,8 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     };
     let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
     let ok = super::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
+    // `neglected` has what the user may have forgotten: small devices (leaves) that need attention, and
+    // private rooms whose keys the node has, but that it has not joined.
     let ok = super::devices::alerts(ok, &neglected.leaves);
     self::diagnosis(super::traffic(ok, Some(traffic)), diagnosis)
         .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
@@ -56,6 +59,7 @@ fn reach((room, reach): &(Room, HistoryExtent)) -> String {
         .line()
 }
 
+/// Adds the state of BitTorrent's "mainline" DHT. `status` is `None` if the node does not use it.
 fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
     let Some(status) = status else { return object.text("mainline", "off") };
     object
@@ -92,6 +96,7 @@ pub(super) fn heap(object: Object) -> Object {
     }
 }
 
+/// Adds the node's view of its connectivity, and its advice for the user.
 fn diagnosis(object: Object, diagnosis: &Diagnosis) -> Object {
     uplinks(object, &diagnosis.uplinks)
         .array("named", diagnosis.named.iter().map(named_host))
@@ -109,6 +114,7 @@ fn fault(fault: &ActiveFault) -> String {
         .line()
 }
 
+/// Encodes the state of a host that the user has configured: a bootstrap peer, a relay or a STUN server.
 fn named_host(host: &NamedHost) -> String {
     let cause = host.cause.as_ref();
     Object::new()

@@ -11,6 +11,7 @@ use crate::{
 };
 
 impl Fields {
+    /// Reads the kind and the modification time of a file that a client uploads, and the flag `more`.
     pub(in crate::app::frontend) fn upload_details(&self) -> Result<UploadDetails, BadLine> {
         if !features::TRANSFERS.is_built {
             return Ok(UploadDetails::default());
@@ -41,6 +42,7 @@ pub(super) fn transfer(object: Object, transfer: &Transfer) -> String {
         .number("size", transfer.size)
         .number("offset", transfer.offset)
         .text("state", transfer.state.word())
+        // The exceptions are the files of a folder that were omitted or renamed.
         .flag_if("partial", transfer.exceptions().is_some())
         .maybe("path", Some(&transfer.path).filter(|path| !path.is_empty()))
         .maybe("cause", Some(&transfer.cause).filter(|cause| !cause.is_empty()))

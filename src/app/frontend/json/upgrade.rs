@@ -1,6 +1,9 @@
 //! Upgrade requests on the control socket, and their answers. As in HTTP, an upgrade changes what the
 //! connection carries: after the answer, it no longer carries ordinary JSON commands. Tunnels and the
 //! commands for a fleet of nodes use upgrades.
+//!
+//! A *tunnel* carries byte streams, called *channels*, between this node and a *service* of a peer, such as a
+//! TCP port. The *fleet* is the set of nodes that this node controls remotely.
 
 use super::{
     BadLine, Reading,
@@ -23,12 +26,13 @@ pub enum Upgrade {
     /// While the connection lasts, the node listens at a port and opens a channel for each client. The node
     /// reports their errors on the connection.
     Forward(PeerName, Service, Port),
-    /// Offers a service. For each byte that the client writes, the node passes it one incoming call: a socket
-    /// (`SCM_RIGHTS`) with the caller's peer ID.
+    /// Offers a service to the listed peers and rooms. For each byte that the client writes, the node passes
+    /// it one incoming call: a socket (`SCM_RIGHTS`) with the caller's peer ID.
     Serve(Service, Vec<Grantee>),
     /// Resolves a peer's name. The connection closes after the answer.
     Resolve(PeerName),
-    /// Lists the nodes of the fleet. The connection closes after the answer.
+    /// Lists the nodes of the fleet. If `--fleet` names none, `or_members` lists the members of all rooms
+    /// instead. The connection closes after the answer.
     Fleet { or_members: bool },
 }
 
@@ -40,7 +44,8 @@ impl Upgrade {
             return None;
         }
         let object = parse_command(line).ok()?;
-        // In a command, `upgrade` is a custom field of the program.
+        // An object with `cmd` is a command. Its `upgrade` is then a field that the program has added for its
+        // own use.
         if !object.has("upgrade") || object.has("cmd") {
             return None;
         }
@@ -73,7 +78,8 @@ impl Upgrade {
         parse_command(line).is_ok_and(|object| object.has("sockets"))
     }
 
-    /// Parses the field `namings` of `serve`, which the client copies from the answer to `allow`.
+    /// Parses the field `namings` of `serve`, which the client copies from the answer to `allow`. A naming
+    /// states that a private room gives a certain peer a certain name.
     pub(crate) fn namings(line: &str) -> Result<Vec<Naming>, BadLine> {
         let Ok(object) = parse_command(line) else { return Ok(Vec::new()) };
         let bad = |text| {

@@ -221,6 +221,7 @@ pub(super) fn push_string(json: &mut String, mut text: &str) {
 
 /// Returns the length of the prefix that needs no escaping.
 fn plain_length(text: &str) -> usize {
+    // Besides the control characters below 0x20, the scan stops at these three bytes.
     scan::plain_length(text.as_bytes(), *b"\"\\\x7f", false)
 }
 

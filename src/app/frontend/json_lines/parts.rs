@@ -1,4 +1,5 @@
-//! Handles the large payloads of one JSON lines client, which uploads and reads them in parts.
+//! Handles the large payloads of one JSON lines client, which uploads and reads them in parts. Such a payload
+//! does not fit into a message. The node stores it separately as a *body*, to which the message refers.
 //!
 //! A `read` is answered when the node has the payload, and not in the order of the commands, so that a slow
 //! `read` does not hold up the client's other commands. The same applies to a `search`.
@@ -26,8 +27,8 @@ use crate::{
     },
 };
 
-/// Maximum number of pending `read` and `search` commands of one client, each with at most one line. Further
-/// commands wait behind them.
+/// Maximum number of pending `read` and `search` commands of one client, each of which holds at most one line
+/// of JSON. Further commands wait behind them.
 const READS: usize = 8;
 
 /// A client's unfinished upload, and its pending reads and searches.
@@ -42,6 +43,8 @@ pub(super) struct Parts<'a> {
 impl<'a> Parts<'a> {
     /// Handles a command if it is a search or concerns a part, and passes any other on. A complete upload
     /// becomes a command that sends it.
+    ///
+    /// A `read` may ask to pause the client's events. `is_paused` is then set until the last part is read.
     pub(super) fn take(
         &mut self,
         parsed: Parsed,
@@ -142,6 +145,7 @@ async fn search(parsed: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
         answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), warning, answer }).await;
 }
 
+/// Reads the part of a body that begins at `offset`.
 async fn part_of(body: Result<Body, Refusal>, offset: u64) -> Result<Vec<u8>, Refusal> {
     let body = body?;
     // Reading fails if the file is damaged or the disk does not respond.
@@ -150,6 +154,7 @@ async fn part_of(body: Result<Body, Refusal>, offset: u64) -> Result<Vec<u8>, Re
         .map_err(|_| Refusal::NoBody(body.len()))
 }
 
+/// Encodes the answer to a `read`.
 fn read_line(part: Result<Vec<u8>, Refusal>, id: Option<&str>, offset: u64) -> String {
     match part {
         Ok(bytes) => {

@@ -3,6 +3,9 @@
 //!
 //! The node does not update a registry as it runs. Each scrape builds a new one, whose collectors write out
 //! the values that were just fetched from the node.
+//!
+//! A *fault* is a current problem that the node reports until its cause is gone. A *leaf* is a small device
+//! that takes part in a room through one member. Most other metrics are explained by their help texts.
 
 use std::{
     fmt::{Error, Result},
@@ -34,7 +37,10 @@ use crate::{
     net::named_hosts::{HostState, NamedHost},
 };
 
-/// Encodes all metrics as text. `lost` has, for each room, the number of messages in its gaps.
+/// Encodes all metrics as text.
+///
+/// For each room, `lost` has the number of messages that are missing and could not be fetched, and `reaches`
+/// says how much history the node has. `mainline` is the state of BitTorrent's DHT, if the node uses it.
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
@@ -84,6 +90,7 @@ impl Encoder<'_> {
         write_counter(&mut self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value.into())
     }
 
+    /// Writes a family of gauges. `labels` are the names of the labels, whose values are in each sample.
     fn gauges<'s, const N: usize>(
         &mut self,
         name: &str,
@@ -108,6 +115,7 @@ impl Encoder<'_> {
         self.counters_in(None, name, help, labels, samples)
     }
 
+    /// Writes a family of counters, optionally with a unit, which becomes a suffix of the name.
     fn counters_in<'s, const N: usize>(
         &mut self,
         unit: Option<&Unit>,
@@ -199,8 +207,8 @@ impl Collector for MetricSource<Arc<Monitoring>> {
     }
 }
 
-/// Reports only the number of faults of each kind. Their subjects would show file paths to anybody who
-/// reaches the port.
+/// Reports only the number of faults of each kind. A fault's subject, which says what is affected, would show
+/// file paths to anybody who reaches the port.
 impl Collector for MetricSource<Vec<ActiveFault>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let count = |kind| self.0.iter().filter(|fault| fault.kind == kind).count() as u64;

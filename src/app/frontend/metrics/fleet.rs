@@ -1,7 +1,8 @@
-//! Serves the metrics of a fleet, the nodes that this node operates, at one address.
+//! Serves the metrics of a *fleet*, the nodes that this node controls remotely, at one address. This node is
+//! then called their *operator*.
 //!
 //! `/fleet` lists the nodes for Prometheus (`http_sd_configs`), and `/fleet/PEER` fetches the metrics of one
-//! node through a tunnel.
+//! node through a *tunnel*, a byte stream to a service of that peer.
 
 use std::{os::fd::OwnedFd, sync::Arc};
 
@@ -24,6 +25,7 @@ use crate::{
 
 /// Responds to a request under `/fleet`. `path` is the rest of the requested path.
 pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> Response {
+    // With `true`, the members of all rooms count as the fleet unless `--fleet` is given.
     let Ok(nodes) = handle.fleet(true).await else { return in_format(request, None) };
     if path.is_empty() {
         let host = request.header("host").unwrap_or_default();

@@ -49,6 +49,7 @@ impl Usage {
 /// Fields of `/proc/self/stat`; times are in clock ticks.
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
+    /// The CPU time in user mode and in the kernel.
     cpu: u64,
     threads: u64,
     /// The start time of the process, since boot.

@@ -12,7 +12,8 @@ use crate::{
     engine::api::{EventReader, Handle},
 };
 
-/// Returns the path unchanged. This build saves no typed lines, so it does not rename a file of version 0.2.
+/// Returns the path of the file of typed lines, which is `former`, its path in version 0.2. This build saves
+/// no typed lines, so it does not rename that file as the real function does.
 pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     former
 }
@@ -36,12 +37,14 @@ impl Interactive {
     }
 }
 
-/// Does nothing, since no typed lines are saved.
+/// The real function removes edited and deleted messages from the file of typed lines. This one does nothing,
+/// since no typed lines are saved.
 pub(crate) fn forget_withdrawn(_: Option<PathBuf>, _: &Handle) -> impl Future<Output = ()> + use<> {
     std::future::ready(())
 }
 
-/// Has no values: without the editor, a terminal cannot attach to a node.
+/// Stands in for a terminal that chats through a node in another process. It has no values, since that needs
+/// the editor.
 pub(crate) enum Attached {}
 
 impl Attached {

@@ -1,7 +1,8 @@
 //! Reads the chat's input from the line editor or from standard input, and returns parsed lines.
 //!
 //! Lines that are pasted together are examined as a whole first, so that an invitation among them is
-//! recognised before any of them is sent to a room.
+//! recognised before any of them is sent to a room. An *invitation* is a text that begins with `warren:` and
+//! lets its holder join a room, so it may be a secret.
 
 use std::{
     io,
@@ -78,8 +79,8 @@ impl Input {
         (self.waiting.is_empty() && self.ahead.is_none()).then_some(self.taken)
     }
 
-    /// Lets a message from the line editor wait in the outbox until it can be delivered. A program gets an
-    /// error at once instead, if nobody is there.
+    /// Lets a message from the line editor wait in the outbox, where the node keeps it until another member
+    /// has it. A program gets an error at once instead, if nobody is there.
     pub(super) fn with_send_mode(&self, command: Command) -> Command {
         if features::OUTBOX.is_built && matches!(self.source, Source::Editor(_)) {
             command.kept()

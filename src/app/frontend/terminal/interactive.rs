@@ -1,9 +1,9 @@
 //! The chat with a line editor. Messages scroll above the line that is being typed, and the prompt shows the
 //! room that the line goes to.
 //!
-//! A `Screen` edits lines, and a `View` formats the node's events. This module runs both in one process. When
-//! a terminal attaches to a running node, `attached` has the screen, and `host` has the view inside that
-//! node.
+//! A `Screen` edits lines, and a `View` formats the node's events. This module runs both in one process. A
+//! terminal in another process can also *attach* to a running node. Then `attached` has the screen, and
+//! `host` has the view inside that node.
 
 mod attached;
 mod clusters;
@@ -48,11 +48,13 @@ pub(super) struct Interactive<'a> {
 
 /// An input of the editor's main loop.
 enum Input {
+    /// Bytes from the keyboard. They are empty at the end of the input.
     Keys(Vec<u8>),
     /// The pending line has been passed on for execution.
     Taken,
     ScreenUpdate(ScreenUpdate),
     Event(Item),
+    /// A line of the program's log.
     Log(String),
     /// The node has stopped.
     End,
@@ -83,7 +85,8 @@ impl<'a> Interactive<'a> {
         replies: Receiver<ScreenUpdate>,
     ) -> io::Result<()> {
         let mut typed = Some(typed);
-        // A clone counts as another client, so a typing notification does not wait behind a message.
+        // The node treats a clone of the handle as another client, so a typing notification that is sent
+        // through the clone does not wait behind a message.
         let handle = self.view.style.node.clone();
         // A complete line that `typed` has not accepted yet. Further keys wait until it has, however much was
         // pasted.

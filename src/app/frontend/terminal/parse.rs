@@ -1,6 +1,9 @@
 //! Parses a line of the chat into a command: a slash command, an invitation to accept, or a message to the
 //! current room. It also keeps secrets, such as invitations and recovery codes, from being sent to a room by
 //! accident.
+//!
+//! An *invitation* is a text that begins with `warren:`, and lets its holder join a room. A *recovery code*
+//! makes any node an owner of a private room, and a *pairing code* makes two nodes contacts.
 
 use std::time::Instant;
 
@@ -33,13 +36,14 @@ const HAS_CODE: &str = "not sent: this looks like a pairing code. /pair CODE pai
 
 /// Handles lines that arrived together, if they contain an invitation or a part of one. The text around the
 /// invitation is dropped. Returns `None` if there is none. `is_typed` means that the lines come from a
-/// terminal.
+/// terminal. `collector` remembers the parts of an invitation that earlier lines had.
 pub(in crate::app::frontend) fn invitation(
     text: &str,
     current: Option<&Room>,
     is_typed: bool,
     collector: &mut Collector,
 ) -> Option<ParsedLine> {
+    // These commands may contain an invitation on purpose. A leading `//` sends a line as text.
     let is_passed_on = ["//", "/msg", "/revoke"].iter().any(|start| text.starts_with(start));
     let bare = text.strip_prefix("/join").unwrap_or(text).trim_start_matches(is_filler).trim_end();
     let is_in_sentence = bare.contains(' ') && !bare.contains('\n') && !Invitation::begins(bare);

@@ -42,10 +42,12 @@ pub(super) enum Occasion {
 }
 
 impl Occasion {
+    /// Returns the occasion that a command gives, if any. `asked` has the command as it was typed.
     pub(super) fn of(command: &Command, asked: &AnswerContext) -> Option<Self> {
         match command {
             _ if !Question::IS_BUILT => None,
             Command::Invite { .. } => Some(Occasion::Invite(asked.again().order().ok().map(Box::new))),
+            // `has_mark` is whether the inviting node can be found in the DHT.
             Command::Accept(invitation) if invitation.has_mark() => Some(Occasion::Join),
             Command::Pair(Some(_)) => Some(Occasion::Pair),
             _ => None,
@@ -67,6 +69,8 @@ impl Question {
         if !(Self::IS_BUILT && self.has_user) {
             return None;
         }
+        // `choice` is `None` if the user was never asked. `is_wanted`: a room was joined by an invitation
+        // that may need the DHT. `is_local`: this node's invitations work only in the local network.
         let MainlineChoice { choice, is_wanted, is_local } = node.mainline_choice().await.ok()?;
         let (why, invite) = match occasion {
             Occasion::Invite(order) if is_local => (TO_INVITE, order.map(|order| *order)),

@@ -1,5 +1,8 @@
 //! Formats the node's events as lines of the terminal chat. Notices begin with `*`, problems with `!`, and
 //! messages with their room in brackets.
+//!
+//! A *batch* is several texts that were sent as one message. A *correction* is a message that edits or
+//! deletes an earlier one. A *gap* reports messages that are missing and could not be fetched.
 
 use std::sync::atomic::Ordering;
 
@@ -84,7 +87,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             format!("* the former text was: {}", printable(text))
         }
         Event::Problem(text) => format!("! {}", printable(text)),
-        // The line editor shows the outbox.
+        // `Line` is a change among the user's messages that wait for delivery, which the line editor shows.
         Event::Line(_) | Event::Withdrawn(_) => return None,
         // These are for programs.
         Event::RoomTyping { .. }
@@ -96,6 +99,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     })
 }
 
+/// Formats the result of a pairing, which makes two nodes contacts.
 fn paired(outcome: &crate::engine::api::PairOutcome) -> String {
     let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
     let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
@@ -105,6 +109,7 @@ fn paired(outcome: &crate::engine::api::PairOutcome) -> String {
 
 /// Formats a message, with one line for each text in a batch.
 fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
+    // `text()` returns the text, and whether it is an action (`/me`).
     let heading = text::message(&style.room(&message.room), author, message.content.text().1, "");
     let mut lines = String::new();
     message.unpack(&mut |line| lines.extend([&heading, &printable(line.content.text().0), "\n"]));
@@ -182,6 +187,7 @@ fn transfer(transfer: &Transfer, line: &str, style: Style<'_>) -> String {
     }
 }
 
+/// Formats an event about direct messages, which go to one peer instead of a room.
 fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
     match event {
         MailEvent::Direct(message) if style.is_log => message.state.is_received().then(|| {

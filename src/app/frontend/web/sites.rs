@@ -27,7 +27,7 @@ struct Named {
     name: String,
     /// The origin as browsers send it, without a default port.
     origin: String,
-    /// The multiaddr that the member page dials, without the peer ID.
+    /// The multiaddr that the member page dials, without the peer ID. That page makes a browser a peer.
     addr: String,
 }
 
@@ -79,8 +79,9 @@ impl Sites {
 
     /// Whether the IP address of a connection may be that of a proxy, and so proves nothing.
     ///
-    /// A proxy may rewrite `Host` and add no field, and its client chooses all other fields. Such a request looks exactly like
-    /// one from this machine, so a node with a proxy trusts none. Without `--web-host`, a tunnel or proxy counts as loopback.
+    /// A proxy may rewrite `Host` and add no field, and its client chooses all other fields. Such a request
+    /// looks exactly like one from this machine, so a node that has a proxy trusts the address of no request.
+    /// Without `--web-host`, a tunnel or proxy counts as loopback.
     pub(super) fn may_be_proxied(&self, request: &Request) -> bool {
         self.has_proxy
             || !self.named.is_empty() && PROXY_HEADERS.iter().any(|name| request.header(name).is_some())

@@ -32,8 +32,8 @@ use crate::{
     engine::api::Handle,
 };
 
-/// Serves one client until it disconnects or the node stops, and then releases `slot`. `early` has the bytes
-/// that were read past the handshake.
+/// Serves one client until it disconnects or the node stops, and then releases `slot`, by which the server
+/// counts its open WebSockets. `early` has the bytes that were read past the handshake.
 pub(super) async fn serve(
     stream: Async<TcpStream>,
     early: Vec<u8>,
@@ -41,6 +41,7 @@ pub(super) async fn serve(
     slot: Sender<Infallible>,
 ) {
     let events = handle.subscribe_limited(limits::WEB_EVENT_BYTES);
+    // This tells the node that a user sees the messages.
     events.listen();
     // Otherwise an answer waits until the previous one is acknowledged. If this fails, answers are only
     // slower.
@@ -293,7 +294,7 @@ fn failed(e: Error) -> io::Error {
     })
 }
 
-/// A stream that is read only up to a limit per turn, and not at all while it accepts no writes.
+/// A stream that is read only up to a limit between two pauses, and not at all while it accepts no writes.
 struct Throttled<S> {
     stream: S,
     /// Bytes that may be read before the next pause.

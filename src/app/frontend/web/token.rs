@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Token {
     /// Random bytes in hexadecimal.
     word: String,
-    /// The token file. It retries a failed write for as long as it exists.
+    /// The token file. A failed write is retried for as long as this value exists.
     file: StateFile,
     path: Option<PathBuf>,
     /// The token from a file that became readable only after the start. It is accepted as well.
@@ -49,6 +49,7 @@ impl Token {
 
     /// Whether `word` is the token. Compares in constant time, so that the duration reveals only the length.
     pub(super) fn is(&self, word: &str) -> bool {
+        // If the file was unreadable at the start and has just become readable, accept its token too.
         if let Some((path, bytes)) = self.path.as_deref().zip(self.file.take_recovered()) {
             match bytes.and_then(|bytes| read(path, &bytes, &self.file)) {
                 Some(stored) => _ = self.returned.set(stored),

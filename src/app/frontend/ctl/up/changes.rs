@@ -1,4 +1,7 @@
 //! Helps `warren up` to apply a changed configuration to a running node, and to decide if it needs a restart.
+//!
+//! A *fault* is a current problem that the node lists in its status. It has a kind, and a *subject* that says
+//! what is affected.
 
 use tinyjson::JsonValue;
 
@@ -22,8 +25,9 @@ pub(super) fn reload(client: &mut ControlClient) -> Result<Reload, CtlError> {
     let changes = match client.ask(&Object::command("reload")) {
         Ok(answer) => answer.value,
         Err(refusal @ CtlError::Refused(_)) => {
-            // A node that started without a file refuses without raising a fault, and needs a restart. With a
-            // fault, it has rejected the file, and might fail to restart with it.
+            // A node refuses for one of two reasons. If it has started without a file, it raises no fault,
+            // and needs a restart. If it has raised a fault, it has rejected the file's contents, and might
+            // fail to restart with that file.
             let status = client.ask(&Object::command("status"))?.value;
             return if has_fault(&status, "reload") { Err(refusal) } else { Ok(Reload::NeedsRestart) };
         }

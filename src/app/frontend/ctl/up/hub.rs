@@ -30,6 +30,7 @@ pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), 
     }
     let is_linked = |client: &mut ControlClient| {
         client.ask(&devices).is_ok_and(|answer| {
+            // At a leaf, the answer lists the leaf itself, which is marked as `local`, and its hub.
             let mut others = answer.value.list("devices").iter().filter(|device| !device.has("local"));
             others.any(|hub| field(hub, "online") == Some(&JsonValue::Boolean(true)))
         })
@@ -46,7 +47,8 @@ pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), 
     refusal(client).map_or(Ok(()), |why| Err(CtlError::Failed(format!("this node is set up, but {why}"))))
 }
 
-/// Returns why the leaf has no link although it has reached its hub.
+/// Returns why the leaf has no link although it has reached its hub. The node lists that reason among the
+/// `faults`, its current problems, in its status.
 fn refusal(client: &mut ControlClient) -> Option<String> {
     let status = client.ask(&Object::command("status")).ok()?.value;
     let mut faults = status.list("faults").iter();

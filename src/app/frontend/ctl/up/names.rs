@@ -1,7 +1,8 @@
 //! Describes, for the output of `warren up`, by which names other machines reach this node.
 //!
-//! A node chooses its own nickname. It may have another name in the roster (the member list) of a private
-//! room, or at its hub if it is a leaf.
+//! A node chooses its own nickname. It may have another name in the *roster* (the member list) of a private
+//! room, which the room's *owners* maintain. It may also have another name if it is a *leaf*: a device that
+//! takes part in a room only through one member, its *hub*.
 
 use tinyjson::JsonValue;
 
@@ -20,7 +21,7 @@ pub(super) fn describe(client: &mut ControlClient, kept: Option<&Kept>) -> Resul
     let mut lines = Vec::new();
     let mut uses_nick = me.texts("rooms").is_empty();
     for room in me.texts("rooms") {
-        // A public room has no roster, and a closed one cannot show it.
+        // A public room has no roster, and a private room that this node cannot read at present shows none.
         let roster = client.ask(&Object::command("members").text("room", room));
         match roster.ok().and_then(|roster| in_roster(&roster.value, nick)) {
             Some(line) => lines.push(line),
@@ -51,6 +52,7 @@ fn in_roster(roster: &JsonValue, nick: &str) -> Option<String> {
             "no owner of '{room}' has listed this node yet; 'warren members' shows its name there once one has"
         ));
     };
+    // A name in a roster has the form `person/device`, and either part may be the nickname.
     let has_nick = |device: &JsonValue| match device.text("name") {
         "" => are_alike(device.text("nick"), nick),
         name => name.split('/').any(|part| are_alike(part, nick)),

@@ -1,6 +1,7 @@
 //! The client side of a terminal that has attached to a running node over the control socket.
 //!
-//! It only edits lines and shows texts. `host` does the rest inside the node, and documents the protocol.
+//! It only edits lines and shows texts. The module `host` does the rest inside the node, and documents the
+//! protocol.
 //! While the node is stopped, typed lines wait here.
 
 use std::{
@@ -172,6 +173,8 @@ impl Attached {
         Ok(())
     }
 
+    /// Handles a JSON line from the node. `keep` is a typed line to save in the history file, `done` the
+    /// number of lines that the node has handled, and `forget` the text of an edited or deleted message.
     async fn on_line(&mut self, line: JsonValue, screen: &mut Screen) -> io::Result<()> {
         let Connection::Linked(link) = &mut self.node else { return Ok(()) };
         link.text += line.text("text");
@@ -277,6 +280,7 @@ impl Link {
         let answer = async {
             loop {
                 let line = self.receive().await?;
+                // The error `trouble` is an event about the node, and does not answer a command.
                 if line.has("id") || line.has("error") && line.text("error") != "trouble" {
                     return Some(line);
                 }

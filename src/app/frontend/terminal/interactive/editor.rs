@@ -41,8 +41,10 @@ pub(super) struct Editor {
 
 /// A completion in progress. Each further Tab inserts the next candidate.
 struct Completion {
+    /// The byte offset of the word that is being completed.
     start: usize,
     candidates: Vec<String>,
+    /// The candidate that is inserted now.
     index: usize,
 }
 
@@ -130,6 +132,7 @@ impl Editor {
         (visible(&self.text[start..self.cursor]), visible(&self.text[self.cursor..end]))
     }
 
+    /// Takes the line for sending, and adds it to the history.
     fn enter(&mut self) -> Edit {
         let mut text = std::mem::take(&mut self.text);
         // Escape the leading slash of a multi-line paste, so that it is sent as text. `/msg` and `/join` stay

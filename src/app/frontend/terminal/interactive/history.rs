@@ -1,5 +1,5 @@
 //! The file that keeps the line editor's history across restarts. The secrets of invitations are not written
-//! to it, and the texts of edited or deleted messages are removed from it.
+//! to it, and the texts of edited or deleted messages, which are called *withdrawn*, are removed from it.
 
 use std::{
     fs,
@@ -23,8 +23,8 @@ use crate::{
     engine::api::{Event, Handle, Item},
 };
 
-/// Runs the file operations. The node's own thread serves the terminals, and must not block on a hanging
-/// disk.
+/// A queue with a thread that runs the file operations. The node's own thread serves the terminals, and must
+/// not block on a hanging disk.
 static ERRANDS: LazyLock<Arc<Errands>> = LazyLock::new(|| Errands::new(DISK_PATIENCE));
 
 /// Returns the path of the history file.
@@ -112,6 +112,7 @@ impl LineHistory {
         (LineHistory { path }, lines.unwrap_or_default())
     }
 
+    /// Reads the latest lines of the file, and trims the file if it has grown too large.
     fn read(path: &Path) -> Option<Vec<String>> {
         let mut file = files::open(path).ok()?;
         let size = file.metadata().ok()?.len();
@@ -154,6 +155,7 @@ impl LineHistory {
         let flags = OFlags::NONBLOCK.bits().cast_signed();
         let file =
             fs::OpenOptions::new().append(true).create(true).mode(0o600).custom_flags(flags).open(path);
+        // A new file gets the owner of its directory.
         files::owner::inherit(path);
         let _ = file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()));
     }

@@ -9,7 +9,9 @@
 //!           {status, prompt, room?, private?, rooms, nicks}            when one of them has changed
 //!           {keep: line} | {forget: text} | {done: number of lines} | {end: true}
 //! ```
-//! A terminal that reconnects after a restart of the node sends the `room` that it was in.
+//! A `?` marks an optional field. `keep` is a typed line for the terminal's history file, and `forget` is the
+//! text of an edited or deleted message to remove from its history. `done` counts the lines that the node has
+//! handled. A terminal that reconnects after a restart of the node sends the `room` that it was in.
 
 use std::{io, os::unix::net::UnixStream, sync::atomic::AtomicBool};
 
@@ -39,6 +41,7 @@ use crate::{
     },
 };
 
+/// The node's state for one attached terminal.
 struct Host<'a> {
     view: View<'a>,
     output: Output,
@@ -105,8 +108,9 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
     Ok(first)
 }
 
-/// Whether a room is the public lobby and the node's first room. A terminal does not select that room on its
-/// own, since it would then name the lobby with each line, and rejoin it after a restart of the node.
+/// Whether a room is the lobby (the default public room) and the node's first room. A terminal does not
+/// select that room on its own, since it would then name the lobby with each line, and rejoin it after a
+/// restart of the node.
 fn is_left_to_node(room: &Room, node: &Handle) -> bool {
     is_lobby(room) && node.room(None) == Some((room.clone(), false))
 }
@@ -126,8 +130,8 @@ async fn receive(mut input: Lines, typed: Sender<String>, node: &Handle) -> io::
 }
 
 impl Host<'_> {
-    /// Shows what the node's own terminal would have shown by now: history, members, outbox, offered files
-    /// and unread messages.
+    /// Shows what the node's own terminal would have shown by now: history, members, the outbox (the user's
+    /// messages that no other member has yet), offered files and unread messages.
     ///
     /// If no room is selected yet, selects one. It prefers a private room, and then the room in which the
     /// user has written last.
@@ -168,6 +172,7 @@ impl Host<'_> {
                 events.push(Event::Transfer { transfer: Box::new(transfer), is_progress: false });
             }
         }
+        // With `true`, this reads the direct messages without marking them as read.
         if let Ok(all) = node.inbox(None, true).await
             && let count @ 1.. = all.iter().filter(|direct| direct.state == MailState::Unread).count()
         {

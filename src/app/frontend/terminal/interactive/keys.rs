@@ -129,6 +129,7 @@ impl KeyDecoder {
             (b'H', _) | (b'~', b"1" | b"7") => Some(Keystroke::Home),
             (b'F', _) | (b'~', b"4" | b"8") => Some(Keystroke::End),
             (b'~', b"3") => Some(Keystroke::Delete),
+            // These two sequences begin and end a bracketed paste.
             (b'~', b"200") => {
                 self.is_pasting = true;
                 None

@@ -20,6 +20,7 @@ pub(super) struct Screen {
     output: Output,
     editor: Editor,
     keys: KeyDecoder,
+    /// The file in which typed lines are saved.
     pub(super) history: LineHistory,
     /// Temporary text before the prompt, such as a progress bar.
     pub(super) status: String,
@@ -43,6 +44,7 @@ impl Screen {
     /// Buffers input bytes for [`Self::press`].
     pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.keys.push(bytes);
+        // Return to raw mode if the shell has reset the terminal.
         self.terminal.keep()
     }
 
@@ -71,7 +73,8 @@ impl Screen {
         Ok(None)
     }
 
-    /// Removes the lines that may reveal a withdrawn text from the editor's history.
+    /// Removes the lines that may reveal `text` from the editor's history. It is the text of a message that
+    /// the user has edited or deleted.
     pub(super) fn forget(&mut self, text: &str) {
         self.editor.forget(&|line| reveals(line, text));
     }

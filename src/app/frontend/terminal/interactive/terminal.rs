@@ -19,6 +19,7 @@ use crate::app::frontend::qr;
 /// previous mode.
 pub(super) struct Terminal {
     terminal: OwnedFd,
+    /// The mode to restore.
     before: Termios,
 }
 
@@ -44,6 +45,7 @@ impl Terminal {
         Ok(terminal)
     }
 
+    /// Switches to raw mode, and turns bracketed paste on.
     fn enter(&self) -> io::Result<()> {
         let mut modes = self.before.clone();
         modes.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN;
@@ -64,6 +66,7 @@ impl Terminal {
         if termios::tcgetattr(&self.terminal).is_ok_and(is_lost) { self.enter() } else { Ok(()) }
     }
 
+    /// Undoes `enter`.
     fn leave(&self) {
         self.write(&format!("{CLEAR_LINE}{MARK_NO_PASTES}"));
         // Nothing can be done about a terminal that is gone.
@@ -86,6 +89,7 @@ impl Terminal {
         let columns = termios::tcgetwinsize(&self.terminal).map_or(0, |size| usize::from(size.ws_col));
         // A serial console does not report its size.
         let columns = if columns == 0 { 80 } else { columns };
+        // Characters from U+1100 on may be two columns wide.
         let width: usize = prompt.chars().map(|c| 1 + usize::from(c >= '\u{1100}')).sum();
         let (before, after) = editor.window(columns.saturating_sub(width).max(8));
         let mut bytes = CLEAR_LINE.to_owned();

@@ -1,5 +1,9 @@
 //! Decides what the interactive chat shows: the text for each event and reply, and the prompt. It keeps the
 //! state that these depend on, and leaves the drawing to `screen`.
+//!
+//! A *reply* is the result of a line that the user has typed. The *outbox* holds the user's messages until
+//! another member has them, and `Event::Line` reports a change there. A *transfer* takes a file to or from
+//! one peer.
 
 use std::time::SystemTime;
 
@@ -23,10 +27,11 @@ pub(super) struct View<'a> {
     pub(super) style: Style<'a>,
     /// The room that typed lines go to. `None` means the node's first room.
     pub(super) room: Option<Room>,
+    /// The names of rooms and members, for tab completion.
     pub(super) words: Words,
     /// The peer whose typing notification was shown since the last direct message.
     typist: Option<PeerId>,
-    /// Whether the next line may answer a question.
+    /// Whether the next line may answer the question whether the node may use BitTorrent's DHT.
     is_asking: bool,
     /// The number of the transfer whose progress bar precedes the prompt, and that bar.
     progress: Option<(u64, String)>,
@@ -86,7 +91,8 @@ impl<'a> View<'a> {
             Event::Message(_) | Event::Said(_) | Event::Mail(_) => {
                 render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
             }
-            // A member announces its name a moment after it joins. One line for both events is enough.
+            // `is_quiet` means that the terminal hides details. A member announces its name a moment after it
+            // joins, and one line for both events is enough.
             Event::MemberJoined { nick: None, .. } if self.style.is_quiet => None,
             Event::MemberRenamed { room, peer, nick }
                 if self.style.is_quiet && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
@@ -146,8 +152,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Records typing notifications, and returns whether this event repeats the previous one. A line stays on
-    /// the screen, so one notification for each message is enough.
+    /// Records typing notifications, and returns whether this event repeats the previous one. A printed
+    /// notification stays on the screen, so one for each message is enough.
     fn is_repeated_typing(&mut self, event: &Event) -> bool {
         let Event::Mail(event) = event else { return false };
         let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
