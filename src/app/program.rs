@@ -3,6 +3,11 @@
 //! This file has `run`, `relay`, `id`, `nat` and `completions`. Most of it starts a node: it opens the
 //! control socket and the servers, connects standard input and output to a frontend, and handles signals. The
 //! subcommands that are clients of a node are in `clients`.
+//!
+//! A *frontend* is the interface on standard input and output: the terminal chat, or JSON lines. The *control
+//! socket* is the Unix socket through which other commands talk to the node. `Host` has the node's key and
+//! executor. `config.kept` has the paths of the node's state files, and `config.faults` is the list of
+//! current problems that the node shows to the user. That list is unrelated to `Fault`, the error type here.
 
 mod attaching;
 pub(crate) mod backup;
@@ -86,6 +91,7 @@ pub(crate) enum Fault {
     Completions(#[from] cli::NoCompletions),
     #[error("{0}")]
     Identity(#[from] IdentityError),
+    /// The key file at this path is locked.
     #[error("another warren uses the identity file '{0}'; give this one its own with --identity")]
     InUse(String),
     #[error("{0}")]
@@ -103,6 +109,7 @@ pub(crate) enum Fault {
     /// The control socket given with `--control` cannot be created.
     #[error("{0}")]
     Control(String),
+    /// The node has stopped before all its state was on disk.
     #[error("the node has ended without saving all: {0}")]
     Unsaved(String),
     #[error(
@@ -165,6 +172,7 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
         let why = "it names no room; put a room or an invitation into it, or give --room".into();
         return Err(ConfigError::RoomFile { file: file.into(), why }.into());
     }
+    // If the user's node runs already, chat through it instead of starting a second one.
     if features::HAS_ATTACHING && attaching::chat(&config)? {
         return Ok(());
     }
@@ -175,6 +183,7 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
 /// `warren run` reads the user's default file.
 fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let file = args.config.as_ref().map(os_text::decode).or_else(settings::user_file_path);
+    // While this lives, the user gets a message if reading the file hangs.
     let _watch = file.map(|file| Watch::printing(&file, print_error));
     let found =
         if args.config.is_none() && args.mode == cli::Mode::Run { settings::user_file() } else { None };
@@ -182,6 +191,7 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
         args.config.clone_from(&found);
     }
     if !args.check {
+        // A node must not block on standard error, so write to it from a thread.
         detach_errors();
     }
     let mut config = Config::read(args, found.is_some())?;
@@ -286,9 +296,11 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     config.name_notes = NameNotes::of(&config);
     config.source.is_service = !config.stdin && !config.source.forbids_memory;
     if features::HISTORY.is_built {
+        // Decide what the node remembers across restarts.
         config.settle_memory();
     }
     let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
+    // Record the paths of the key and the history for `warren backup`.
     let _places =
         kept.and_then(|kept| places::note(kept, &config.identity, config.history.as_deref(), &config.faults));
     if let Some(path) = &config.identity_out {
@@ -316,7 +328,8 @@ fn run_node(
     let output = Output::stdout().map_err(Fault::Stdio)?;
     let metrics = bind(features::METRICS, config.metrics, &config.faults, MetricsServer::bind)?;
     let web = open_web(&config)?;
-    // This must happen before the node starts, since `--history` may name the former path of this file.
+    // This finds the file of typed lines, and renames it if it still has its path of version 0.2. That must
+    // happen before the node starts, since `--history` may name the same path.
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
     open_mqtt(&mut config, host, &node, &handle)?;
@@ -327,6 +340,7 @@ fn run_node(
     }
     spawn_background_tasks(executor, &handle, trim);
     if features::HAS_EDITING {
+        // Remove the texts of edited and deleted messages from the file of typed lines.
         task::spawn(executor, terminal::forget_withdrawn(history.clone(), &handle)).detach();
     }
     handle.set_live_default(config.live);
@@ -344,8 +358,8 @@ fn run_node(
     }
     let stop = handle_signals(signals, handle.clone(), deadline);
     let ending = handle.clone();
-    // A calm terminal hides addresses and connections. That does not suit a relay, whose operator wants its
-    // addresses, or plain rooms, whose members have no names.
+    // A quiet terminal hides addresses and connections. That does not suit a relay, whose operator wants its
+    // addresses, or plain rooms (a simpler format for other libp2p programs), whose members have no names.
     let is_quiet = config.log.verbosity == 0 && !config.is_relay && !config.plain;
     let frontend = async {
         if features::PAIRING.is_built
@@ -379,6 +393,7 @@ fn run_node(
 /// Spawns the background tasks that run regardless of the options.
 fn spawn_background_tasks(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
     if features::FLEET.is_built {
+        // This serves the peers that control this node remotely.
         task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
     }
     if features::CONTROL.is_built {
@@ -424,7 +439,8 @@ fn spawn_web(
     when_open(executor, &page_handle(config, handle), web, run)
 }
 
-/// Returns the handle for the node's web page, restricted to the permissions of the page's token.
+/// Returns the handle for the node's web page, restricted to the permissions of the page's access token. A
+/// token that an older version has created keeps the fewer permissions that it had then.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().granting(has_grants);
@@ -448,6 +464,7 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         && let Some(server) = bind(features::MQTT, Some(mqtt.addr), &config.faults, MqttServer::bind)?
     {
         let bytes = config.keep.retained_bytes();
+        // Count the memory that is allocated from here on as MQTT's.
         let _entered = Account::Mqtt.enter();
         let stored = crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
             .awaiting(node.missing_disk(), &config.faults);
@@ -578,6 +595,7 @@ async fn run_to_end(
             Delay::new(DELIVERY_LOOK).await;
         }
     };
+    // `ended` is the frontend's result.
     let (ended, has_node_ended) = {
         let node = async {
             node.run().await;

@@ -37,7 +37,7 @@ use crate::{
     },
 };
 
-/// The verdict on the NAT of each IP family.
+/// What STUN has found out about the NAT of each IP family.
 type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 
 /// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without
@@ -53,6 +53,7 @@ pub fn run(config: &NatConfig) -> Result<NatReport, String> {
 
 async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<NatReport, String> {
     let interfaces = transport::local_networks().unwrap_or_default();
+    // The uplinks are this machine's routes to the IPv4 Internet. Without one, wait for a NAT64 to be found.
     let mut uplinks = Uplinks::start();
     let found = poll_fn(|cx| {
         while uplinks.lacks_nat64() {
@@ -71,6 +72,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
     }
     let with = driver::Config {
         servers: config.servers.clone(),
+        // Treat all servers as configured by the user, so that each failure is reported.
         named: config.servers.len(),
         ..driver::Config::default()
     };

@@ -1,6 +1,6 @@
-//! Reports the address of a crash. `cross/build` compiles every panic into one illegal instruction, because
-//! panic messages and their formatting would be a tenth of the binary. The signal handler prints the address
-//! of the instruction, and `cross/elf.py where` finds its function.
+//! Reports the address of a crash. The build script `cross/build` compiles every panic into one illegal
+//! instruction, because panic messages and their formatting would be a tenth of the binary. The signal
+//! handler prints the address of the instruction, and the command `cross/elf.py where` finds its function.
 
 use std::{mem, ptr};
 

@@ -13,8 +13,8 @@ use std::alloc::System;
 
 use self::{reusing::Reusing, wiping::Wiping};
 
-/// Whether freed buffers are cached. glibc caches them by itself, and for a build without tunnels a small
-/// binary matters more.
+/// Whether freed buffers are cached. glibc caches them by itself. A build without the feature `control`
+/// carries no forwarded connections (tunnels), and there a small binary matters more.
 const REUSES: bool = cfg!(all(target_env = "musl", feature = "control"));
 
 /// The allocator without the counting. With the feature `metrics`, `counting` wraps it.
@@ -22,7 +22,7 @@ const REUSES: bool = cfg!(all(target_env = "musl", feature = "control"));
 static HEAP: Wiping<Reusing<System, REUSES>> = Wiping(Reusing::new(System));
 
 /// Returns freed memory to the system. glibc keeps the pages of freed blocks, so without this a node would
-/// stay as large as it was during its largest exchange of history.
+/// stay as large as it was during its largest exchange of stored messages with a peer.
 #[cfg(target_env = "gnu")]
 pub(crate) const TRIM: Option<fn()> = Some(|| {
     HEAP.0.release();

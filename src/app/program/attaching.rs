@@ -40,6 +40,7 @@ const APPLIED: [&str; 6] = ["config", "control", "identity", "room", "room-file"
 /// process should run a node of its own.
 pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = &config.identity else { return Ok(false) };
+    // `given` has the options from the command line.
     let given = &ReadOptions::of(&config.source).given;
     let is_chat = config.is_interactive && !config.is_relay && !given.plain && given.publish.is_empty();
     if !is_chat || given.control.as_deref() == Some("off") {
@@ -52,6 +53,7 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     let services = if is_usual && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
     let of_services = services.iter().map(|dir| Path::new(dir).join("identity.key"));
     let Some(key) = &[key.clone()].into_iter().chain(of_services).find(is_in_use) else {
+        // No node holds the key. Check whether the user seems to mean another node, such as a service.
         match other_node::check(config) {
             // Only warn, since a user may well want to chat with a key of their own.
             Ok(()) | Err(OtherNode::NeedsSudo) if is_usual && Path::new(SERVICE_SOCKETS[0]).exists() => {
@@ -114,6 +116,7 @@ fn sockets(config: &Config) -> Vec<PathBuf> {
 /// Warns about the given options that have no effect on a running node.
 fn warn_of_ignored_options(given: &NodeOptions) {
     let none = NodeOptions::new(given.mode);
+    // Compare with the defaults, both the options that a reload can apply and those that need a restart.
     let mut names = given.differences(&none, Needs::Reload);
     names.extend(given.differences(&none, Needs::Start));
     names.retain(|name| !APPLIED.contains(&name.as_str()));

@@ -2,6 +2,9 @@
 //!
 //! This module finds the node's files from the options, opens the backup file or stream, and prints a
 //! summary. `engine::backup` reads and writes the backup itself.
+//!
+//! `Kept` has the paths of a node's state files. The *history* is the node's database of earlier messages. A
+//! *hub* is a node through which small devices, its *leaves*, take part in a room.
 
 use std::{
     fs::{self, File},
@@ -60,6 +63,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
         history: path("history", args.history)?,
         with_history: !args.no_history,
         with_received: !args.no_files,
+        // For each of these state files, a function that returns whether its bytes are undamaged.
         checks: &[
             ("leaves", |_, bytes| !features::LEAVES.is_built || Registry::default().read(bytes)),
             ("hub", |_, bytes| !features::LEAVES.is_built || Uplink::default().read(bytes)),
@@ -133,6 +137,7 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         may_replace: args.replace,
     };
     let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
+    // `lasting` lists the backup's files with data that a node never deletes.
     if contents.lasting.contains(&"leaves") {
         print_error(
             "this hub may repeat lines of its leaves, and has forgotten the removals since the backup; repeat those",
@@ -248,6 +253,7 @@ fn state_dir(given: Option<String>) -> Result<PathBuf, Fault> {
     dir.ok_or_else(|| usage("there is no home directory; give --state-dir"))
 }
 
+/// Fails if both `--history` and `--no-history` are given.
 fn check_history(is_named: bool, is_left_out: bool) -> Result<(), ConfigError> {
     if is_named && is_left_out { Err(ConfigError::Conflict("history", "no-history")) } else { Ok(()) }
 }

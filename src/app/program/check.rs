@@ -2,6 +2,10 @@
 //!
 //! It tests whether this user can use the files and directories that the node needs in order to start.
 //! Nothing is created or changed.
+//!
+//! `Kept` has the paths of the node's state files. The *history* is the node's database of earlier messages,
+//! in the directory of `--history`. Confusingly, `Kept::history` is something else: the former path of the
+//! file of lines that were typed at the terminal.
 
 use std::{
     fs, io,
@@ -71,6 +75,7 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
 }
 
 impl Findings {
+    /// Checks that the key file can be read, or can be created if it is missing.
     fn key(&mut self, config: &Config) {
         let (path, is_needed) = match &config.identity {
             IdentitySource::File(path) => (path, true),
@@ -91,6 +96,7 @@ impl Findings {
         self.record("the identity file", path, usable, is_needed);
     }
 
+    /// Checks the state directory and its files. Unless `is_needed`, a problem only causes a warning.
     fn state(&mut self, kept: &Kept, is_needed: bool) {
         let dir = dir_of(&kept.peers);
         if !self.record("the state directory", dir, check_directory(dir), is_needed) {
@@ -111,6 +117,7 @@ impl Findings {
         }
     }
 
+    /// Checks the history's directory, and warns if a start would delete messages because of `--keep`.
     fn history(&mut self, config: &Config) {
         let kept = config.kept.as_ref();
         let conversation = if config.remembers { kept.map(|kept| kept.named("conversation")) } else { None };
@@ -140,6 +147,7 @@ impl Findings {
         }
     }
 
+    /// Checks the files of the history. `has_journal` is whether the MQTT server stores its sessions there.
     fn history_files(&mut self, dir: &Path, has_journal: bool) {
         if !self.record("--history", dir, check_directory(dir), true) {
             return;
@@ -153,10 +161,12 @@ impl Findings {
                 true,
             );
         }
+        // This directory has the payloads that are too large for a message.
         let bodies = dir.join("bodies");
         self.record("the history's directory", &bodies, check_directory(&bodies), true);
     }
 
+    /// Checks a directory for received files.
     fn inbox(&mut self, dir: &Path) {
         let usable = check_directory(dir);
         // Root may still create the directory before a file arrives, as Debian's service does.

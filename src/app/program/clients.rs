@@ -2,6 +2,10 @@
 //!
 //! The clients themselves are in `frontend::ctl`. Some of them need a temporary node if none is running. This
 //! module provides it, either on a thread of this process or as a separate process (see `shared`).
+//!
+//! A temporary node has either the *user's identity*, which is the key that `warren run` would use, or a key
+//! for this one command. Commands with the user's identity that run at the same time use one *shared node*,
+//! since only one node can hold that key.
 
 use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle, time::Instant};
 
@@ -45,7 +49,7 @@ use crate::{
 };
 
 /// The node with the user's identity that runs in this process, and its thread. [`finish`] stops it, since a
-/// client that has upgraded its connection can no longer send `quit`.
+/// client that has turned its control connection into a tunnel to a peer can no longer send `quit`.
 static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
 
 /// Implements `warren ctl COMMAND`, and the short form `warren COMMAND`.
@@ -184,6 +188,7 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
     let args = cli::NodeOptions { bootstrap, identity, ..options.clone() };
+    // `words` are the same options as command-line arguments, for starting the shared node.
     let mut words = if args.mainline { vec!["--mainline".to_owned()] } else { Vec::new() };
     for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
         for value in values {
@@ -255,8 +260,8 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     config.publish = Default::default();
     config.inviters = Default::default();
     config.drop_forwards();
-    // The node remembers state, so it has the user's nickname, and a room that it joins through a pairing is
-    // available to a later `warren run`.
+    // The node remembers state, so it has the user's nickname. If it joins a room while it pairs with another
+    // node, that room is available to a later `warren run`.
     config.history = None;
     config.remembers = is_user && !config.source.forbids_memory;
     config.mail.is_off = true;

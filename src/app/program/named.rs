@@ -2,6 +2,8 @@
 //!
 //! A configured address may only become usable after the start: DHCP may not have assigned it yet, or another
 //! program may still use the port. The node then runs without that server in the meantime.
+//!
+//! Meanwhile it reports a *fault*: a problem that the node shows to the user until its cause is gone.
 
 use std::{fmt::Display, sync::Arc};
 
@@ -24,6 +26,7 @@ const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits:
 
 /// A server that is either open, or will be opened as soon as that succeeds.
 pub(super) struct PendingServer<T> {
+    /// The server, if the first attempt has opened it.
     opened: Option<T>,
     /// Makes another attempt, and reports its result.
     open: Box<dyn FnMut() -> Option<T> + Send>,

@@ -55,6 +55,8 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
         _ => {}
     }
     let (ours, theirs) = UnixStream::pair().map_err(Fault::Stdio)?;
+    // The prelude runs on the started node before the chat. It leaves the client's result in `result`, and
+    // returns whether the node stays running.
     let result = Rc::new(Cell::new(None));
     let shared = result.clone();
     let prelude = move |handle| -> future::BoxedLocal<bool> {

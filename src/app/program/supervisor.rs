@@ -40,8 +40,9 @@ const NOTIFY_RETRY: Duration = Duration::from_secs(5);
 pub(super) struct Deadline(Arc<()>);
 
 impl Deadline {
-    /// Starts the countdown of [`STOP`].
+    /// Starts the countdown of [`STOP`]. `faults`, the node's current problems, may explain why it hangs.
     pub(super) fn begin(&self, faults: FaultList) {
+        // Once the `Deadline` is dropped, this has no strong reference left.
         let pending = Arc::downgrade(&self.0);
         // Without a thread, the supervisor has to kill a node that hangs.
         let _ = on_thread::detach(move || {

@@ -56,6 +56,7 @@ unsafe impl GlobalAlloc for Counting {
     #[inline(never)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         unsafe {
+            // Charging the negated size credits the account.
             charge(Some(block.add(layout.size()).read()), layout.size().wrapping_neg());
             HEAP.dealloc(block, Layout::from_size_align_unchecked(layout.size() + 1, layout.align()));
         }

@@ -13,8 +13,8 @@ use std::{
 /// The sizes in bytes of the blocks that are cached: from a packet up to a Noise buffer that has doubled.
 const SIZES: RangeInclusive<usize> = 1024..=CACHED_BYTES / 2;
 
-/// Maximum number of cached blocks. Together with [`CACHED_BYTES`], it covers the packets of two turns of a
-/// socket, and what a stream frees at once.
+/// Maximum number of cached blocks. Together with [`CACHED_BYTES`], it covers the packets that a socket
+/// handles in two polls, and what a stream frees at once.
 const CACHED_BLOCKS: usize = 96;
 /// Maximum total size of the cached blocks.
 const CACHED_BYTES: usize = 256 * 1024;
