@@ -20,7 +20,8 @@ pub(crate) use warren_base::{
     on_thread, protobuf, random, rate_limit, store, task, text_input, timeout,
 };
 
-/// Creates the list of a node's faults. It hides invitations, since an error may quote one and operators see the list.
+/// Creates the list of a node's faults, which are the problems that it currently reports. The list hides the
+/// secrets of invitations, since an error may quote one, and peers that monitor the node see the list.
 pub(crate) fn fault_list() -> faults::FaultList {
     faults::FaultList::redacting(model::Invitation::hide_secrets)
 }

@@ -10,8 +10,8 @@ use std::{
 
 use crate::base::{errands::Errands, limits};
 
-/// The background writer, which is set only in a process that runs a node. Other commands block on the reader
-/// instead, and lose no lines.
+/// The background writer, a queue of closures with a thread that runs them. It is set only in a process that
+/// runs a node. Other commands block on the reader instead, and lose no lines.
 static ERRORS: OnceLock<Arc<Errands>> = OnceLock::new();
 
 /// Writes to standard error. Returns `false` if the text was dropped because the queue is full.

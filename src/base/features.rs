@@ -16,6 +16,7 @@ pub struct Feature {
     pub noun: &'static str,
 }
 
+/// Defines one `Feature` constant for each row, and `ALL`. A row is `CONSTANT: name, noun, is_built;`.
 macro_rules! features {
     ($($visibility:vis $constant:ident: $name:literal, $noun:literal, $is_built:expr;)*) => {
         $($visibility const $constant: Feature =
@@ -62,7 +63,8 @@ const HAS_TERMINAL: bool = cfg!(feature = "terminal");
 /// Whether browsers can connect to this build.
 pub const HAS_BROWSERS: bool = WEB.is_built;
 
-/// Whether this build supports payloads that are too large for one message. They come with the history.
+/// Whether this build supports payloads that are too large for one message. They come with the history, the
+/// database of earlier messages.
 pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 
 /// Support for leaves (small devices that reach a room through one member) and hubs (the members that serve
@@ -73,11 +75,13 @@ pub(crate) const LEAVES: Feature =
 /// Whether the users of this build can reply, edit and delete. Every build applies the edits and deletions of others.
 pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
 
-/// The outbox for typed messages, which only builds with a terminal or a web page have.
+/// The outbox, where typed messages wait until another member has them. Only builds with a terminal or a web
+/// page have it.
 pub(crate) const OUTBOX: Feature =
     Feature { name: "terminal", is_built: HAS_TERMINAL || WEB.is_built, noun: "the outbox" };
 
-/// Support for `--offline-after`, which the smallest build omits to save space.
+/// Support for `--offline-after`, which detects quickly that a peer is gone. The smallest build omits it to
+/// save space.
 pub(crate) const PULSE: Feature =
     Feature { name: "control", is_built: CONTROL.is_built, noun: "the quick detection of failures" };
 
@@ -87,10 +91,10 @@ pub(crate) const HAS_ATTACHING: bool = HAS_TERMINAL && CONTROL.is_built;
 /// Whether this build has `warren backup` and `warren restore`.
 pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
 
-/// Whether a part of this build needs tunnels.
+/// Whether a part of this build needs tunnels, which are byte streams to a port or a service of a peer.
 pub const HAS_TUNNELS: bool = CONTROL.is_built;
 
-/// Whether a part of this build needs connections to single peers.
+/// Whether a part of this build needs connections to single peers, as opposed to the members of a room.
 pub const HAS_LEASES: bool =
     HAS_TUNNELS || HAS_LARGE || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
 

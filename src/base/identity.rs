@@ -26,7 +26,7 @@ use crate::base::{
     store,
 };
 
-/// The folder beside the key in which `warren restore` collects files. It is locked while that runs.
+/// The folder beside the key in which `warren restore` collects files. It is locked while that command runs.
 pub(crate) const RESTORE_STAGE: &str = "restore.part";
 
 /// Why a key cannot be loaded or saved.
@@ -48,6 +48,7 @@ pub enum IdentityError {
     Corrupt(PathBuf, String),
     #[error("the identity file '{0}' holds a {1} key; warren supports secp256k1 and ed25519")]
     Kind(PathBuf, &'static str),
+    /// The fields are the access that others have ("read" or "write"), the path, and the file's mode.
     #[error("other users can {0} the identity file '{1}' (mode {2:03o}); {remedy}", remedy = how_to_protect(.1))]
     Exposed(&'static str, PathBuf, u32),
     #[error("cannot save a key of the type {0}; warren supports secp256k1 and ed25519")]
@@ -90,7 +91,8 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
     load_for(path, &FaultList::default())
 }
 
-/// Like [`load`], but reports a file that others can read as a fault in `faults`.
+/// Like [`load`], but reports a file that others can read in `faults`, the list of problems that the node
+/// shows to the user until their cause is gone.
 pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, IdentityError> {
     let read = |e| IdentityError::Read(path.into(), e);
     let file = files::open(path).map_err(|e| match e.kind() {
@@ -116,6 +118,7 @@ pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, Ident
     if bytes.is_empty() {
         return Err(IdentityError::Empty(path.into()));
     }
+    // The file begins with the header of a format that only a later version of warren has.
     if store::is_later(&bytes) {
         return Err(IdentityError::Kind(path.into(), "later warren's"));
     }

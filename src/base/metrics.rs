@@ -18,17 +18,19 @@ pub enum Validation {
     Accepted,
     /// A duplicate that gossipsub had forgotten already.
     Known,
-    /// Older than the replay window.
+    /// Older than the time within which the node can recognise a replayed message.
     Stale,
     /// Forged, malformed or oversized: it lowers the sender's score.
     Invalid,
-    /// Has an unsupported version or, in a plain room, is not text.
+    /// Has an unsupported version or, in a plain room (one in the simpler format that other libp2p programs
+    /// use), is not text.
     Unknown,
-    /// Valid, but the operator does not want messages of its author, or not so many.
+    /// Valid, but the node's user does not want messages of its author, or not so many.
     Ignored,
 }
 
-/// An event in the synchronization of histories with peers.
+/// An event in the synchronization of histories, in which peers compare their stored messages and fetch those
+/// that they have missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recall {
     /// Asked a peer.

@@ -1,5 +1,6 @@
-//! The archive format, in which a transfer streams a folder or a bundle of files. An archive is generated on
-//! the fly, and is a sequence of entries. Numbers are big-endian.
+//! The archive format, in which a transfer to a peer streams a folder or a *bundle*: several separate files.
+//! An archive is generated on the fly, and is a sequence of entries. Numbers are big-endian, and the sizes
+//! below are in bytes.
 //!
 //! ```text
 //! kind (1)  modified (8)  size (8)  length of the path (2)  path  contents (size)
@@ -35,6 +36,7 @@ const TAKEN_BACK: u8 = 192;
 /// The header of an entry: everything but the contents.
 pub(crate) struct Head {
     pub(crate) entry: Entry,
+    /// The size of the contents in bytes.
     pub(crate) size: u64,
     /// At most [`crate::base::limits::FILE_PATH_BYTES`] long.
     pub(crate) path: Vec<u8>,

@@ -6,13 +6,16 @@ use std::fmt::{self, Display};
 use super::os_text;
 use crate::base::{limits, logs, model::unprintable};
 
-/// Why a file is left out. The numbers are part of the protocol and of checkpoints.
+/// Why a file is left out. The numbers are part of the protocol, and of the checkpoints from which an
+/// interrupted transfer resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
+    /// The file was modified while it was being sent.
     Changed = 1,
     Vanished = 2,
     Unreadable = 3,
     TooDeep = 4,
+    /// The receiver's disk cannot hold the file.
     TooLarge = 5,
     /// The receiver no longer has the beginning of the file, which arrived before an interruption.
     Lost = 6,

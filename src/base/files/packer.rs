@@ -22,8 +22,9 @@ use super::{
     walk::{Walk, reason_of},
 };
 
-/// Reads a folder or a bundle of files as an archive.
+/// Reads a folder or a *bundle*, which is several separate files, as an archive.
 pub(crate) struct Packer {
+    /// The folder. It is empty for a bundle.
     root: PathBuf,
     heads: Heads,
     current: Option<Current>,
@@ -40,8 +41,8 @@ pub(crate) type Mark = (usize, Reason);
 enum Heads {
     /// A live traversal of the folder. A spoiled file is retracted by an additional entry.
     Walk(Walk),
-    /// The stored listing of the folder as it was offered. The size of the archive is fixed, so the caller
-    /// sends [`Packer::marks`] separately.
+    /// The stored listing of the folder as it was offered to the receiver. The size of the archive is fixed
+    /// by that offer, so no entry can be added, and the caller sends [`Packer::marks`] separately.
     Listed(BufReader<File>),
     /// The paths of a bundle that are still to come, the next one last. A spoiled file is an error.
     Bundle(Vec<String>),
@@ -56,6 +57,7 @@ struct Current {
     left: u64,
     /// The entry's file, which is opened by the first read at the latest.
     file: Option<File>,
+    /// Why the file is spoiled, if it is.
     spoiled: Option<Reason>,
 }
 
@@ -102,7 +104,7 @@ impl Packer {
         Ok(done)
     }
 
-    /// See [`Walk::skipped`].
+    /// Describes the links and special files that the traversal has skipped. See [`Walk::skipped`].
     pub(crate) fn skipped(&self) -> String {
         if let Heads::Walk(walk) = &self.heads { walk.skipped() } else { String::new() }
     }
@@ -160,7 +162,8 @@ impl Packer {
         let file = match file {
             Some(file) => file,
             None => {
-                // The file may have been locked after the listing was made.
+                // SQLite may have locked the file after the listing was made. Opening and closing it here
+                // would release that lock.
                 locked::check(&self.root.join(OsStr::from_bytes(&head.path)))?;
                 let root = super::open_any(&self.root)?;
                 let mut names = head.path.split(|byte| *byte == b'/');

@@ -26,8 +26,9 @@ const CLOCK_MARK: &[u8] = b"# warren clock ";
 pub(crate) struct Walk {
     /// The folders that are being read, the innermost last, with their paths in the archive.
     folders: Vec<(ReadDir, PathBuf, FileMetadata)>,
-    /// Number of links, special files and working files that were skipped so far.
+    /// Number of links, special files and working files (see `is_working_file`) that were skipped so far.
     skipped: u64,
+    /// The path of the first skipped file, as an example for the user.
     first_skipped: String,
     /// Whether any of warren's own working files were skipped.
     has_skipped_own: bool,
@@ -110,7 +111,8 @@ impl Walk {
 }
 
 /// Whether a path is this process's open database or its write-ahead log, a node's folder of transfers, or a
-/// partly received file. A transfer must not open the database, and itself modifies the other files.
+/// partly received file. A transfer must not open the database, since closing it would release SQLite's lock.
+/// The other files are modified by the transfer itself.
 fn is_working_file(path: &Path) -> bool {
     let text = os_text::encode(path);
     let name = text.rsplit('/').next().unwrap_or_default();

@@ -8,19 +8,22 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 pub(crate) enum BodyLoss {
     /// A client could not publish it.
     Refused,
-    /// The budget had no room to fetch it.
+    /// The budget for bodies had no space for it, so it was not fetched.
     Skipped,
     /// The body of a retained message was evicted to free space.
     Evicted,
     /// No member had it.
     Missing,
+    /// Its stored file was damaged.
     Damaged,
+    /// It could not be written to disk.
     Unwritten,
 }
 
 static TOTALS: [AtomicU32; BodyLoss::WORDS.len()] = [const { AtomicU32::new(0) }; _];
 
 impl BodyLoss {
+    /// The labels of the variants in the metrics.
     pub(crate) const WORDS: [&str; 6] = ["refused", "skipped", "evicted", "missing", "damaged", "unwritten"];
 
     pub(crate) fn count(self) {
