@@ -5,6 +5,10 @@
 //!
 //! Code that needs the content of an answer calls a typed method of [`Handle`]. The methods for commands are in
 //! [`typed`], and the methods for requests that no user can give are in [`internal`].
+//!
+//! A *body* is the payload of a large message, which peers fetch separately. A *leaf* is a device that takes
+//! part in a room through one member instead of being a member itself. A client *follows* a room if it reads
+//! the room's messages in order, at its own pace. Numbers such as 0.2 are versions of warren.
 
 pub(crate) mod advice;
 mod attachments;
@@ -131,8 +135,11 @@ pub struct Handle {
 /// The node's end of the channels that all handles share.
 #[derive(Debug)]
 pub struct Inbox {
+    /// The commands and internal requests of all clients.
     pub requests: Requests,
+    /// Receives the signal of `Handle::stop`.
     pub stop: Receiver<()>,
+    /// Receives the requests for metrics.
     pub snapshots: SnapshotReceiver,
 }
 
@@ -182,7 +189,8 @@ impl Handle {
         self.event_bus.room(room)
     }
 
-    /// Fails if a command that names no room may not default to the first. This does not wait for the node.
+    /// Fails if a command that names no room must not use the first joined room instead. This does not wait
+    /// for the node.
     pub(crate) fn check_default(&self) -> Result<(), Refusal> {
         self.event_bus.check_default()
     }
@@ -203,7 +211,8 @@ impl Handle {
         Handle { stop: async_channel::bounded(1).0, ..self.clone() }
     }
 
-    /// Returns the user's nickname and roster name. This does not wait for the node.
+    /// Returns the user's nickname, and the user's name in the roster (member list) of a private room. This
+    /// does not wait for the node.
     pub(crate) fn own_names(&self) -> [Option<Nick>; 2] {
         self.event_bus.own_names()
     }
@@ -280,12 +289,15 @@ impl Handle {
         let (command, mode) = command.take_mode();
         let prepared = match self.refusal_for(&command) {
             Some(refusal) => Err(refusal),
+            // Some commands need slow work first, such as hashing a body. This client's task does that work,
+            // so that the node is not blocked.
             None if features::HAS_LARGE && command.is_large() => self.prepare(command, mode, is_remote).await,
             None => Ok(Prepared::Command(command)),
         };
         let client = self.requests.client();
         let queued = match prepared {
             Ok(Prepared::Command(command)) => {
+                // A client that may grant permissions counts as local for the commands that grant them.
                 let is_remote = is_remote && !(self.may_grant && command.grants());
                 Queued::Command(Request { command, mode, answer, client, is_remote })
             }

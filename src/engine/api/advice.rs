@@ -1,8 +1,9 @@
 //! Chooses the one sentence of advice that `status` shows: why no peer is connected, what is broken, or what
 //! others need in order to connect.
 //!
-//! The caller collects the facts, so this module does no I/O. A *named host* is a bootstrap peer, relay or STUN
-//! server from the configuration.
+//! The caller collects the facts, so this module does no I/O. A *named host* is a bootstrap peer, relay or
+//! STUN server that the configuration sets explicitly. The *mainline DHT* is BitTorrent's public DHT, in
+//! which nodes can find each other without a server.
 
 use std::{fmt, net::IpAddr};
 
@@ -24,6 +25,7 @@ pub(crate) const NOTHING_TO_DO: &str = "nothing to do";
 /// The facts about a node from which the advice is chosen.
 #[derive(Clone, Debug)]
 pub struct Picture<'a> {
+    /// The named hosts that the node relies on.
     pub named: &'a [NamedHost],
     /// The first room.
     pub room: Option<&'a Room>,
@@ -31,6 +33,7 @@ pub struct Picture<'a> {
     pub members: usize,
     /// The number of connected peers.
     pub peers: usize,
+    /// Whether peers can dial this node, according to peers that have tried.
     pub verdict: Reachability,
     /// The number of relays at which this node has a reservation.
     pub reservations: usize,
@@ -45,15 +48,19 @@ pub struct Picture<'a> {
 /// A port that a router has to forward, and the address at which peers then reach this machine.
 #[derive(Clone, Debug, Default)]
 pub struct Forwarding {
-    /// The local addresses of the router and of this machine.
+    /// The router's address in the local network.
     pub router: Option<IpAddr>,
+    /// This machine's address in the local network.
     pub own: Option<IpAddr>,
     /// The external address.
     pub external: Option<IpAddr>,
     /// Whether there is another NAT between the router and the Internet.
     pub is_double: bool,
+    /// The TCP port to forward.
     pub tcp: Option<u16>,
+    /// The UDP port to forward.
     pub udp: Option<u16>,
+    /// This node's peer ID, for the address that others dial.
     pub peer: Option<PeerId>,
 }
 
@@ -111,6 +118,7 @@ impl Picture<'_> {
 pub(crate) struct WaysIn<'a> {
     /// The named hosts that the node relies on.
     pub(crate) named: &'a [NamedHost],
+    /// Whether peers can dial the node, according to peers that have tried.
     pub(crate) verdict: Reachability,
     /// Whether the node has a public address that strangers can probably dial.
     pub(crate) has_open_port: bool,
@@ -155,6 +163,7 @@ impl WaysIn<'_> {
     }
 }
 
+/// Returns the advice for a named host that the node is still trying to reach.
 fn being_dialled(host: &NamedHost) -> String {
     format!("{} {} is being dialled: wait", host.kind.option(), host.addr)
 }

@@ -3,6 +3,9 @@
 //!
 //! File I/O runs on a separate thread for which only that task waits, so it blocks neither the node nor other
 //! clients.
+//!
+//! An *attachment* is a file for all members of a room. Its message carries only a reference, and members
+//! fetch its bytes, the *body*, separately. A *transfer* takes a file to one peer instead.
 
 use std::{
     fs::{self, File},
@@ -66,6 +69,8 @@ impl Handle {
                 ClientTask::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
                 ClientTask::Attach { room, path } => {
+                    // `hold` below turns the file into a body that the node stores, and that is yet to be
+                    // published.
                     let most = self.largest_body;
                     let command =
                         on_thread::run(move || attach(room, &path, most)).await.map_err(no_thread)??;
@@ -138,6 +143,7 @@ fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
+/// Copies a body into a new file, and syncs the file to disk.
 fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
     for offset in (0..body.len()).step_by(limits::PART_BYTES) {
         file.write_all(&smol::block_on(body.read(offset, limits::PART_BYTES))?)?;

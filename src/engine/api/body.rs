@@ -26,11 +26,13 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Body {
     pub(crate) pieces: Arc<Pieces>,
+    /// The key that decrypts the pieces. It is `None` in a public room, where they are not encrypted.
     pub(super) key: Option<[u8; 32]>,
 }
 
 /// A body as peers exchange it, which in a private room means encrypted.
 pub(crate) struct Pieces {
+    /// The size and the hash of the body.
     pub(crate) id: BodyId,
     /// The SHA-256 hashes of the pieces, concatenated.
     pub(crate) hashes: Vec<u8>,
@@ -44,8 +46,9 @@ pub(crate) struct Pieces {
 pub(crate) enum BodyCommand {
     /// Answer with `Answer::Body` when the node has the body. The flag says whether to fetch it from peers.
     Get(Room, Large, bool),
-    /// Free space for a body, and hold it. The number is the hash of the subject if the message is retained,
-    /// and otherwise 0.
+    /// Free space for a body, and keep the body in the store so that it can be published. If the message is
+    /// retained (kept as the current value of its subject), the number is the hash of that subject. Otherwise
+    /// it is 0.
     Hold(Room, Body, u64),
     /// Answer when a held body is on disk, if the node syncs its writes and the disk works.
     Store(Room, Body),
@@ -142,11 +145,13 @@ impl Pieces {
     }
 }
 
+/// The encryption of the pieces in a private room.
 pub(super) mod cipher {
     use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
     use crate::{base::features, engine::api::Refusal};
 
+    /// Generates a random key for one body.
     pub(crate) fn key() -> Result<[u8; 32], Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::NotBuilt(features::PRIVATE.noun));

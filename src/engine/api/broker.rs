@@ -2,6 +2,9 @@
 //!
 //! Unlike other readers, the broker receives whole envelopes, can read parts of a room's log again, and can
 //! delay the node's shutdown until it has finished.
+//!
+//! An *envelope* is a signed message as it travels, and may carry a batch of payloads. A room's *log* has the
+//! messages in the order in which this node delivers them, each at an *offset*.
 
 use std::ops::Range;
 
@@ -19,8 +22,8 @@ use crate::base::{
 };
 
 impl EventBus {
-    /// Announces that the node is about to stop. Returns whether the node must wait for a reader, which will
-    /// then stop the node again.
+    /// Announces that the node is about to stop. Returns whether the node must wait for a reader. That reader
+    /// asks the node to stop again when it has finished.
     pub(crate) fn announce_end(&self) -> bool {
         let mut is_held = false;
         self.each(&mut |reader| {
@@ -46,7 +49,9 @@ impl EventBus {
 }
 
 impl Handle {
-    /// Returns the states of the links to leaves or to the hub, if they may have changed since the previous call.
+    /// Returns the states of this node's links, if they may have changed since the previous call. A *link*
+    /// connects a leaf, which is a device that is not a member of the room, to its hub, the member that
+    /// carries its messages.
     pub(crate) fn take_links(&self) -> Option<Vec<LinkState>> {
         self.event_bus.take_links()
     }

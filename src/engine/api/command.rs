@@ -3,6 +3,12 @@
 //! Frontends build a [`Command`] and send it through a `Handle`, and `node/commands.rs` dispatches it.
 //! [`Command::is_open`] and [`Command::grants`] decide which commands remote clients may give: the web page,
 //! and *operators*, which are peers that may control this node.
+//!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*. A *roster* is the member
+//! list of a private room. An *envelope* is a signed message as it travels, and a *large payload* is one that
+//! does not fit into an envelope, so that peers fetch it separately. The *outbox* keeps typed chat messages
+//! until another member has them. A *gap* reports lost messages, and a *cursor* records how far a client has
+//! read a room. The *mainline DHT* is BitTorrent's public DHT.
 
 mod mode;
 
@@ -47,7 +53,7 @@ pub enum Earlier {
     Conversation,
     /// Data under these subjects.
     Data(Pattern),
-    /// The retained message of each of these subjects.
+    /// The retained message, that is the current value, of each of these subjects.
     Last(Pattern),
 }
 
@@ -169,7 +175,8 @@ pub(crate) enum Command {
     /// the node has, and others as they arrive. With `is_joined`, the messages of one envelope may be one event
     /// in JSON.
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
-    /// Wait until the neighbours in a room have the latest `lines` messages that this node has sent there.
+    /// Wait until the neighbours in a room (the members that are connected to this node) have the latest
+    /// `lines` messages that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
     /// Fail if the node has dropped messages that this client has queued in a room.
     ConfirmQueued(Room),
@@ -286,11 +293,13 @@ pub(crate) enum Answer {
     Visiting {
         /// Where the node queues messages for the room, or why it does not.
         queue: Result<Storage, &'static str>,
+        /// At a hub: why no leaf would receive the subject that the client has given.
         no_leaf: Option<NoLeaf>,
         /// At a leaf: why the leaf has no link although it has reached its hub.
         hub_refusal: Option<String>,
     },
-    /// To `Command::SendLines`: the IDs of the messages that were sent, and why the next one was not.
+    /// To `Command::SendLines`: the IDs of the messages that were sent, and why the next one was not. With
+    /// `is_brief`, the client wants only the number of the IDs.
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
     /// To the first step of `Command::Revise`: the message that was found.
     Found(Box<FoundLine>),
@@ -327,9 +336,11 @@ pub(crate) enum Answer {
     /// To `Command::Stats`.
     Stats {
         stats: Box<Stats>,
+        /// The total bytes received and sent.
         traffic: Bytes,
         /// The number of messages that were reported as lost in each room.
         lost: Vec<(Room, u64)>,
+        /// How far back the history of each room reaches.
         reaches: Vec<(Room, HistoryExtent)>,
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
@@ -339,6 +350,7 @@ pub(crate) enum Answer {
         me: WhoAmI,
         stats: Box<Stats>,
         diagnosis: Diagnosis,
+        /// The total bytes received and sent.
         traffic: Bytes,
         /// Today's traffic from and to the Internet, in IP bytes.
         today: Bytes,
@@ -348,6 +360,7 @@ pub(crate) enum Answer {
         reaches: Box<[(Room, HistoryExtent)]>,
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
+        /// The current problems of the node, the gravest first.
         faults: Box<[ActiveFault]>,
         neglected: Box<Neglected>,
     },
@@ -375,7 +388,8 @@ pub(crate) enum Answer {
     Left(u64),
     /// To `Command::Roster` and `Command::Remove`.
     Roster(IfPrivate<RosterAnswer>),
-    /// A removal in the form of 0.2: the peer, and the other members that joined by the same invitation.
+    /// The answer to a removal as version 0.2 gave it: the removed peer, and the other members that joined by
+    /// the same invitation.
     Removed { peer: PeerId, companions: Vec<PeerId> },
     /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer to which the name resolved.
     Peer(PeerId, Option<Nick>),
@@ -383,9 +397,9 @@ pub(crate) enum Answer {
     Direct(Box<Direct>, Vec<Direct>),
     /// To `MailCommand::Inbox`, the oldest first.
     Inbox(Vec<Direct>),
-    /// To `TunnelCommand::Fleet`.
+    /// To `TunnelCommand::Fleet`: the nodes that this node controls as their operator.
     Fleet(Vec<(PeerId, Option<Nick>)>),
-    /// To `Command::Contact`.
+    /// To `Command::Contact`: peers and rooms, each with its permissions at this node.
     Holders(Vec<Holder>),
     /// To `Command::Muted`.
     Muted(Vec<(PeerId, Option<Nick>)>),
@@ -455,6 +469,7 @@ pub(crate) struct RoomLinks {
 pub(crate) struct Neglected {
     /// The private rooms whose keys the node has, but that it has not joined.
     pub(crate) unjoined: Vec<Room>,
+    /// The leaves that wait for approval, or have been offline for too long.
     pub(crate) leaves: LeafAlerts,
 }
 

@@ -1,6 +1,8 @@
 //! The commands and answers about contacts and permissions.
 //!
-//! A contact is a peer that this node knows by a local name. A [`Right`] is a permission at this node.
+//! A contact is a peer that this node knows by a local name. A [`Right`] is a permission at this node, and
+//! its *holder* is the peer or the private room that has it. A *roster* is the member list of a private room,
+//! with the names that the room's owners have given.
 
 use crate::{
     base::model::Nick,
@@ -13,10 +15,13 @@ use crate::{
 pub(crate) enum ContactCommand {
     /// List the contacts.
     List,
+    /// Give a contact a new name.
     Rename(String, Nick),
+    /// Remove a contact and its stored permissions.
     Remove(String),
     /// List the permissions of one holder, or of all.
     Rights(Option<String>),
+    /// Grant and store these permissions.
     Allow(String, Vec<Right>),
     /// Revoke these stored permissions, or all if the list is empty.
     Disallow(String, Vec<Right>),
@@ -25,12 +30,14 @@ pub(crate) enum ContactCommand {
 /// A contact, another peer or a private room, with its permissions at this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Holder {
+    /// The peer or the room that this entry describes.
     pub(crate) grantee: Grantee,
     /// The holder's name as a contact.
     pub(crate) name: Option<Nick>,
     /// The holder's name in the roster of a private room.
     pub(crate) device: Option<Nick>,
-    /// The holder's name as a leaf of this hub, as `GROUP/NAME`.
+    /// The holder's name as `GROUP/NAME`, if it is a leaf of this node: a device that takes part in a room
+    /// through this node instead of being a member.
     pub(crate) leaf: Option<String>,
     pub(crate) is_connected: bool,
     /// The stored permissions that currently apply.

@@ -1,4 +1,7 @@
 //! The state of each member and leaf, as `warren devices` and a hub's `status` show it.
+//!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*, instead of being a member
+//! itself. A *fault* is a current problem that a node reports until its cause is gone.
 
 use libp2p::PeerId;
 
@@ -9,20 +12,24 @@ use crate::base::model::{Nick, Role, Room};
 pub(crate) struct DeviceStatus {
     pub(crate) room: Room,
     pub(crate) peer: PeerId,
-    /// `None` for a member that has no name in the roster and has not been heard yet.
+    /// `None` for a member that has no name in the room's member list, and from which this node has not heard
+    /// yet.
     pub(crate) name: Option<Nick>,
     pub(crate) role: DeviceRole,
     /// The group of a leaf. Only its hub knows it.
     pub(crate) group: Option<Nick>,
+    /// Whether the device is this node itself.
     pub(crate) is_local: bool,
     pub(crate) is_online: bool,
     /// When the device was last online, in seconds since 1970.
     pub(crate) last_seen: Option<u32>,
     /// Whether all connections to the device are relayed. `None` if there is no connection.
     pub(crate) is_relayed: Option<bool>,
+    /// The device's version of warren, if it is known.
     pub(crate) version: Option<String>,
     /// The number of messages that waited at the device when it last reported.
     pub(crate) backlog: Option<u64>,
+    /// Whether the device is an enrolled leaf that has been offline for too long.
     pub(crate) is_overdue: bool,
     /// Why the device needs approval, if it does.
     pub(crate) waiting_reason: Option<String>,
@@ -47,19 +54,22 @@ impl DeviceRole {
 
 #[derive(Clone, Debug)]
 pub(crate) struct DeviceFault {
-    /// The word of a [`Kind`](crate::base::faults::Kind).
+    /// The name of a [`Kind`](crate::base::faults::Kind) of fault.
     pub(crate) kind: String,
     pub(crate) text: String,
 }
 
-/// The leaves of a hub that need the operator's attention.
+/// The leaves of a hub that need the user's attention.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeafAlerts {
+    /// The devices that wait for approval as leaves.
     pub(crate) waiting: LeafNames,
+    /// The enrolled leaves that have been offline for too long.
     pub(crate) overdue: LeafNames,
 }
 
-/// Maximum number of leaves of one kind that `status` names. So many names of usual length fit one line.
+/// Maximum number of leaves of one kind that `status` lists by name. Five names of usual length fit on one
+/// line.
 const NAMED_LEAVES: usize = 5;
 
 /// A number of leaves, and the names of the first few.

@@ -1,6 +1,8 @@
 //! Chooses the options with which a machine in another network can find this node.
 //!
-//! A pairing shows them in the `warren pair` command that the user must run on the other machine.
+//! A pairing, in which two machines become contacts by a short code, shows these options in the `warren pair`
+//! command that the user must run on the other machine. A *named* host or peer is one that the configuration
+//! sets explicitly. The *mainline DHT* is BitTorrent's public DHT.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
@@ -20,7 +22,7 @@ pub(crate) struct Directions<'a> {
     pub(crate) named: &'a [NamedHost],
     /// The node's own addresses that work from other networks, including those through relays.
     pub(crate) open: &'a [Multiaddr],
-    /// `None` while the mainline DHT is off. Otherwise the `--mainline-node` values, if the operator gave any.
+    /// `None` while the mainline DHT is off. Otherwise the `--mainline-node` values, if the user gave any.
     pub(crate) mainline: Option<&'a [String]>,
 }
 
@@ -42,13 +44,15 @@ impl Directions<'_> {
         }
         match self.mainline {
             Some(hosts) => options.extend(mainline_options(hosts)),
-            // The relay may return while the code is valid.
+            // As a last resort, offer the peers that are down. One may come back while the pairing code is
+            // valid.
             None if options.is_empty() => options = self.named_peers(|state, _| state == HostState::Down),
             None => {}
         }
         options
     }
 
+    /// Whether one of this node's working addresses leads through a relay.
     fn has_proven_relay(&self) -> bool {
         self.open.iter().any(scope::is_circuit)
     }

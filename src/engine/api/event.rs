@@ -1,4 +1,9 @@
 //! The events that a node sends to its clients without being asked. `event_bus.rs` delivers them.
+//!
+//! A client that *follows* a room reads its messages in order, and keeps a *cursor* that records how far it
+//! has read. A *step* is the update of that cursor that comes with an event. A *retained* message is the
+//! current value of its subject. A *leaf* is a device that takes part in a room through one member, its
+//! *hub*.
 
 use std::{ops::Range, time::Duration};
 
@@ -81,11 +86,12 @@ pub(crate) enum Event {
     Envelope(Box<WholeEnvelope>),
     /// For the MQTT server: a member of its room is a broker with this name, or with `None` is not a broker.
     Broker(PeerId, Option<Nick>),
-    /// A message was added to the outbox, or has changed its state.
+    /// A chat message was added to the outbox, where it waits until another member has it, or has changed its
+    /// state there.
     Line(Box<OutboxLine>),
     /// An event about direct messages.
     Mail(Box<MailEvent>),
-    /// A transfer has changed. If `is_progress`, only its offset has changed.
+    /// A file transfer has changed. If `is_progress`, only its offset has changed.
     Transfer { transfer: Box<Transfer>, is_progress: bool },
     /// A pairing has finished. There is no event if its client cancelled it.
     Pairing(Box<PairOutcome>),
@@ -93,17 +99,19 @@ pub(crate) enum Event {
     Nat(NatSummary),
     /// Whether peers can dial this node, and at which addresses, according to peers that have tried.
     Reachability { verdict: Reachability, addrs: Vec<Multiaddr> },
-    /// A command failed after its answer, or there is a problem that the operator should know.
+    /// A command failed after its answer, or there is a problem that the user should know.
     Problem(String),
     /// The node has ended. This is the last event.
     Stopped,
 }
 
-/// A message as it was sent, which may be a batch of several payloads, with its place in the room's log.
+/// A message as it was sent, which may be a batch of several payloads, with its place in the room's log. The
+/// *log* has the room's messages in the order in which this node delivers them.
 #[derive(Clone, Debug)]
 pub(crate) struct WholeEnvelope {
     pub(crate) message: Message,
-    /// See [`Standing::rank`](crate::base::model::post::Standing::rank).
+    /// Of two retained messages with the same subject, the one with the higher rank wins. See
+    /// [`Standing::rank`](crate::base::model::post::Standing::rank).
     pub(crate) rank: u64,
     /// The cursor's step past the last payload. `None` if the message arrived too late to be in order.
     pub(crate) position: Option<Step>,
@@ -120,6 +128,7 @@ pub(crate) struct WholeEnvelope {
 /// Why a member has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Departure {
+    /// The member has announced that it leaves.
     Goodbye,
     /// The member has stopped responding, or this node cannot reach it.
     Failure,

@@ -4,6 +4,11 @@
 //! the history later: see [`Feed`]. Other events are dropped and counted, and the reader receives the count in
 //! their place. The bus also holds a little of the node's state, such as its rooms, so that a `Handle` can read
 //! that state without waiting for the node.
+//!
+//! A *feed* is the state of one reader in one room. A reader that *follows* a room has a *cursor*, a record
+//! of how far it has read, and can resume from there. *Earlier* messages are those from before the node
+//! joined the room, or from long ago. The *broker* is the node's MQTT server. A *leaf* is a device that takes
+//! part in a room over a *link* to one member, its *hub*.
 
 use std::{
     future::poll_fn,
@@ -40,8 +45,9 @@ struct Readers {
     rooms: Vec<(Room, bool)>,
     /// Why a command that names no room cannot use the first one.
     no_default: Option<Refusal>,
-    /// The user's nickname and roster name.
+    /// The user's nickname, and the user's name in the member list of a private room.
     own_names: [Option<Nick>; 2],
+    /// This node's state as a leaf, if it is one.
     leaf: Option<LeafRoom>,
     /// The states of all links, until the MQTT server has taken them.
     links: Option<Vec<LinkState>>,
@@ -107,10 +113,12 @@ impl EventBus {
                 && let Some(mut feed) = feed.take()
             {
                 if queue.is_broker() {
-                    // The broker need not pause: it skips its own messages from before a restart, so nothing
+                    // A new feed may be paused until the history has been compared with a neighbour's. The
+                    // broker needs no such pause: it skips its own messages from before a restart, so nothing
                     // can overtake them.
                     feed.is_paused = false;
-                    // Without a disk, the broker stores its cursor only when it stops, and has read everything then.
+                    // The broker needs no initial report of lost messages either. Without a disk, it stores
+                    // its cursor only when it stops, and has read everything then.
                     feed.first_gap = None;
                 }
                 feeds.retain(|other| other.room != feed.room);

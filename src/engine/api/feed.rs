@@ -8,6 +8,12 @@
 //! **behind**: it receives nothing new, catches up from the history at its own pace, and loses only what the
 //! history has dropped. A **follower** is a reader that has a cursor from the start, receives each line with its
 //! position, and is notified of gaps.
+//!
+//! A *cursor* records how far a reader has read. It has a *position* (the number of the next line) for each
+//! run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost lines. A *head* is a
+//! post without lines, which only says how far its author has counted. A line is *late* if it arrives after
+//! later lines of its author. A *retained* message, also called the *last* value, is the current value of its
+//! subject, and a *walk* is an iteration over those messages. The *broker* is the node's MQTT server.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,6 +35,7 @@ use crate::base::model::{
 /// The state of one reader in one room. It exists while the reader is a follower or is behind.
 pub(crate) struct Feed {
     pub(crate) room: Room,
+    /// How far the reader has read.
     cursor: Cursor,
     follower: Option<Follower>,
     /// The offset at which the reader continues, if it is behind.
@@ -39,7 +46,8 @@ pub(crate) struct Feed {
     pub(crate) first_gap: Option<Box<Event>>,
     /// Whether the reader is waiting for a page of the history from the disk.
     pub(crate) is_waiting: bool,
-    /// A bookmark and a length of the log: at that bookmark, the reader has read the late lines up to that length.
+    /// A bookmark and a length of the log. They record that a search for late lines, made at that bookmark
+    /// and up to that length, has given the reader nothing, so that the search is not repeated.
     pub(crate) detoured: Option<(u64, u64)>,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) token: Arc<()>,
@@ -72,7 +80,9 @@ pub(crate) struct Delivery<'a> {
     pub(crate) appended: &'a Appended,
     /// A reader that has read this post has read the log up to this offset.
     pub(crate) mark: u64,
+    /// The present time.
     pub(crate) now: Timestamp,
+    /// The time since the post was sent.
     pub(crate) age: Duration,
     /// Whether an author may have begun one run before another. Returns `None` if the node has forgotten either.
     pub(crate) may_precede: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
@@ -105,6 +115,7 @@ impl Delivery<'_> {
         }
     }
 
+    /// Whether the post is a retained message that has already been replaced.
     fn is_outdated(&self) -> bool {
         self.appended.post.is_outdated(self.appended.offset.unwrap_or_default())
     }
@@ -230,7 +241,8 @@ impl Feed {
             .is_none_or(|start_point| is_unread && (self.has_begun(line.end) || start_point.wants(line)))
     }
 
-    /// Whether the reader has received a line of the run of `line`, or is owed all further lines of that run.
+    /// Whether the reader has received a line of the run of `line`, or has to receive all further lines of
+    /// that run for another reason.
     fn has_begun(&self, line: Position) -> bool {
         let run = self.cursor.position(line.author, line.next.run);
         run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
@@ -434,6 +446,7 @@ impl Feed {
         true
     }
 
+    /// Queues `first_gap`, if it is still pending.
     pub(crate) fn give_first_gap(&mut self, queue: &mut Queue) {
         if let Some(gap) = self.first_gap.take() {
             queue.push_at(*gap, None);
@@ -532,6 +545,7 @@ impl Feed {
         }
     }
 
+    /// Makes the reader continue from the history at `offset`, unless it is behind already.
     fn fall_behind(&mut self, offset: u64) {
         if self.bookmark.is_none() {
             self.bookmark = Some(offset);

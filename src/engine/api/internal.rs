@@ -2,6 +2,10 @@
 //!
 //! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No
 //! user input is parsed into such a request, so the node checks no permissions for them.
+//!
+//! A *retained* message is the current value of its subject, and a *walk* is an iteration over the retained
+//! messages of a room. A *channel* of a tunnel connects a local socket to a service of a peer, and a *call*
+//! is a channel that a peer has opened.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,19 +32,25 @@ use crate::{
 /// A request has an [`AnswerSender`] if the node handles it with the same code as some command.
 #[derive(Debug)]
 pub(crate) enum InternalRequest {
+    /// The client has disconnected.
     Disconnected(AnswerSender),
     /// Returns an answer that the client's own task has computed, in order with the client's other answers.
     Echo(Box<Answer>, AnswerSender),
-    /// Fetches, holds or publishes the body of a large payload.
+    /// Fetches, stores or publishes the *body* of a large payload: the bytes that do not fit into its
+    /// message.
     Body(BodyCommand, SendMode, AnswerSender),
+    /// Continues a search with the next slice of the history.
     Scan(Box<Search>, AnswerSender),
+    /// Joins a private room, and founds (creates) it first if it does not exist.
     Found(Room, AnswerSender),
     OpenStream(OpenChannel, Arc<Failure>, AnswerSender),
     ServeStreams(Box<StreamService>, Responder<()>),
     IsFounded(Room, Responder<bool>),
     IsNewcomer(Responder<bool>),
     TakeUnread(Responder<Option<Direct>>),
+    /// Lists the retained messages of a room.
     Retained(Room, Option<Box<Walk>>, Responder<Retained>),
+    /// Returns the retained payloads for these hashes of subjects.
     Payloads(Room, Vec<u64>, Responder<Vec<Vec<u8>>>),
     Monitoring(Responder<Arc<Monitoring>>),
     Ready(Responder<()>),
@@ -54,9 +64,12 @@ pub(crate) struct Responder<T>(oneshot::Sender<Result<T, Refusal>>);
 #[derive(Debug)]
 pub(crate) struct StreamService {
     pub(crate) service: Service,
+    /// The peers and rooms that may use the service.
     pub(crate) from: Vec<Grantee>,
-    /// The roster names by which peers were allowed. Such a peer is served only while it has that name.
+    /// The names in the member lists of private rooms by which peers were allowed. Such a peer is served only
+    /// while it has that name.
     pub(crate) namings: Vec<Naming>,
+    /// The receiver of the calls.
     pub(crate) calls: Arc<dyn Calls>,
 }
 
@@ -64,7 +77,7 @@ pub(crate) struct StreamService {
 #[derive(Debug)]
 pub(crate) enum Retained {
     /// The next retained messages and deletions, the oldest first and each with its rank and age, and the
-    /// walk's progress.
+    /// walk's progress. Of two messages with the same subject, the one with the higher rank wins.
     Values(Vec<(Message, u64, Duration)>, Box<Walk>),
     /// The hashes of the subjects of all retained messages, in ascending order.
     Subjects(Vec<u64>),
@@ -103,7 +116,8 @@ impl<T> Responder<T> {
 }
 
 impl Handle {
-    /// Notifies the node that this client has disconnected, which ends its visits and its pairing.
+    /// Notifies the node that this client has disconnected. That ends the client's pairing, and its *visits*:
+    /// the rooms that the node has joined only for this client.
     pub(crate) async fn disconnected(&self) {
         // The node may have ended.
         let _ = self.ask_internal(InternalRequest::Disconnected).await;
@@ -149,7 +163,7 @@ impl Handle {
         self.call(InternalRequest::Monitoring).await
     }
 
-    /// Succeeds if the node has met its rooms.
+    /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.
     pub(crate) async fn ready(&self) -> Result<(), Refusal> {
         self.call(InternalRequest::Ready).await
     }

@@ -31,6 +31,7 @@ use crate::{
 
 /// The work that remains for the node after the client's task has prepared a command.
 pub(super) enum Prepared {
+    /// The node has to carry out this command.
     Command(Command),
     /// The node holds the body of a large payload, and has yet to publish the data that refers to it.
     Held(Room, Body, Data),
@@ -183,6 +184,7 @@ impl Handle {
         })
     }
 
+    /// Sends a command straight to the node, without preparing it, and waits for the answer.
     async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
         let (command, mode) = command.take_mode();
@@ -191,7 +193,7 @@ impl Handle {
     }
 }
 
-/// Rejects a body that contains a recovery code.
+/// Rejects a body that contains a recovery code: the secret that makes any node an owner of a private room.
 async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
     if CodeGuard::is_note_with_code(&[bytes]) {
         return Err(Refusal::RecoveryCode);

@@ -13,16 +13,16 @@ pub const EVENT_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum size of a large payload's media type, and of its name, in bytes. File systems allow no longer names.
 pub(crate) const LARGE_LABEL_BYTES: usize = 255;
 
-/// Maximum number of bytes of a large payload in one JSON line. These are whole pieces, whose base64 fits the
-/// line length of 0.2.
+/// Maximum number of bytes of a large payload in one JSON line. Such a payload is stored in pieces of a fixed
+/// size. This is a whole number of pieces, whose base64 fits the line length of version 0.2.
 pub(crate) const PART_BYTES: usize = 4 * BODY_PIECE_BYTES;
 
 /// Maximum number of messages that a frontend sends before it waits for an answer. This is also the length of
 /// the node's command queue.
 pub(crate) const SENDS: usize = 128;
 
-/// Maximum size of a message that a frontend sends without waiting for earlier answers, in bytes. A few longer
-/// messages fill an envelope.
+/// Maximum size of a message that a frontend sends without waiting for earlier answers, in bytes. A few
+/// longer messages already fill an envelope, the signed unit in which a batch of messages travels.
 pub(crate) const SEND_BYTES: usize = 1024;
 
 /// Time after which a command with several messages is answered with those sent so far, so that its client

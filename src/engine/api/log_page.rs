@@ -1,4 +1,7 @@
 //! Parts of a room's log that the MQTT server reads again, for sessions that are behind.
+//!
+//! The *log* has a room's messages in the order in which this node delivers them, each at an *offset*. The
+//! node's *history* stores those messages, but may have dropped some.
 
 use std::ops::Range;
 
@@ -7,7 +10,7 @@ use async_channel::Sender;
 use super::WholeEnvelope;
 use crate::base::model::Room;
 
-/// The MQTT server's request for a part of the log that its feed has passed.
+/// The MQTT server's request for a part of the log that has already been delivered to that server.
 pub(crate) struct LogRequest {
     pub(crate) room: Room,
     pub(crate) offsets: Range<u64>,
@@ -16,6 +19,7 @@ pub(crate) struct LogRequest {
 
 /// The answer to a [`LogRequest`].
 pub(crate) struct LogPage {
+    /// The messages at these offsets, each as it was sent.
     pub(crate) envelopes: Vec<WholeEnvelope>,
     /// The offsets that the page covers. They begin where those of the request do, and may end earlier.
     pub(crate) offsets: Range<u64>,

@@ -1,4 +1,7 @@
 //! The commands, answers and events of direct messages (*mail*), which go to one peer instead of a room.
+//!
+//! A sent message waits in this node's *outbox* until it is delivered. A peer's *mailbox* is another node,
+//! which stores the peer's messages while the peer is offline.
 
 use libp2p::PeerId;
 
@@ -7,7 +10,8 @@ use crate::base::model::{MessageId, Nick, PeerName};
 /// A command about messages to one peer.
 #[derive(Clone, Debug)]
 pub enum MailCommand {
-    /// Put a text into the outbox. The answer has the message, and is sent once that is on disk, if there is one.
+    /// Put a text into the outbox. The answer has the message. If the node stores its messages on disk, the
+    /// answer waits until this one is written.
     Send(PeerName, String),
     /// The user is typing to this peer. The node decides whether it notifies the peer.
     Typing(PeerName),
@@ -42,7 +46,7 @@ pub struct Direct {
     pub id: MessageId,
 }
 
-/// The delivery state of a message. The journal stores these numbers, so they must not change.
+/// The delivery state of a message. The state file stores these numbers, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MailState {
     /// In the inbox.

@@ -1,5 +1,8 @@
-//! Data for the metrics that a snapshot lacks. The types of a snapshot were released in 0.2, and cannot get
-//! new fields.
+//! Data for the metrics that a *snapshot*, the main set of a node's counters, lacks. The types of a snapshot
+//! were released in version 0.2, and cannot get new fields.
+//!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*, instead of being a member
+//! itself.
 
 use crate::{base::model::Room, engine::relay_services::Refusals};
 
@@ -11,6 +14,7 @@ pub(crate) struct Monitoring {
     pub(crate) waiting: usize,
     /// The number of registrations at this relay's rendezvous point.
     pub(crate) registrations: usize,
+    /// How often this relay has refused each kind of request.
     pub(crate) refusals: Refusals,
 }
 
@@ -19,9 +23,11 @@ pub(crate) struct MonitoredDevice {
     pub(crate) room: Room,
     pub(crate) peer: String,
     pub(crate) name: String,
+    /// The device's version of warren, if it is known.
     pub(crate) version: Option<String>,
     /// The time of the latest contact, in seconds since 1970, or 0 if there was none.
     pub(crate) last_seen: u32,
+    /// The number of messages that waited at the device when it last reported.
     pub(crate) backlog: Option<u64>,
     /// Whether the hub has unacknowledged messages for the device. `None` unless the device is a leaf.
     pub(crate) awaits_commands: Option<bool>,

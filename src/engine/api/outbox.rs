@@ -26,7 +26,8 @@ pub(crate) struct OutboxLine {
 pub(crate) enum LineState {
     /// Not delivered yet. There is a reason unless the message is simply in transit.
     Waiting(Option<&'static str>),
-    /// Another member or a keeper has the message.
+    /// The message has reached another member, or a keeper: a node that stores a private room's history but
+    /// cannot read it.
     Delivered,
     /// The user has withdrawn the message, or has left the room.
     Dropped,

@@ -18,10 +18,14 @@ pub(crate) enum Part {
 #[derive(Clone, Debug)]
 pub(crate) struct Upload {
     pub(crate) room: Option<Room>,
+    /// The subject and the flags of the message, and the bytes that have been uploaded so far.
     pub(crate) data: Data,
     pub(crate) media_type: String,
+    /// The file name, which may be empty.
     pub(crate) name: String,
+    /// Whether the node accepts the message even without a receiver, as in `SendMode`.
     pub(crate) is_queued: bool,
+    /// Whether the node skips waiting for a peer that has just disconnected, as in `SendMode`.
     pub(crate) is_impatient: bool,
     /// The size of the complete payload, in bytes.
     pub(crate) size: usize,

@@ -2,6 +2,9 @@
 //!
 //! The node pushes events, and the reader pops them. Events that do not fit are dropped and counted. A *post*
 //! is an entry of a room's log, with one or more messages.
+//!
+//! A reader that *follows* a room reads its messages in order, with a cursor that records how far it has
+//! read. *Earlier* messages are those from before the node joined the room, or from long ago.
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
@@ -68,6 +71,7 @@ pub(crate) struct Queue {
     pub(super) is_for_chat: bool,
     /// Whether the reader belongs to the MQTT server.
     pub(super) is_broker: bool,
+    /// Whether the node waits for this reader before it stops.
     pub(super) hold: Hold,
     /// Whether an earlier message has been appended in `room` since the reader last asked.
     pub(super) has_earlier: bool,
@@ -86,6 +90,7 @@ pub(crate) struct Queue {
     pub(super) missed: usize,
     /// The total number of dropped events.
     pub(super) missed_ever: u64,
+    /// Wakes the reader when there is an event.
     pub(super) waker: Option<Waker>,
     /// Whether the stream is closed, so that no more events will be queued.
     pub(super) closed: bool,
@@ -127,6 +132,7 @@ impl Queue {
         self.missed == 0 && self.bytes < FEED_BYTES.min(self.limit / 2) / 2
     }
 
+    /// Queues an event for a reader that follows a room, with the update of the reader's cursor.
     pub(super) fn push_at(&mut self, event: Event, position: Option<Step>) {
         self.push(&Arc::new(Event::At(Box::new(event), position)));
     }

@@ -13,13 +13,15 @@ use crate::{
 /// Why a command failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
+    /// The room has nobody who could receive the message.
     #[error("nobody else is in room '{0}' yet; the message was not sent")]
     NoPeers(Room),
     #[error("not in room '{0}'; join it first")]
     NotInRoom(Room),
     #[error("in no room; join one first")]
     NoRoom,
-    /// The command would default to the lobby. The text lists the node's rooms.
+    /// The command names no room, and would default to the lobby, the public room that strangers read. The
+    /// text lists the node's rooms.
     #[error(
         "no room is named, and strangers read the lobby; name one with --room, or with /join in a chat: {0}"
     )]
@@ -31,32 +33,42 @@ pub(crate) enum Refusal {
     /// `most` is the general limit for large payloads, or what this node's budget allows or has left.
     #[error("a value of {size} bytes is too large; at most {most} fit{}", budget_advice(*most))]
     TooLarge { size: usize, most: usize },
+    /// No reachable member has the bytes of a large payload of this size.
     #[error("no member that this node reaches has the value of {0} bytes")]
     NoBody(usize),
+    /// The message to reply to, edit or delete was not found. The text describes the wanted message.
     #[error("'{0}' has no message {1}; its history lists the messages")]
     NoSuchMessage(Room, String),
+    /// Another node has written the message to edit or delete.
     #[error("the message '{0}' is not from this node; only the device that wrote it can change it")]
     NotAuthor(String),
+    /// The message cannot be edited or deleted, or not by this client. The text says why.
     #[error("{0}")]
     NotChangeable(String),
     #[error("a message cannot be empty")]
     EmptyText,
+    /// The room is *plain*: it uses a simpler format, which other libp2p programs can join.
     #[error("a plain room takes text only: no actions, and no subjects")]
     TextOnly,
     #[error("cannot dial '{addr}': {why}")]
     Dial { addr: Multiaddr, why: String },
     #[error("not connected to {0}")]
     NotConnected(PeerId),
+    /// A name means no peer, or several.
     #[error("{0}")]
     PeerName(PeerNameError),
+    /// The command needs another peer, but the name means this node.
     #[error("{0} is this node itself; name another peer")]
     Itself(PeerId),
+    /// An error about a connection to a port or a service of a peer.
     #[error("{0}")]
     Tunnel(String),
     #[error("{0}")]
     Mute(#[from] MuteError),
+    /// An error about a direct message.
     #[error("{0}")]
     Mail(String),
+    /// An error about a file transfer or an attachment.
     #[error("{0}")]
     File(String),
     /// An error about a contact or a permission.
@@ -64,20 +76,24 @@ pub(crate) enum Refusal {
     Contact(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
+    /// The message contains a recovery code, the secret that makes any node an owner of a private room.
     #[error(
         "not sent: this has a recovery code, which is only for 'warren recover'; if a part of it was sent, replace the code"
     )]
     RecoveryCode,
+    /// The node cannot queue messages for members that are absent. The text says why.
     #[error("nothing was queued: {0}")]
     NoQueue(&'static str),
-    /// To `Command::Unsend`.
+    /// To `Command::Unsend`: no such message can be taken out of the outbox.
     #[error("{0}")]
     NotWaiting(&'static str),
-    /// To `Command::Confirm`.
+    /// To `Command::Confirm`: the messages have not reached the connected members.
     #[error("{0}")]
     Undelivered(String),
+    /// The configuration could not be reloaded.
     #[error("not reloaded, and nothing has changed: {0}")]
     Reload(String),
+    /// The node already has a different room of this name.
     #[error(
         "'{0}' is another room here already; leave that one, or choose another name, which an invitation has behind 'warren:'"
     )]
@@ -89,14 +105,18 @@ pub(crate) enum Refusal {
          give the room's invitation, or create it with 'warren invite --private'"
     )]
     NoPublicRooms(Room),
+    /// The node cannot read this private room at present.
     #[error(
         "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
     )]
     Closed(Room),
+    /// The node cannot take part in a room in the way that the command needs. The text says why.
     #[error("{0}")]
     NotAdmitted(String),
     #[error("only an owner of '{0}' can do that")]
     NotOwner(Room),
+    /// A remote client may not invite to this room or join it, because its members have permissions at this
+    /// node.
     #[error(
         "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren join'"
     )]
@@ -105,24 +125,33 @@ pub(crate) enum Refusal {
     Expired(Room),
     #[error("the room has {most} open invitations; revoke them first", most = limits::PRIVATE_INVITATIONS)]
     TooManyInvitations,
+    /// The peer is not one of the room's other members.
     #[error("{0} is no member of the room, or this node itself")]
     NotAMember(PeerId),
+    /// The owner cannot be removed, because the room has reached its limit of removed owners.
     #[error(
         "{0} is an owner, and too many owners were removed from this room; use 'warren recover', or found a new room"
     )]
     IsOwner(PeerId),
+    /// This build lacks the feature that the text names.
     #[error("this warren was built without {0}")]
     NotBuilt(&'static str),
+    /// The command needs a private room, but the node runs with `--plain`.
     #[error("there are no private rooms with --plain")]
     PlainOnly,
     #[error("the private room cannot be changed: {0}")]
     Private(String),
+    /// The command has taken effect, but could not be written to disk.
     #[error("not stored, so this does not outlast the node: {0}")]
     NotStored(String),
+    /// The command comes from the web page or from an operator, a peer that controls this node from another
+    /// machine.
     #[error("the page and operators cannot give this command; give it on the node's machine")]
     LocalOnly,
+    /// A remote client has tried to remove an owner of a private room.
     #[error("{0} is an owner; remove it on the node's machine")]
     OwnerFromAfar(PeerId),
+    /// The use of BitTorrent's mainline DHT cannot be changed. The text says why.
     #[error("{0}")]
     Mainline(&'static str),
     #[error("the node gave an unexpected answer; this is a bug in warren")]
@@ -136,6 +165,7 @@ impl Refusal {
     pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
 }
 
+/// Returns advice if the limit `most` comes from this node's budget, and not from the general limit.
 fn budget_advice(most: usize) -> &'static str {
     if most < limits::LARGE_BYTES { " in this node; raise its --keep-bytes, or its --keep-disk" } else { "" }
 }

@@ -29,11 +29,12 @@ pub(crate) enum Queued {
 pub(crate) struct Request {
     pub(crate) command: Command,
     pub(crate) mode: SendMode,
-    /// The receiver may be gone.
+    /// The channel for the answer. Its receiver may be gone.
     pub(crate) answer: AnswerSender,
+    /// The number of the client that has sent the command.
     pub(crate) client: u32,
-    /// Whether the command comes from the web page or an operator. These clients can neither name a path of
-    /// this machine nor grant a permission.
+    /// Whether the command comes from the web page or from an operator, a peer that controls this node. These
+    /// clients can neither name a path of this machine nor grant a permission.
     pub(crate) is_remote: bool,
 }
 
@@ -43,7 +44,9 @@ pub(crate) type Line = (Content, Option<AnswerSender>);
 /// A client's end of the queue. Each clone gets a new client number.
 pub(super) struct RequestSender {
     requests: Sender<Queued>,
+    /// The number of this client.
     client: u32,
+    /// The next unused client number.
     clients: Arc<AtomicU32>,
 }
 

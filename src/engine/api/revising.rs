@@ -11,7 +11,9 @@ use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::Li
 #[derive(Clone, Debug)]
 pub(crate) struct ReviseRequest {
     pub(crate) room: Option<Room>,
+    /// Selects the message.
     pub(crate) name: MessageSelector,
+    /// What to do with the message.
     pub(crate) deed: ReviseAction,
     /// The node's answer to the first step, which the `Handle` fills in.
     pub(crate) found: Option<Box<FoundLine>>,
@@ -34,17 +36,20 @@ pub(crate) enum MessageSelector {
     /// The message's [handle](Message::handle), or a whole word of its text. The fields are the word as it was
     /// typed, and as it is searched for.
     Word(String, Words),
-    /// Any part of the message's text. This is tried only if no message has the whole word.
+    /// Any part of the message's text, with the same fields as `Word`. This is tried only if no message has
+    /// the whole word.
     Part(String, Words),
 }
 
+/// The message that the node has found in the first step.
 #[derive(Clone, Debug)]
 pub(crate) struct FoundLine {
     pub(crate) room: Room,
     pub(crate) message: Message,
-    /// The message's envelope, as the history stores it.
+    /// The message's envelope (its signed form), as the history stores it.
     pub(crate) data: Arc<[u8]>,
-    /// How many corrections the node had sent before the lookup. After another one, `data` may be outdated.
+    /// How many edits and deletions the node had sent before the lookup. After another one, `data` may be
+    /// outdated.
     pub(crate) corrections: u32,
 }
 
@@ -66,6 +71,7 @@ impl MessageSelector {
             .map_or_else(|| MessageSelector::Word(word.into(), Words::phrase(word)), MessageSelector::Id)
     }
 
+    /// Whether this selector matches a message.
     pub(crate) fn fits(&self, line: &Message) -> bool {
         match self {
             MessageSelector::Id(id) => line.id == *id,
@@ -74,6 +80,7 @@ impl MessageSelector {
         }
     }
 
+    /// Whether this selector matches a message of which only the text is known.
     pub(crate) fn fits_text(&self, text: &str) -> bool {
         match self {
             MessageSelector::Latest => true,

@@ -2,6 +2,9 @@
 //!
 //! *Owners* are the members that may invite and remove others. A *keeper* stores the room's messages without
 //! being able to read them. A *leaf* is not a member, and takes part through one member, its *hub*.
+//!
+//! A room's *recovery code* is a secret, kept on paper, that makes any node an owner. A *command* for a leaf
+//! is a message from its hub that is not retained.
 
 use std::sync::Arc;
 
@@ -41,12 +44,15 @@ pub(crate) struct Device {
     /// A keeper is listed once it has shown its invitation to this node.
     pub(crate) role: Role,
     pub(crate) is_removed: bool,
+    /// Whether the device stays unlisted, and is a member only while it runs and its invitation is open.
     pub(crate) is_ephemeral: bool,
+    /// Whether the device is this node itself.
     pub(crate) is_local: bool,
     pub(crate) is_online: bool,
     /// When this node last heard from the device, in seconds since 1970.
     pub(crate) last_seen: Option<u32>,
-    /// Whether the device ran 0.2 or 0.3 when it was last connected, and so cannot follow a succession of owners.
+    /// Whether the device ran version 0.2 or 0.3 when it was last connected, and so cannot follow a change of
+    /// the owners' key.
     pub(crate) is_old: bool,
     /// The device's version of warren. A version before 0.5 is known only while the device is connected.
     pub(crate) version: Option<String>,
@@ -64,6 +70,7 @@ pub(crate) struct Fleet {
 #[derive(Clone, Debug)]
 pub(crate) struct LeafDevice {
     pub(crate) peer: PeerId,
+    /// The group of leaves to which this one belongs, as in `GROUP/NAME`.
     pub(crate) group: Nick,
     pub(crate) name: Nick,
     pub(crate) state: LeafState,
@@ -86,8 +93,9 @@ pub(crate) struct LeafDevice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeafState {
+    /// The hub has accepted the leaf.
     Enrolled,
-    /// The leaf needs the operator's approval.
+    /// The leaf needs the approval of the hub's user.
     Waiting,
     Removed,
 }
@@ -112,15 +120,19 @@ impl Roster {
 #[derive(Clone, Debug)]
 pub(crate) struct OpenInvitation {
     pub(crate) id: InvitationId,
+    /// Whether the invitation closes when it has admitted one device.
     pub(crate) is_once: bool,
+    /// Whether its holders stay unlisted, and are members only while they run and the invitation is open.
     pub(crate) is_ephemeral: bool,
     pub(crate) role: Role,
+    /// The roster name for devices that join by the invitation. For leaves, it is their group.
     pub(crate) name: Option<RosterName>,
     /// In seconds since 1970.
     pub(crate) expires: Option<u32>,
 }
 
-/// The key of a room's recovery code. It is the only reader that is neither a device nor an invitation.
+/// The key of a room's recovery code. The room's key is encrypted for each device, for each invitation, and
+/// apart from those only for this key.
 #[derive(Clone, Debug)]
 pub(crate) struct RecoveryKey {
     /// The X25519 public key to which the room's key is sealed.
@@ -187,14 +199,17 @@ pub(crate) fn if_private<T>(value: T) -> IfPrivate<T> {
 #[derive(Clone, Debug)]
 pub(crate) enum RosterCommand {
     List,
+    /// Give a device or a leaf a new name.
     Rename(PeerName, RosterName),
     /// Create the room's recovery code.
     MakeCode,
     /// Revoke one invitation. If no room is named, all rooms are searched.
     Revoke(InvitationId),
+    /// Become an owner of the room by its recovery code.
     Recover(Recovery),
     /// Enrol a waiting device as a leaf. Only a forced approval replaces a leaf that is online.
     Approve {
+        /// The name or the peer ID of the waiting device.
         board: PeerName,
         is_forced: bool,
     },
@@ -208,10 +223,13 @@ pub(crate) enum RosterCommand {
 #[derive(Clone, Debug)]
 pub(crate) struct Recovery {
     pub(crate) code: RecoveryCode,
+    /// The devices to remove.
     pub(crate) remove: Vec<PeerName>,
     /// Removed devices to readmit, unless `remove` names them too.
     pub(crate) keep: Vec<PeerName>,
+    /// Whether to replace the recovery code by a new one.
     pub(crate) renews_code: bool,
+    /// Whether to proceed even if some remaining devices are too old to follow the new key of the owners.
     pub(crate) is_forced: bool,
     /// Whether to only open the room, and return the roster that would result.
     pub(crate) is_preview: bool,
@@ -271,6 +289,7 @@ pub(crate) struct LeafAccess {
     pub(crate) rooms: Vec<OtherRoom>,
 }
 
+/// Another private room, with those of its devices that a removal concerns.
 #[derive(Clone, Debug)]
 pub(crate) struct OtherRoom {
     pub(crate) room: Room,

@@ -8,7 +8,7 @@ use crate::base::{
 };
 
 /// Total size of the hits at which a search stops, in bytes. In JSON they may be six times as large, which
-/// still fits one line to an operator.
+/// still fits into one line of JSON for an operator, a peer that controls this node remotely.
 const SEARCH_HIT_BYTES: usize = 128 * 1024;
 
 /// A search, and what it has found so far.
@@ -21,6 +21,7 @@ pub(crate) struct Search {
     pub(crate) next: Option<Bookmark>,
     /// The matching messages: the latest first during the search, and the oldest first once it is done.
     pub(crate) hits: Vec<Message>,
+    /// Maximum number of hits.
     limit: usize,
     /// The size of the hits' contents.
     bytes: usize,
@@ -31,7 +32,8 @@ pub(crate) struct Search {
 /// A position between two messages of the history. Unlike a time, it can lie within a millisecond.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bookmark {
-    /// The shown time, timestamp and ID of the last envelope that was scanned completely.
+    /// Identifies the last envelope (a signed batch of messages) that was scanned completely: the time that
+    /// users are shown for it, its timestamp, and its ID.
     pub(crate) before: (u64, Timestamp, MessageId),
     /// How many messages at the end of the next envelope were scanned.
     pub(crate) lines: u32,
@@ -64,6 +66,7 @@ impl Bookmark {
         Bookmark { before: (time_ms, Timestamp::default(), [0; _]), lines: 0 }
     }
 
+    /// Encodes the position as text, so that a client can continue the search from there.
     pub(crate) fn encode(&self) -> String {
         let (shown, time, id) = &self.before;
         let lines = self.lines.to_be_bytes();

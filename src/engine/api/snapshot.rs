@@ -25,7 +25,7 @@ pub struct SnapshotAnswer {
     pub stun: BoxFuture<'static, Option<StunCounts>>,
 }
 
-/// Counts by the values of their labels.
+/// A list of counts, each with the values of its `N` Prometheus labels.
 pub type By<const N: usize> = Vec<([&'static str; N], u64)>;
 
 /// All counters. Those without "since the start" are current values.
@@ -33,9 +33,10 @@ pub type By<const N: usize> = Vec<([&'static str; N], u64)>;
 pub struct Snapshot {
     /// In the order of joining, at most [`crate::base::model::limits::ROOMS`].
     pub rooms: Vec<RoomSnapshot>,
-    /// By transport and path.
+    /// The open connections, by transport and path.
     pub connections: By<2>,
-    /// By transport and path of the best connection, and by the direction of the first dial.
+    /// The connected peers, by transport and path of the best connection, and by the direction of the first
+    /// dial.
     pub peers: By<3>,
     /// Round-trip times of all pings since the start.
     pub rtt: Histogram,
@@ -43,7 +44,8 @@ pub struct Snapshot {
     pub dials: By<1>,
     /// Attempts at a direct connection since the start, by method and outcome.
     pub punches: By<2>,
-    /// Comparisons of history since the start, and what they brought, by kind.
+    /// Counts of the comparisons of this node's history with those of peers, and of their results, since the
+    /// start and by kind.
     pub recalls: By<1>,
     /// DHT queries since the start, by kind and outcome.
     pub queries: By<2>,
@@ -57,7 +59,7 @@ pub struct Snapshot {
     pub reachability: By<1>,
     /// The known NATs, one per IP family.
     pub nats: Vec<NatSummary>,
-    /// The bootstrap peers, relays and STUN servers that the operator named.
+    /// The bootstrap peers, relays and STUN servers that the configuration sets explicitly.
     pub named: Vec<NamedHost>,
     /// STUN requests and responses since the start; `None` without STUN.
     pub stun: Option<StunCounts>,

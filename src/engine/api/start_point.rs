@@ -1,9 +1,15 @@
 //! Decides which messages (*lines*) are meant for a follower of a room, given where the follower began. It does
-//! no I/O and takes the time as an argument. `feed.rs` uses it, and explains followers, runs and offsets.
+//! no I/O and takes the time as an argument. `feed.rs` uses it.
 //!
 //! Within a run of which the reader has read something, line numbers decide. Any other line is meant for the
 //! reader unless it was written before the reader began. The node at which the reader began knows that without
 //! a wall clock. Any other node omits a line only if the author's clock and its own both date it earlier.
+//!
+//! A *follower* is a reader with a *cursor*, which records how far it has read. A *run* is the lines that an
+//! author has numbered since one start, and the cursor has a *position* for each run. The room's *log* has
+//! the lines in this node's order of delivery, each at an *offset*, and a *mark* is an offset together with
+//! the ID of its log. A *post* is one entry of the log. The *steady* clock is this node's count of
+//! milliseconds, which nobody can set and which stands still while the node is off.
 
 use super::Start;
 use crate::base::model::{
@@ -29,10 +35,12 @@ pub(crate) struct StartPoint {
     pub(crate) is_from_other_log: bool,
     /// Whether the reader wants no earlier messages.
     pub(crate) is_from_now: bool,
+    /// The moment at which the reader first followed this node.
     beginning: Beginning,
     /// The first offset that was appended after a restart of the node since the reader began. The node was off
     /// for an unknown time.
     restarted: u64,
+    /// The end of the log and the clocks when this start point was created.
     present: Present,
 }
 
@@ -54,6 +62,7 @@ pub(crate) struct LineInfo {
     pub(crate) shown_ms: u64,
     /// The latest time at which the line can have been written, by this node's steady clock.
     pub(crate) said: Dating,
+    /// The line's offset and how the line reached this node, or `None` if it is not in the log.
     pub(crate) offset: Option<(u64, Origin)>,
 }
 
@@ -64,6 +73,8 @@ impl StartPoint {
         StartPoint::with(start, false, present, length_of)
     }
 
+    /// Like `new`. With `wants_late`, the reader also wants lines that arrive after it has passed their
+    /// place.
     fn with(
         start: Start,
         wants_late: bool,
@@ -86,6 +97,8 @@ impl StartPoint {
         let now = is_from_now.then_some(present.mark.offset);
         let read =
             cursor.marks.iter().filter_map(|mark| Some(length_of(mark.log)?.min(mark.offset))).max().or(now);
+        // The upper half of a log's ID stays the same across restarts, so this keeps the cursor's beginning
+        // only if it was recorded at this node.
         let own = cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read.is_some());
         let beginning = own.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
         let restarted = if beginning.log == log { u64::MAX } else { length_of(beginning.log).unwrap_or(0) };
@@ -132,6 +145,8 @@ impl StartPoint {
 
     /// Whether a line was unread when the reader began.
     pub(crate) fn wants(&self, line: &LineInfo) -> bool {
+        // The floor is the number of lines that the reader has at least read in a run whose position the
+        // cursor has lost.
         let is_below_floor = (1..=self.cursor.floor(line.end)).contains(&line.end.next.number);
         !is_below_floor && self.wants_above_floor(line)
     }

@@ -55,7 +55,7 @@ pub struct WhoAmI {
     pub nick: Nick,
     /// The addresses that the node listens on.
     pub listening: Vec<Multiaddr>,
-    /// The node's external addresses, as peers observe them or the operator configures them.
+    /// The node's external addresses, as peers observe them or the user configures them.
     pub external: Vec<Multiaddr>,
     /// The addresses at which browsers can dial the node, and then its relays. Each ends with `/p2p/PEER`.
     pub browsers: Vec<Multiaddr>,
@@ -68,10 +68,11 @@ pub struct WhoAmI {
 /// The node's connectivity, and the most urgent advice for improving it.
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
-    /// The bootstrap peers, relays and STUN servers that the operator named.
+    /// The bootstrap peers, relays and STUN servers that the configuration sets explicitly.
     pub named: Vec<NamedHost>,
     /// The node's uplinks, the best first.
     pub uplinks: Vec<UplinkInfo>,
+    /// Whether peers can dial this node, according to peers that have tried.
     pub verdict: Reachability,
     /// The number of other members in all rooms.
     pub members: usize,
@@ -92,13 +93,14 @@ pub struct Stats {
     pub stale: u32,
     /// Messages with an invalid signature.
     pub forged: u32,
-    /// Messages that are not an envelope (in plain rooms: not UTF-8).
+    /// Messages that are not an envelope, warren's signed format. In plain rooms, which carry bare text,
+    /// these are the messages that are not UTF-8.
     pub malformed: u32,
     /// Messages longer than an envelope may be.
     pub oversized: u32,
     /// Messages of an unknown version or kind.
     pub unknown: u32,
-    /// Valid messages of authors that the operator denies or slows down.
+    /// Valid messages of authors that the configuration denies or slows down.
     pub ignored: u32,
     /// Messages of this node that gossipsub dropped because a peer was too slow.
     pub dropped: u32,

@@ -28,6 +28,7 @@ pub enum FileCommand {
 /// Additional parameters of [`FileCommand::SendCopy`] and [`FileCommand::Upload`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UploadDetails {
+    /// The metadata of the file, such as its kind and its modification time.
     pub(crate) traits: FileMetadata,
     /// Whether more bytes follow in an upload of unknown size. The first command without this flag is the last.
     pub(crate) has_more: bool,

@@ -37,12 +37,13 @@ pub enum TunnelCommand {
     /// closed when the channel closes. Datagram sockets cannot signal their end, so the frontend can also close
     /// their channel by closing that queue.
     Open(OpenChannel),
-    /// Serve calls from these peers, and from those that the configuration names, until the queue is closed.
+    /// Serve calls from the peers in `from`, and from those that the configuration allows, until the queue
+    /// `calls` is closed.
     Serve { service: Service, from: Vec<Grantee>, calls: Sender<Call> },
     /// Resolve a name to a peer.
     Resolve(PeerName),
-    /// Return the nodes of the fleet, this node first. If `or_members` and no fleet is configured, return the
-    /// members of all rooms.
+    /// Return the nodes of the *fleet*, which are those that this node controls remotely, with this node
+    /// first. If `or_members` and no fleet is configured, return the members of all rooms.
     Fleet { or_members: bool },
 }
 
@@ -56,7 +57,8 @@ pub(crate) trait Calls: Debug + Send + Sync {
         self.is_open()
     }
 
-    /// Passes a call to the frontend. It returns a [`Failure`] if it wants to learn why the channel fails.
+    /// Passes a call to the frontend. The frontend returns a [`Failure`] if it wants to learn why the channel
+    /// fails.
     fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason>;
 }
 

@@ -33,21 +33,28 @@ pub(crate) struct SentLines {
     pub(crate) refusal: Option<Box<Refusal>>,
 }
 
-/// The counters that a snapshot lacks. See [`Answer::Stats`].
+/// The counters that the snapshot of the metrics lacks. See [`Answer::Stats`].
 pub(crate) struct Counters {
+    /// The number of messages that were reported as lost in each room.
     pub(crate) lost: Vec<(Room, u64)>,
+    /// How far back the history of each room reaches.
     pub(crate) reaches: Vec<(Room, HistoryExtent)>,
+    /// `None` while the mainline DHT is off.
     pub(crate) mainline: Option<Box<MainlineStatus>>,
 }
 
-/// The user's choice about the mainline DHT. See [`Answer::Mainline`].
+/// The user's choice about the mainline DHT, which is BitTorrent's public DHT. See [`Answer::Mainline`].
 pub(crate) struct MainlineChoice {
+    /// Whether the DHT is on, or `None` if it is off and the user was never asked.
     pub(crate) choice: Option<bool>,
+    /// Whether a room was joined since the last choice by an invitation that may need the DHT.
     pub(crate) is_wanted: bool,
+    /// Whether this node's invitations work only in the local network.
     pub(crate) is_local: bool,
 }
 
-/// Extracts the value from the expected variant of [`Answer`], and fails for any other variant.
+/// Extracts the value from the expected variant of [`Answer`], and fails for any other variant. It is used as
+/// `answer!(result, pattern => value)`, and passes on a refusal in `result`.
 macro_rules! answer {
     ($result:expr, $pattern:pat => $value:expr) => {
         match $result? {
@@ -125,7 +132,8 @@ impl Handle {
         answer!(self.request(command).await, Answer::History(room, messages) => (room, messages))
     }
 
-    /// Sends [`Command::Follow`]. Returns the cursor from which the events continue.
+    /// Sends [`Command::Follow`]. Returns the cursor (the reading position in the room) from which the events
+    /// continue. With `has_last`, the client also gets the retained messages from before `start`.
     pub(crate) async fn follow(&self, room: Room, start: Start, has_last: bool) -> Result<Cursor, Refusal> {
         let command = Command::Follow { room: Some(room), start, has_last, is_joined: false };
         answer!(self.request(command).await, Answer::Following(_, cursor) => cursor)
@@ -202,7 +210,8 @@ impl Handle {
         answer!(result, Answer::Search(search) => search)
     }
 
-    /// Sends a command about the body of a large payload, and returns that body.
+    /// Sends a command about the body of a large payload (the bytes that do not fit into its message), and
+    /// returns that body.
     pub(super) async fn ask_bodies(&self, command: BodyCommand) -> Result<Body, Refusal> {
         let request = |answer| InternalRequest::Body(command, SendMode::default(), answer);
         answer!(self.ask_internal(request).await, Answer::Body(body) => body)

@@ -1,4 +1,8 @@
 //! Converts a post, which is an entry of a room's log, to single messages and to the events for readers.
+//!
+//! The *log* has a room's messages in the order in which this node delivers them. One post can be a *batch*
+//! of several messages (*lines*). A *leaf* is a device that takes part in a room through one member, its
+//! *hub*.
 
 use super::Event;
 use crate::base::{
@@ -11,7 +15,8 @@ use crate::base::{
     },
 };
 
-/// Returns the event that delivers a message. A report of lost messages from a leaf or its hub becomes a gap.
+/// Returns the event that delivers a message. A report of lost messages from a leaf or its hub becomes an
+/// `Event::Gap`.
 pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     if features::LEAVES.is_built
         && let Some(count) = message.lost_lines()
@@ -29,7 +34,8 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     }
 }
 
-/// Visits each message of a post, with the cursor position after it. `end` is the position after the post.
+/// Visits each message of a post, with the position that a reader has reached after that message. `end` is
+/// the position after the whole post.
 pub(super) fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Position)) {
     let Some(message) = &post.message else { return };
     let mut count = 0;

@@ -35,7 +35,8 @@ impl Message {
     }
 }
 
-/// Returns the ID of a message in a batch: the envelope's ID, with `index` XORed into the last two bytes.
+/// Returns the ID of a message in a batch: the ID of the whole batch, with `index` XORed into the last two
+/// bytes.
 pub(crate) fn line_id(mut id: MessageId, index: usize) -> MessageId {
     id[30] ^= (index >> 8) as u8;
     id[31] ^= index as u8;

@@ -1,4 +1,6 @@
-//! Tracks a reader's progress through the retained messages of a room, for followers and the MQTT server.
+//! Tracks a reader's progress through the retained messages of a room. A *retained* message is the current
+//! value of its subject. The readers are the MQTT server, and clients that follow a room with its retained
+//! messages.
 
 use crate::base::model::{MessageId, Timestamp};
 
@@ -20,7 +22,8 @@ pub(crate) struct Walk {
 }
 
 impl Walk {
-    /// Begins a pass, unless one is under way. Returns where to continue.
+    /// Begins a pass, unless one is under way. `serial` is the history's next unused serial. Returns where to
+    /// continue.
     pub(crate) fn begin(&mut self, serial: u32) -> Bookmark {
         if self.bookmark.is_none() {
             self.until = serial;

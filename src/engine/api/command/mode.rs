@@ -18,7 +18,8 @@ pub(crate) struct SendMode {
     pub(crate) is_impatient: bool,
     /// The message to which these messages reply.
     pub(crate) reply: Option<LineRef>,
-    /// Whether the outbox keeps the messages until another member has them. This is for text that a person typed.
+    /// Whether the messages wait in the node's outbox until another member has them. This is for text that a
+    /// person typed.
     pub(crate) is_kept: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Replaces snapshots in a build without metrics: nothing requests them.
+//! Replaces the module `snapshot`, which collects a node's counters for Prometheus, in a build without
+//! metrics. Nothing requests the counters in such a build.
 
 pub enum SnapshotRequest {}
 
