@@ -60,7 +60,7 @@ pub(crate) struct Contents {
     pub(crate) has_history: bool,
     /// Whether the backup includes files that were received from peers.
     pub(crate) has_received: bool,
-    /// The [`PERMANENT_FILES`] files that the backup includes.
+    /// The [`PERMANENT_FILES`] that the backup includes.
     pub(crate) lasting: Vec<&'static str>,
     /// The names of damaged files, including the copies that the node has set aside.
     pub(crate) damaged: Vec<String>,

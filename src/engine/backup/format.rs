@@ -57,6 +57,7 @@ pub(super) struct Reader<'a> {
 
 /// The header of an entry whose path has been validated.
 pub(super) struct Item {
+    /// The entry's kind and modification time.
     pub(super) traits: FileMetadata,
     head: Head,
 }

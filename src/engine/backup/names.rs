@@ -8,11 +8,16 @@ pub(super) const STATE: &str = "state";
 pub(super) const HISTORY: &str = "history";
 
 pub(super) const KEY: &str = "identity.key";
+/// Records where the key and the history are, if they are outside the state directory.
 pub(super) const PLACES: &str = "places";
+/// Records how far the node has numbered its messages.
 pub(super) const RUNS: &str = "runs";
+/// The folder of the files that were received from peers.
 pub(super) const RECEIVED: &str = "files";
 pub(super) const DATABASE: &str = "history.db";
+/// SQLite's write-ahead log for the history's database.
 pub(super) const WAL: &str = "history.db-wal";
+/// The stored sessions of the MQTT server.
 pub(super) const MQTT_JOURNAL: &str = "mqtt-journal";
 
 /// The prefix of the folders into which a restore moves the files that it replaces.

@@ -70,6 +70,7 @@ pub(crate) fn note(
 fn is_history_among_state_files(kept: &Kept, history: &Path) -> bool {
     let owned_kept = kept.clone();
     let owned_history = history.to_owned();
+    // `errands::within` runs the check on another thread, and returns `None` after the timeout.
     errands::within(DISK_PATIENCE, move || is_among_state_files(&owned_kept, &owned_history)).unwrap_or_else(
         || {
             let (dir, prefix) = directory(kept);

@@ -85,6 +85,8 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
         }
     }
     let contents = reader.finish()?;
+    // The file `runs` records how far the node has numbered its messages. A backup leaves it out, since an
+    // old copy would be wrong, so a special version for a restored node is written here.
     state.write(names::RUNS, &endings::file_after_restore())?;
     for stage in history.iter().chain([&state]) {
         stage.check(to.may_replace)?;

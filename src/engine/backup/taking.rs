@@ -237,6 +237,7 @@ impl BackupJob<'_> {
 
     /// Checks a file, and returns the name under which to report it if it is damaged.
     fn find_damage(&self, file: &File, metadata: &Metadata, to: &[u8]) -> Option<&'static str> {
+        // A `.body` file holds the bytes of one large value.
         if features::HAS_LARGE && to.ends_with(b".body") {
             return (!blobs::is_sound(file)).then_some("bodies");
         }
@@ -247,6 +248,7 @@ impl BackupJob<'_> {
         (!store::is_later(&bytes) && !is_whole(&self.identity, &bytes)).then_some(name)
     }
 
+    /// Adds the entries of a directory whose names `is_wanted` selects.
     fn add_entries(&mut self, dir: &Path, to: &[u8], is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
         each_entry(dir, &mut |path, name| {
             if is_wanted(&String::from_utf8_lossy(name))
