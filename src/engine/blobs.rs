@@ -1,9 +1,14 @@
 //! Stores the bodies of large values (blobs), and transfers them between peers.
 //!
-//! The message of a large value carries only a [reference](crate::base::model::large) to its body. Each
-//! member pulls the body from one peer at a time, within its budget ([`cache`]), and so does each keeper: a
-//! node that stores a private room's history but cannot read it. So a body enters each node once, and stays
-//! available when its author has left.
+//! A *large value* is a payload that does not fit into a message, and its *body* is the payload's bytes. The
+//! message carries only a [reference](crate::base::model::large) to the body. Each member pulls the body from
+//! one peer at a time, within its budget ([`cache`]), and so does each keeper: a node that stores a private
+//! room's history but cannot read it. So a body enters each node once, and stays available when its author
+//! has left.
+//!
+//! A *retained* value is the current one of its subject, and keeps its body from expiring by a *claim*. A
+//! *neighbour* is a connected peer in the same room. An *offer* is a list of bodies that a node sends to a
+//! peer, and a *draft* is a body whose pieces are still arriving.
 //!
 //! `node/bodies.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
 //! an index into the entries of the cache.
@@ -88,6 +93,7 @@ pub(crate) struct Blobs {
     failure: String,
     /// Whether bodies are acknowledged to clients before they are written to disk.
     is_lazy: bool,
+    /// Schedules the scans of the folder, which measure the free space and find stored bodies.
     surveys: Surveys,
     /// The time from which the age of bodies from earlier starts is counted.
     opened: Option<Steady>,
@@ -103,11 +109,13 @@ pub(crate) struct Blobs {
     shunned: Vec<(PeerId, Instant)>,
     /// Bodies that clients want to publish, and that wait for space in the budget.
     pending: Vec<PendingBody>,
+    /// The requests that wait until neighbours have the bodies that this node has published.
     confirmations: Vec<Confirmation>,
     /// The state of the offers to each keeper in each room.
     keepers: Vec<KeeperOffers>,
     /// Counts the changes of entries, so that keepers are offered only what is new to them.
     serial: u32,
+    /// Counts the bodies that were lost or could not be fetched, for warnings.
     losses: Losses,
     /// When [`Self::poll`] next has work to do.
     due: Option<Instant>,
@@ -117,6 +125,7 @@ pub(crate) struct Blobs {
 /// The parts of the node that [`Blobs`] reads, and the current time.
 pub(crate) struct View<'a> {
     pub(crate) rooms: &'a Rooms,
+    /// The gossipsub router, which knows the subscribers of each room.
     pub(crate) mesh: &'a Router,
     pub(crate) now: Instant,
 }
@@ -126,7 +135,8 @@ pub(crate) struct Event(Box<StreamEvent<Outcome>>);
 
 /// The result of a background task.
 enum Outcome {
-    /// A peer has sent its hello (the room is `None`), or its question about the room that its hello named.
+    /// A peer has sent its hello, the first message of a stream (the room is `None`), or its question about
+    /// the room that its hello named.
     Received(Caller, Stream, Option<Room>, Vec<u8>),
     /// This node has served a body. The result is whether the peer has all of it.
     Served(Room, BodyId, io::Result<bool>),
@@ -141,8 +151,9 @@ enum Outcome {
     Surveyed(io::Result<Survey>),
     /// A body was written from memory to disk.
     Written(Room, BodyId, io::Result<()>),
-    /// The result of sending has arrived for a [`Receipt`].
+    /// The node has tried to send the message of a [`Receipt`], and the result has arrived.
     Sent,
+    /// The task has left nothing to do.
     Nothing,
 }
 

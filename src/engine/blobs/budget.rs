@@ -1,5 +1,8 @@
 //! Adjusts the budgets for bodies to the memory and the disk space that are available.
 //!
+//! A *body* is the payload of a large message, which peers fetch separately. The *cache* is the table of the
+//! bodies that the node knows of, and `at` and `new` are indices into it.
+//!
 //! The memory budget follows the memory usage of the process. The disk budget follows `--keep-disk` and the
 //! free space, which a periodic scan of the folder (a survey) measures. A disk that fills up or fails never
 //! causes stored bodies to be evicted.
@@ -87,6 +90,7 @@ impl Blobs {
         let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
         let budget = space.max(limits::BODY_SHARE as u64 * largest).min(wanted);
         self.cache.budget = budget.min(BODY_DISK_BYTES_MOST as u64) as usize;
+        // `withheld` is the part of the budget for which there is no space at present.
         self.cache.withheld = (self.cache.budget as u64).saturating_sub(space) as usize;
     }
 
@@ -97,6 +101,7 @@ impl Blobs {
             return Ok(Vec::new());
         }
         let entries = &self.cache.entries;
+        // `Publishing` has a number other than 0 if the value is retained, as the current one of its subject.
         let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Retained;
         let is_evictable = |entry: &Entry| {
             entry.uses_space()

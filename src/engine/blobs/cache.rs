@@ -1,6 +1,11 @@
 //! The table of the bodies that a node knows of, and the policy for evicting them when the budget is used up.
 //! It does no I/O and takes the time as an argument.
 //!
+//! A *body* is the payload of a large message, which carries only a *reference* to it. Peers fetch the body
+//! separately, in pieces. A *retained* value is the current one of its subject, and a `Claim` is the message
+//! for whose sake a body is kept. A *keeper* stores a private room's history but cannot read it, so members
+//! *offer* it lists of the bodies to fetch. A *neighbour* is a connected peer in the room.
+//!
 //! Bodies of replaced values are evicted first, and those of current retained values last. Among bodies of
 //! equal [`Rank`], the room that uses the most bytes loses one; within that room, the author who uses the
 //! most; and of that author's bodies, the oldest.
@@ -155,6 +160,7 @@ pub(super) struct Search {
     pub(super) due: Option<Instant>,
     /// Whether a task is asking a peer for the body, or pulling it.
     pub(super) is_asking: bool,
+    /// The number of finished rounds. In each round, the node asks the peers that may have the body in turn.
     pub(super) round: u32,
     /// The number of peers that have been tried in this round.
     pub(super) asked: usize,
@@ -461,6 +467,7 @@ struct Candidate<'a> {
     rank: Rank,
     /// The indices of the body's room and of its author in [`Shares`].
     share: [usize; 2],
+    /// Whether the body must not be evicted at the moment.
     is_protected: bool,
 }
 

@@ -1,5 +1,9 @@
 //! Stores bodies in the folder `bodies` of the history's directory, one per file.
 //!
+//! A *body* is the payload of a large message, which peers fetch separately, in *pieces* that each have their
+//! own hash. A *draft* is a body whose pieces are still being added. A body's *rank* is its priority against
+//! eviction.
+//!
 //! ```text
 //!   NAME.body     "warren body 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,
 //!                 length of the room's name u8, the name, the hash of each piece, the pieces as peers exchange them
@@ -79,6 +83,7 @@ pub(super) struct Survey {
     pub(super) files: Option<Vec<(Header, u64)>>,
 }
 
+/// The header of a file: the body's size, hash, time and rank, then its author and its room.
 type Header = (Offered, Author, Room);
 
 impl Folder {
@@ -123,8 +128,8 @@ impl Folder {
             entry.state = State::Whole;
             entry.has_file = true;
             entry.search.due = None;
-            // At its start the node reads only the latest references, so an attachment's referrer is restored
-            // from the header.
+            // At its start the node reads only the latest messages that refer to bodies, so the message of an
+            // attachment is restored from the header. The lowest bit of `author` marks an attachment.
             if author & 1 == 1 {
                 entry.add_referrer((author & !1, time));
             }
@@ -231,6 +236,7 @@ impl Folder {
         Ok(header.zip(path.metadata().ok().map(|metadata| metadata.len())))
     }
 
+    /// Returns how many bytes may still be written to the disk, or `u64::MAX` if that is unknown.
     fn space(&self) -> u64 {
         store::Disk::of(&self.path).map_or(u64::MAX, |disk| disk.allows(0))
     }

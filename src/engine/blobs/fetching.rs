@@ -1,5 +1,9 @@
 //! Fetches missing bodies: decides which peer is asked for which body, and when.
 //!
+//! A *body* is the payload of a large message, which peers fetch separately, in pieces. A *draft* is a body
+//! whose pieces are still arriving. A *retained* value is the current one of its subject. `at` is the index
+//! of a body's entry in the cache.
+//!
 //! A search proceeds in rounds. Each round asks the author if it is a neighbour (a connected peer in the
 //! room), and then the other neighbours. From the second round on, it also dials the author and one more
 //! member, because the neighbours may run an old version or lack the space for the body.
@@ -56,7 +60,7 @@ pub(super) struct Call {
     pub(super) peer: PeerId,
     pub(super) room: Room,
     pub(super) question: Question,
-    /// Has the peer dialled, and keeps its connection open.
+    /// While this lease exists, the node dials the peer and keeps the connection open.
     lease: Lease,
 }
 
@@ -134,6 +138,7 @@ impl Blobs {
     fn holders(entry: &Entry, view: &View<'_>) -> Vec<PeerId> {
         let mut peers = view.neighbours(&entry.room);
         let round = entry.search.round as usize;
+        // The members that are not neighbours, and so have to be dialled.
         let mut far = Vec::new();
         if round > 0 && (!entry.search.is_neighbour_fetching || entry.search.round >= BODY_ROUNDS) {
             let members =
@@ -223,6 +228,7 @@ impl Blobs {
     /// Sends a question to a peer, which is dialled if necessary. The result goes to [`Self::on_answer`].
     pub(super) fn call(&mut self, peer: PeerId, room: Room, question: Question, view: &View<'_>) {
         let topic = view.rooms.membership().wire_name(&room);
+        // The pass has this node's proof of access to the room, and checks the peer's proof.
         let pass = view.rooms.membership().pass(&room, &peer);
         let call = Call { peer, room, question, lease: self.streams.lease(peer) };
         self.called.push(peer);
@@ -331,6 +337,7 @@ impl Blobs {
         self.shunned.push((call.peer, view.now + time));
     }
 
+    /// Whether a peer has recently failed to answer properly, and is not asked for a while.
     pub(super) fn is_shunned(&self, peer: &PeerId) -> bool {
         self.shunned.iter().any(|(other, _)| other == peer)
     }

@@ -1,4 +1,7 @@
 //! Limits on the bodies of large values that several modules share.
+//!
+//! A *body* is the payload of a large message, which peers fetch separately, in pieces. The *cache* is the
+//! table of the bodies that a node knows of. A *neighbour* is a connected peer in the same room.
 
 use std::time::Duration;
 
@@ -16,8 +19,8 @@ pub(crate) const BODIES: (usize, usize) = (64, 4096);
 /// neighbours can ask for it.
 pub(crate) const BODY_FRESH: Duration = Duration::from_secs(2);
 
-/// Replaces [`BODY_FRESH`] while neighbours are fetching the body, or bodies that this node published before
-/// it.
+/// Replaces [`BODY_FRESH`] while neighbours are fetching the body. It also applies to a body that this node
+/// has published and that no neighbour has yet, while neighbours are fetching other bodies.
 pub(crate) const BODY_SPARED: Duration = Duration::from_secs(60);
 
 /// Interval between checks while a node waits for space in the budget, or for a neighbour to have its body.
@@ -39,5 +42,5 @@ pub(crate) const BODY_PATIENCE: Duration = Duration::from_secs(15);
 /// body. It allows for the largest body at 224 kbit/s.
 pub(crate) const BODY_PATIENCE_MOST: Duration = Duration::from_secs(10 * 60);
 
-/// Maximum number of bodies in one offer, at 45 bytes each.
+/// Maximum number of bodies in one offer (a list of bodies that is sent to a peer), at 45 bytes each.
 pub(crate) const BODY_OFFERED: usize = 512;

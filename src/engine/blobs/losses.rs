@@ -1,5 +1,7 @@
 //! Counts the bodies that a node loses or cannot get, and warns of them. Each kind of loss has its own
 //! warning and rate limit.
+//!
+//! A *body* is the payload of a large message, which peers fetch separately.
 
 use std::time::Instant;
 
@@ -40,6 +42,7 @@ impl Losses {
             };
             if let Some(count) = due {
                 let message = format!("{count} large values were {text}");
+                // A budget that is too small is reported as a fault, which `warren status` shows.
                 if kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
                     faults!(faults, Kind::OverBudget).occur(&"large values", message);
                 } else {

@@ -1,5 +1,9 @@
 //! Sends offers: lists of bodies, which a peer answers with its status for each.
 //!
+//! A *body* is the payload of a large message, which peers fetch separately. A *neighbour* is a connected
+//! peer in the room. A node *stays* in a room that its user has joined, and only *visits* a room that it has
+//! joined for one client.
+//!
 //! Offers have two uses. A keeper stores a private room's history but cannot read it, so it learns from
 //! offers which bodies to fetch. And a publisher learns from the answers when a neighbour has its body, so
 //! that it may exit.
@@ -39,6 +43,7 @@ pub(super) struct Confirmation {
     patience: Duration,
     /// When a neighbour last reported that it has or is fetching a body.
     active: Instant,
+    /// When to stop waiting, even if neighbours are still fetching.
     give_up: Instant,
     /// When the neighbours are asked next.
     due: Instant,
@@ -48,7 +53,7 @@ pub(super) struct Confirmation {
 pub(super) struct KeeperOffers {
     room: Room,
     pub(super) keeper: PeerId,
-    /// All entries up to this serial have been offered.
+    /// All entries up to this serial have been offered. An entry gets a higher serial with each change.
     serial: u32,
     /// The earliest time for the next offer.
     due: Instant,
@@ -236,6 +241,7 @@ impl Confirmation {
     fn awaits(&self, entry: &Entry, view: &View<'_>) -> bool {
         // Nobody fetches a replaced value. At shutdown, only bodies that are recent or being served are worth
         // waiting for.
+        // `unshared` is the number of the message that published the body, until a neighbour has that body.
         entry.unshared >= Some(self.first)
             && entry.room == self.room
             && entry.rank() > Rank::Spare

@@ -1,5 +1,7 @@
 //! Delays the answer to a client that publishes a body.
 //!
+//! A *body* is the payload of a large message, which is stored separately from the message.
+//!
 //! The result of sending the message is intercepted here. If the node acknowledges only what is on disk
 //! ([`Storage::Disk`]), the result is passed on once the body has been written.
 
@@ -26,6 +28,7 @@ pub(super) struct Receipt {
     /// Receives the result of sending, which is then stored in `result`.
     sent: Pin<Box<Receiver<Result<Answer, Refusal>>>>,
     result: Option<Result<Answer, Refusal>>,
+    /// The client's channel.
     answer: Reply,
 }
 

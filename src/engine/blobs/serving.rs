@@ -1,5 +1,8 @@
 //! Answers the streams on which peers request or offer bodies. [`wire`] describes the protocol.
 //!
+//! A *body* is the payload of a large message, which peers fetch separately, in pieces. An *offer* is a list
+//! of bodies, which this node answers with its status for each.
+//!
 //! A stream passes through `on_hello`, which checks the peer's proof of access to the room, and then
 //! `on_question`.
 
@@ -106,15 +109,15 @@ impl Blobs {
         self.protocol.serve_for(limits::BODY_TURN, caller, served, Outcome::Nothing);
     }
 
-    /// Returns this node's status for an offered body. If this node is a keeper of the room, it starts
-    /// fetching the body.
+    /// Returns this node's status for an offered body. If this node is a keeper of the room (it stores the
+    /// room's history but cannot read it), it starts fetching the body.
     fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
         if view.rooms.membership().is_kept(room) {
             let at = self.cache.find_or_insert(room, body.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
             let is_new = entry.expiry == Expiry::Immediate;
-            // The rank can only fall, so that a member that has not heard of a replacement cannot revive the
-            // replaced value.
+            // The rank is the body's priority against eviction. It can only fall, so that a member that has
+            // not heard of a replacement cannot revive the replaced value.
             entry.base_rank = if is_new { body.rank } else { entry.base_rank.min(body.rank) };
             entry.source = Some(peer);
             if is_new || body.time > entry.time {

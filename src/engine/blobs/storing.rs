@@ -1,5 +1,9 @@
 //! Stores bodies and hands them to this node's clients.
 //!
+//! A *body* is the payload of a large message, which peers fetch separately, in pieces. A *retained* value is
+//! the current one of its subject, and has a *claim* on its body. A node with *lazy* storage answers its
+//! clients before it writes to disk. `at` is the index of a body's entry in the cache.
+//!
 //! This module accepts the bodies that clients publish, evicts and expires bodies to stay within the budget,
 //! and writes them from memory to disk. The eviction policy is in `cache`, and the files are in `disk`.
 
@@ -48,6 +52,7 @@ pub(super) struct PendingBody {
     /// The hash of the subject if the value is retained, or else 0.
     subject: u64,
     answer: Reply,
+    /// When to stop waiting for space.
     give_up: Instant,
 }
 
@@ -138,7 +143,7 @@ impl Blobs {
     }
 
     /// Handles a file that could not be read, by searching for the body at peers. A damaged file is set
-    /// aside. If only the disk is unavailable, the file stays, and a later survey finds it again.
+    /// aside. If only the disk is unavailable, the file stays, and a later scan of the folder finds it again.
     pub(super) fn on_unreadable(&mut self, room: &Room, id: BodyId, error: &io::Error, now: Instant) {
         let Some(at) = self.cache.find(room, id) else { return };
         let entry = &mut self.cache.entries[at];
@@ -221,6 +226,7 @@ impl Blobs {
     /// budget.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
         let opened = *self.opened.get_or_insert(view.rooms.clocks().steady());
+        // The rooms in which this node has queued messages for absent members, each with the time since when.
         let queues = Vec::from_iter(view.rooms.log().queues());
         let local = Some(view.rooms.membership().local());
         for at in (0..self.cache.entries.len()).rev() {
@@ -422,6 +428,7 @@ impl Blobs {
         }
     }
 
+    /// Clears the fault about failed writes, if there is one.
     fn on_all_written(&mut self) {
         let had_failed = self.retry.take().is_some();
         if had_failed && let Some(folder) = &self.folder {

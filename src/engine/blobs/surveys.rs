@@ -1,7 +1,9 @@
-//! Schedules the surveys of the folder of bodies, and keeps the latest result.
+//! Schedules the scans of the folder in which the node stores bodies, and keeps the latest result. A *body*
+//! is the payload of a large message, which peers fetch separately.
 //!
-//! A survey measures the free space, and lists the files if the cache may lack some. `budget` runs the
-//! surveys. This module does no I/O and takes the time as an argument.
+//! Such a scan is called a *survey*. It measures the free space, and lists the files if the cache (the node's
+//! table of bodies) may lack some. The module `budget` runs the surveys. This module does no I/O and takes
+//! the time as an argument.
 
 use std::time::Instant;
 
@@ -13,7 +15,7 @@ pub(super) struct Surveys {
     /// Whether the folder may have bodies that the cache lacks, as at the start or after the disk was
     /// unavailable.
     is_stale: bool,
-    /// Whether the history cannot use its disk, which also holds the bodies.
+    /// Whether the message history cannot use its disk, which also holds the bodies.
     is_failing: bool,
     /// The free bytes, and the bytes of the stored bodies, at the latest survey.
     found: (u64, u64),

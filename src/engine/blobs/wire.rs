@@ -1,5 +1,9 @@
 //! The protocol by which peers ask each other for bodies. Each stream carries one question.
 //!
+//! A *body* is the payload of a large message, which carries only a *reference* to it. The body is sent in
+//! *pieces* that each have their own hash. A *proof* shows that a peer has access to the room, and a *rank*
+//! is a body's priority against eviction.
+//!
 //! ```text
 //! asker    topic, proof                  each behind a length u8; the proof is that of a comparison of histories
 //! holder   proof
@@ -73,12 +77,14 @@ pub(super) enum Question {
         id: BodyId,
         has_hashes: bool,
     },
+    /// Lists bodies, and asks for the peer's status for each.
     Offer(Vec<Offered>),
 }
 
 /// The description of a body in an offer, and in the header of its file.
 pub(super) struct Offered {
     pub(super) id: BodyId,
+    /// The timestamp of the latest message that refers to the body.
     pub(super) time: Timestamp,
     pub(super) rank: Rank,
 }
@@ -153,7 +159,7 @@ pub(super) async fn ask(
     receive(stream).await
 }
 
-/// Adds pieces to a draft until it is complete, or [`limits::BODY_TURN`] has passed.
+/// Adds pieces to a draft (an incomplete body) until it is complete, or [`limits::BODY_TURN`] has passed.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if a piece does not match its hash, and [`io::ErrorKind::StorageFull`] if
@@ -179,8 +185,9 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
         future::yield_now().await;
     }
     send(stream, if draft.count == draft.pieces.count() { &HAS_ALL } else { &[] }).await?;
-    // Wait for the end of the stream. The holder has then freed its slot, so this node's next question does
-    // not displace another of its streams.
+    // Wait for the end of the stream. The holder serves only a few streams of each peer, and has freed this
+    // one's slot by then. So this node's next question does not make the holder close another stream of this
+    // node.
     receive(stream).await.map(drop).or(Ok(()))
 }
 
