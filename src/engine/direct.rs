@@ -8,7 +8,8 @@
 //! node, which offers the letter in the same way.
 //!
 //! `store` holds the letters within their limits, and `route` decides when to retry; neither does I/O.
-//! `journal` is the state file, which also stores the peers that the directory has seen. [`Mail`] connects
+//! `journal` is the state file, which also stores the nicknames and mailboxes of seen peers. [`Mail`]
+//! connects
 //! these to the node.
 
 #[cfg(any(test, feature = "fuzzing"))]

@@ -1,5 +1,9 @@
 //! The state file that stores direct messages (letters) and the peers that the directory has seen.
 //!
+//! An *envelope* is a letter in its signed form. A seen peer is *addressed* if the user has written to it or
+//! reached it by its nickname. Its *card* says which node, its mailbox, stores its letters while it is
+//! offline.
+//!
 //! Each change appends a record, which supersedes earlier records of the same letter or peer. So a letter
 //! wears the flash only by its own size. The file is rewritten when enough of it may be obsolete.
 //!
@@ -61,6 +65,7 @@ impl Journal {
             }
             None => {}
         }
+        // `obstacle` is the reason why the file cannot be read, if there is one.
         Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
     }
 

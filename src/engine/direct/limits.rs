@@ -1,4 +1,8 @@
 //! Limits of direct messages, which the code calls letters.
+//!
+//! A peer's *mailbox* is another node, which stores the peer's letters while the peer is offline. The peer
+//! names its mailbox in a *card*, which is part of the *announcement* by which it tells its rooms that it is
+//! online. An *exchange* is one request with its answer, and the *journal* is the state file of the letters.
 
 use std::time::Duration;
 
@@ -28,7 +32,7 @@ pub const MAIL_IDS: usize = 1024;
 /// Maximum size of the mailbox card in a member's announcement: a key, a signature and an address.
 pub const MAIL_CARD_BYTES: usize = 512;
 
-/// Maximum size of a request: a sealed envelope, a peer ID and a token.
+/// Maximum size of a request: an encrypted letter, a peer ID, and the token that the mailbox demands.
 pub const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
 
 /// Maximum number of concurrent exchanges that this node starts, and of those that it serves. Each holds one
@@ -53,8 +57,8 @@ pub const MAIL_RETRY_DOUBLINGS: u32 = 10;
 /// [`MAIL_INTERVAL`].
 pub const MAIL_QUIET_FAILURES: u32 = 4;
 
-/// How long a recipient is dialled after a letter to it, a start of this node, or its announcement. After
-/// that, the node waits until it sees the recipient.
+/// How long the node keeps dialling a recipient after a letter to it was written, this node has started, or
+/// the recipient has announced itself. After that, the node waits until it sees the recipient.
 pub const MAIL_SEARCH: Duration = Duration::from_secs(60 * 60);
 
 /// The age from which an undelivered letter may be dropped from a full outbox in favour of a new one.

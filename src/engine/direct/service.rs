@@ -3,6 +3,10 @@
 //! [`Mail`] handles the commands of frontends, and ensures that nothing is confirmed or shown before it is on
 //! disk: such actions wait as an [`Effect`] until the journal is written. `sending` offers letters to peers,
 //! and `receiving` answers the requests of peers.
+//!
+//! The *journal* is the state file of the letters. A peer's *mailbox* is another node, which stores the
+//! peer's letters while the peer is offline, and the peer's *card* tells senders how to use that mailbox. A
+//! *verdict* is a peer's answer to an offered letter. A peer is *silenced* if it is muted or denied.
 
 mod receiving;
 mod sending;
@@ -61,6 +65,7 @@ pub(crate) struct Mail {
     covered: usize,
     /// Whether the journal needs a write.
     is_unsaved: bool,
+    /// The routes to the recipients and mailboxes for which letters are waiting.
     routes: Vec<ActiveRoute>,
     /// The number of the latest request. Wraps.
     attempt: u32,
@@ -107,6 +112,7 @@ pub(crate) enum Outcome {
     MailboxRefused,
     /// The node that is configured as this node's mailbox confirms that role.
     MailboxConfirmed,
+    /// The task has left nothing to do.
     Nothing,
 }
 
@@ -116,6 +122,7 @@ type Exchange = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 /// An event from [`Mail::next`], to be passed to [`Mail::on_input`].
 pub(crate) enum Input {
     Stream(Box<StreamEvent<Outcome>>),
+    /// A write of the journal has finished.
     Written(io::Result<()>),
 }
 
@@ -123,6 +130,7 @@ pub(crate) enum Input {
 pub(crate) struct MailSettings<'a> {
     pub(crate) config: &'a MailConfig,
     pub(crate) file: Option<&'a Path>,
+    /// Whether a user or a program is at standard input and output.
     pub(crate) is_attended: bool,
     pub(crate) faults: &'a FaultList,
 }
@@ -454,6 +462,7 @@ impl Mail {
             return None;
         }
         let read = envelope::read(&letter.data).ok()?;
+        // The lead is the time by which the letter's timestamp is ahead of the time that the user is shown.
         let lead = read.header().lead;
         let Envelope { nick, time, body: Body::Letter(text), .. } = read.trust() else {
             return None;
@@ -471,6 +480,7 @@ impl Mail {
         Some(Direct { peer, nick, state, text, time_ms: time.shown_ms(lead), id: letter.id })
     }
 
+    /// Returns this node's card, if it has a mailbox.
     fn card(&self) -> Option<Card> {
         Card::new(&self.key, self.config.mailbox.as_ref()?)
     }
@@ -483,6 +493,7 @@ impl Mail {
         }
     }
 
+    /// Queues an action that runs after the next write of the journal.
     fn defer(&mut self, effect: Effect) {
         self.effects.push(effect);
         self.is_unsaved = true;
@@ -533,8 +544,8 @@ impl Mail {
         }
     }
 
-    /// Returns the verdict for a letter that was accepted from `hop`. While the disk fails, the hop must keep
-    /// its copy until the letter is read or handed over.
+    /// Returns the verdict for a letter that was accepted from `hop`, which is its author or this node's
+    /// mailbox. While the disk fails, the hop must keep its copy until the letter is read or handed over.
     fn receipt(&self, hop: &PeerId) -> Verdict {
         let is_at_risk = |letter: &Letter| match letter.state {
             MailState::Unread => letter.from == *hop || self.config.is_mailbox(hop),

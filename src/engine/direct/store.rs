@@ -4,6 +4,9 @@
 //! A peer can never push out a letter that waits for its reader or its next hop: a full box refuses the new
 //! letter, and its sender retries. When the archive is full, the peer with the most bytes in it loses its
 //! oldest letter.
+//!
+//! A *mailbox* is a node that stores the letters for its *owners* while they are offline. A *box* is the
+//! inbox, the outbox, or the letters held for one owner, and each box has its own size limit.
 
 use libp2p::PeerId;
 
@@ -24,12 +27,12 @@ pub(super) struct Letter {
     pub(super) from: PeerId,
     pub(super) to: PeerId,
     pub(super) state: MailState,
-    /// The envelope, which is encrypted if the letter is between two other peers. It is empty if only the ID
-    /// is remembered.
+    /// The signed letter, which is encrypted if the letter is between two other peers. It is empty if only
+    /// the ID is remembered.
     pub(super) data: Vec<u8>,
     /// The sender's IP address, for the limit on each network. It is not saved.
     pub(super) origin: Origin,
-    /// Whether the journal lacks the letter's current state.
+    /// Whether the state file lacks the letter's current state.
     pub(super) is_changed: bool,
 }
 
@@ -67,6 +70,7 @@ impl Letter {
 }
 
 pub(super) struct Store {
+    /// This node's peer ID.
     pub(super) local: PeerId,
     /// All letters, in the order of their arrival.
     pub(super) letters: Vec<Letter>,

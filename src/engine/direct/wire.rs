@@ -1,5 +1,8 @@
 //! The protocol `/warren/mail/1.0.0`, which carries direct messages (letters).
 //!
+//! An *envelope* is a signed message, and a *sealed* envelope is also encrypted for its recipient. A
+//! *mailbox* is a node that stores the letters for its *owner* while that peer is offline.
+//!
 //! A peer opens a stream and writes one length-delimited [`Request`]. The other peer answers with one byte, a
 //! [`Verdict`]. This module only defines and checks the messages, and does no I/O.
 //!
@@ -8,7 +11,7 @@
 //! | an envelope | | delivers a letter of the requesting peer |
 //! | a sealed envelope | a peer ID | deposits a letter in that peer's mailbox; to that peer itself, its mailbox hands it over |
 //! | | a peer ID | asks whether this is that peer's mailbox |
-//! | | | is a typing mark |
+//! | | | says that the requesting peer is typing |
 //!
 //! The [envelope] has kind 6, and the recipient's peer ID in place of a room.
 

@@ -1,6 +1,10 @@
 //! Answers the requests of peers: decides which direct messages (letters) this node accepts, for itself or as
 //! the mailbox of another peer. [`wire`] lists the kinds of request.
 //!
+//! A *mailbox* is a node that stores the letters for its *owner* while that peer is offline. It accepts a
+//! letter only with a *token* that the owner has signed. (The token of `take_token` is unrelated: it belongs
+//! to a rate limit.)
+//!
 //! A peer is *addressed* if the user has chosen to deal with it. Such a peer may write without a common room,
 //! and its letters do not count against the share of its network.
 
@@ -55,7 +59,8 @@ impl Mail {
         self.serve(caller, Box::pin(read));
     }
 
-    /// Answers a request. An accepted letter is acknowledged only after the journal has been written.
+    /// Answers a request. An accepted letter is acknowledged only after the journal, the state file of the
+    /// letters, has been written.
     pub(super) fn on_request(
         &mut self,
         caller: Caller,
@@ -84,6 +89,7 @@ impl Mail {
         self.serve(caller, Box::pin(write));
     }
 
+    /// Runs a task on an inbound stream, with a timeout.
     fn serve(&mut self, caller: Caller, exchange: Exchange) {
         let task = async { timeout(limits::MAIL_TIMEOUT, exchange).await.unwrap_or(Outcome::Nothing) };
         self.protocol.serve(caller, task, Outcome::Nothing);
@@ -164,6 +170,7 @@ impl Mail {
             // Anyone with the token can make up authors, so all authors that are not addressed share one rate
             // limit and one quota.
             let is_addressed = directory.is_addressed(&envelope.author);
+            // The payer is the peer whose rate limit the letter counts against.
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
             if !take_token(&mut self.rates.letters, &LETTERS, payer, now) {

@@ -2,6 +2,9 @@
 //!
 //! `plan` keeps a [`MailRoute`] for each hop that has letters waiting, `dispatch` dials the hops and sends
 //! the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its mailbox.
+//!
+//! A *mailbox* is a node that stores the letters for its *owners* while they are offline. A *verdict* is a
+//! hop's answer to an offer.
 
 use std::{io, time::Instant};
 
@@ -34,7 +37,7 @@ const TYPING: Rate = Rate { burst: 1, interval: limits::TYPING_INTERVAL };
 /// A route that has letters to deliver, with the state of its I/O.
 pub(super) struct ActiveRoute {
     route: MailRoute,
-    /// Keeps the hop being dialled.
+    /// While this lease exists, the node keeps dialling the hop.
     lease: Option<Lease>,
     /// The letter that is being offered, with the number of the attempt. A hop is offered one letter at a
     /// time.
