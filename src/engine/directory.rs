@@ -1,5 +1,9 @@
 //! Resolves the names that a user types to peer IDs, and chooses the name to show for a peer.
 //!
+//! A *contact* is a peer that the user has paired with and named. A *leaf* is a device that takes part in a
+//! room through one member, its *hub*, instead of being a member itself. A member of a private room can have
+//! a name of the form `person/device`.
+//!
 //! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the
 //! *rosters* (member lists) of private rooms, and the names of this hub's leaves. A leaf chooses its own
 //! name, so it never wins a name against another peer: the name is refused as ambiguous instead.
@@ -64,6 +68,7 @@ enum PeerSet<'a> {
     Authors,
     /// The devices in the rosters, with their last nicknames.
     Listed,
+    /// The muted peers.
     Muted,
 }
 
@@ -81,6 +86,7 @@ impl<'a> Directory<'a> {
         }
     }
 
+    /// Resolves the name of a single recipient that is not a leaf.
     fn member_or_contact(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if features::PRIVATE.is_built
             && let Some(peer) = self.device(name)?

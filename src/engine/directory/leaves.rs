@@ -42,7 +42,7 @@ pub(crate) struct LeafEntry<'a> {
     pub(crate) room: &'a Room,
     pub(crate) group: &'a Nick,
     pub(crate) name: &'a Nick,
-    /// The [`leaf::name_key`] of `name`.
+    /// The [`leaf::name_key`] of `name`, which is equal for names that look alike.
     pub(crate) key: u64,
     pub(crate) state: LeafState,
 }

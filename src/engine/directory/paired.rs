@@ -40,8 +40,8 @@ use crate::{
 /// to wear out the flash.
 const CONTACT_ADDRESSES_SAVE: Duration = Duration::from_secs(10 * 60);
 
-/// How long a removed contact stays connected, without its permissions, so that it learns that its channels
-/// are closed.
+/// How long a removed contact stays connected, without its permissions, so that it learns that its tunnels to
+/// this node's ports and services are closed.
 const CONTACT_GOODBYE: Duration = Duration::from_millis(300);
 
 pub(crate) struct Paired {
@@ -76,6 +76,7 @@ impl Paired {
         }
     }
 
+    /// Parses the contents of the file, and marks the file as damaged if they are invalid.
     fn read(file: &StateFile, bytes: Option<Vec<u8>>) -> ContactList {
         let Some(bytes) = bytes else { return ContactList::default() };
         let (list, is_damaged) = ContactList::parse(&bytes);
@@ -109,7 +110,8 @@ impl Paired {
         &self.list
     }
 
-    /// Returns the secret shared with each contact, by which the two meet in the mainline DHT.
+    /// Returns the secret shared with each contact, by which the two find each other in BitTorrent's mainline
+    /// DHT.
     pub(crate) fn relations(&self) -> impl Iterator<Item = Relation> {
         let relation =
             |contact: &Contact| Relation { secret: contact.secret, with: With::Peer(contact.peer) };
@@ -180,8 +182,9 @@ impl Paired {
         self.grant_named(grantee, rights, &[])
     }
 
-    /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the roster names
-    /// `namings`. This replaces the terms of a permission that the grantee already has.
+    /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the names `namings` in
+    /// the rosters (member lists) of private rooms. This replaces the terms of a permission that the grantee
+    /// already has.
     pub(crate) fn grant_named(
         &mut self,
         to: &Grantee,
@@ -228,6 +231,7 @@ impl Paired {
     /// Revokes permissions of a grantee, or all of them if `rights` is empty.
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
         let entry = (grantee.clone(), rights.to_vec());
+        // `obstacle` is the reason why the file cannot be read, if there is one.
         if self.file.obstacle().is_some() && !self.withdrawn.contains(&entry) {
             self.withdrawn.push(entry);
         }
@@ -311,6 +315,7 @@ impl Paired {
         Some(contact)
     }
 
+    /// Notes a change for the node to apply, and starts writing the file.
     fn change(&mut self) {
         self.is_changed = true;
         self.save();

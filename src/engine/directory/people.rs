@@ -2,6 +2,9 @@
 //!
 //! A roster lists a room's members under names of the form `person/device`, which the room's owners give. A
 //! word can mean a person, a device, a nickname, or the end of a peer ID. The functions here do no I/O.
+//!
+//! A peer is *addressed* once the user has written to it or reached it by its nickname. A *present* device is
+//! one that has not been removed.
 
 use libp2p::PeerId;
 
@@ -38,7 +41,7 @@ pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec
         }
         was_removed |= was_person(roster, word);
     }
-    // Whoever has a removed device must not get the name back through a nickname.
+    // A person whose device was removed must not get the name back by choosing it as a nickname.
     if found.is_empty() && was_removed && rivals.is_empty() {
         return Err(PeerNameError::Unknown(word.clone()));
     }
