@@ -7,6 +7,9 @@
 //!
 //! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their
 //! streams, and is polled by the node's loop.
+//!
+//! A hub *enrols* a device when it first accepts that device as a leaf. After the greetings, a link carries
+//! *frames*: batches of messages with acknowledgements.
 
 mod fault_kinds;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -72,7 +75,9 @@ pub(crate) struct Leaves {
     pub(crate) links: Links,
     protocol: Protocol<GreetingResult>,
     streams: Streams,
+    /// The state shared by the tasks that read and write the streams of the links.
     pumps: Arc<Pumps>,
+    /// The frames that those tasks have received.
     inputs: Receiver<Box<Input>>,
     /// Whether this node is a leaf that is connected to its hub but has no link yet.
     needs_link: bool,
@@ -144,6 +149,7 @@ impl Leaves {
         match event {
             Event::Stream(event) => return Vec::from_iter(self.on_stream(*event, rooms, now)),
             Event::Input(input) => {
+                // The bridge is the part of the rooms through which a link reads and publishes messages.
                 if let Some(mut bridge) = rooms.bridge() {
                     self.links.on_frame(input.peer, input.number, input.frame, &mut bridge);
                 }
@@ -311,6 +317,7 @@ impl Leaves {
                                    'warren approve' those that you trust";
         const LOST_HUB: &str =
             "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
+        // A crossing records in the history how far messages were exchanged with one leaf, or with the hub.
         let mut all = rooms.membership().order().iter().filter_map(|room| rooms.log().crossings(room));
         all.find_map(|crossings| {
             if crossings.has_leaves() {

@@ -1,5 +1,8 @@
 //! Paces the commands that a hub sends to a leaf that has no history on disk.
 //!
+//! A *leaf* is a device that takes part in a room over a *link* to one member, its *hub*. A *gap* is a report
+//! of lost messages, and an *offset* is a position in the hub's log of the room's messages.
+//!
 //! A *command* is a message from the hub to a leaf that is not retained. A diskless leaf forgets at each
 //! start which commands it has received. If it has not acknowledged a command, the hub cannot know whether
 //! the command was carried out, so the hub reports a gap instead of sending the command again. To keep that
@@ -8,7 +11,8 @@
 use crate::engine::rooms::BridgedLine;
 
 /// Maximum number of commands that one answer to a probe releases. Each such batch takes one round trip and
-/// one commit, and a leaf that restarts in the middle of a backlog loses about one batch.
+/// one commit to the hub's history, and a leaf that restarts in the middle of a backlog loses about one
+/// batch.
 pub(super) const COMMANDS_PER_PROBE: usize = 64;
 
 /// The state of probing on one link.

@@ -1,9 +1,15 @@
 //! The hub's role: decides which calling devices become leaves, and carries out the user's commands to
 //! invite, approve, rename, remove and list them.
 //!
-//! The stored state is in the [`Registry`], which identifies a room by its *fleet*: the room's meeting point.
-//! How far messages have been exchanged with each leaf is recorded in a *crossing*, which is part of the
-//! room's *ledger* and is stored with the history.
+//! A *leaf* is a device that takes part in a room over a *link* to one member, its *hub*. A device *calls*
+//! the hub by opening a stream and sending a greeting. A *command* for a leaf is a message from the hub that
+//! is not retained.
+//!
+//! The stored state is in the [`Registry`], which identifies a room by its *fleet*: the room's meeting point,
+//! the name under which its members find each other in the DHT. How far messages have been exchanged with
+//! each leaf is recorded in a *crossing*. The crossings are part of the room's *ledger*, the record of which
+//! messages have arrived, and are stored with the history. The *bridge* is the part of the rooms through
+//! which links use them.
 
 use std::time::Instant;
 
@@ -42,8 +48,8 @@ use crate::{
     },
 };
 
-/// Number of random bytes in the seed of an invitation. They only distinguish a hub's invitations; the other
-/// 12 bytes prove who has created the invitation.
+/// Number of random bytes in the seed (the secret) of an invitation. They only distinguish a hub's
+/// invitations; the other 12 bytes prove who has created the invitation.
 const NONCE_BYTES: usize = 4;
 
 pub(crate) struct Hub {

@@ -1,6 +1,9 @@
 //! The leaf's role: decides when to call the hub, handles the hub's answer, and keeps the clients that wait
 //! for the hub to acknowledge their messages.
 //!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*. One stream, the *link*,
+//! carries the messages between the two. An *offset* is a position in the leaf's log of the room's messages.
+//!
 //! A *call* is an attempt to open the link by exchanging greetings. The stored state is in [`Uplink`], and
 //! the open link is in [`Links`].
 
@@ -36,12 +39,14 @@ const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most:
 
 pub(crate) struct Leaf {
     uplink: Uplink,
-    /// The hub as the rooms' bridge identifies it, while this node is in the room.
+    /// Identifies the hub to the *bridge*, the part of the rooms that a link uses, while this node is in the
+    /// room.
     far: Option<FarEnd>,
     /// The earliest time for the next call, or `None` while a call is under way.
     next_call: Option<Instant>,
     /// The pause before the next call, which grows with each failure.
     call_pause: Duration,
+    /// The clients that wait for the hub's acknowledgement.
     confirmations: Vec<Confirmation>,
     /// Why there is no link although the hub is connected.
     obstacle: Option<String>,
@@ -129,6 +134,8 @@ impl Leaf {
         links.report_faults(hub, now);
     }
 
+    /// Reports the fault that the nickname differs from the enrolled name, or clears it if `enrolment` is
+    /// `None`.
     fn report_mismatch(&self, enrolment: Option<(&Room, &Nick)>, nick: &Nick) {
         let message = enrolment.map(|(room, name)| {
             format!(
@@ -165,7 +172,8 @@ impl Leaf {
         }
     }
 
-    /// Makes this node a leaf, or moves it to another hub or invitation. The node must have founded the room.
+    /// Makes this node a leaf, or moves it to another hub or invitation. The node must already have created
+    /// its own private room of that name.
     pub(crate) fn set_hub(&mut self, hub: PeerId, invitation: Invitation, links: &mut Links, now: Instant) {
         if self.hub().is_none_or(|(_, known)| *known != invitation) {
             self.close_link(links);
@@ -204,6 +212,7 @@ impl Leaf {
             name,
             is_linked: links.has(hub),
         }));
+        // The offset up to which the hub has acknowledged this leaf's messages.
         let passed = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.passed);
         self.confirmations.retain_mut(|Confirmation { end, acknowledged, deadline, answer }| {
             if passed > *acknowledged {
@@ -264,6 +273,7 @@ impl Leaf {
         greeting
     }
 
+    /// Builds the greeting for a call. Returns `None` if the leaf cannot or must not call at present.
     fn greeting(&mut self, rooms: &mut Rooms, links: &mut Links) -> Option<Greeting> {
         let (hub, invitation) = self.uplink.hub.as_ref()?;
         let far = self.far.as_ref()?;
@@ -324,6 +334,7 @@ impl Leaf {
         output
     }
 
+    /// Lengthens the pause between calls, and schedules the next call.
     fn back_off(&mut self, now: Instant) {
         self.call_pause = CALL_BACKOFF.after(self.call_pause);
         self.next_call = Some(now + self.call_pause);

@@ -1,4 +1,8 @@
 //! Limits of hubs and leaves that several files share.
+//!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*. The two first exchange
+//! *greetings*, and then *frames*, which are batches of messages. A *commit* is one write to the history on
+//! disk.
 
 use std::time::Duration;
 
@@ -22,13 +26,14 @@ pub(super) const WINDOW_BYTES: usize = 16 * 1024;
 /// largest message with its overhead.
 pub(super) const FRAME_BYTES: usize = WINDOW_BYTES + TEXT_BYTES + 2048;
 
-/// Interval between two rounds (commits of received messages), so that the messages of many leaves share an
-/// envelope.
+/// Interval between two rounds (commits of received messages), so that the messages of many leaves can be
+/// published under one signature.
 pub(super) const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of large payloads that are remembered as missed by one leaf.
 pub(super) const MISSED_PAYLOADS: usize = 4;
 
 /// A hub sends its clock to an idle leaf after at least this interval, and at most twice this interval. The
-/// allowance for drift then hides less than 4 s of a frame's delay.
+/// leaf measures the delay of frames by that clock, and allows for drift since the previous reading. With
+/// this interval, that allowance hides less than 4 s of a delay.
 pub(super) const CLOCK_INTERVAL: Duration = Duration::from_secs(30 * 60);

@@ -1,5 +1,10 @@
 //! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends use this type.
 //!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*. A *command* is a message
+//! from the hub to a leaf that is not retained. A hub sends commands to a leaf without a disk only after the
+//! leaf has answered a *probe*, which shows that the link is alive. A room's *log* has its messages in order,
+//! each at an *offset*, and a *commit* is one write to the history on disk.
+//!
 //! A link reads messages (*lines* in the code) from the room's log, and sends them in frames as far as its
 //! window allows. It buffers received messages until `Links` stores them in a *round*, and then acknowledges
 //! them. The state that outlasts a stream is the *crossing*, which the rooms' [`Bridge`] stores with the
@@ -52,9 +57,11 @@ const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_secs(60);
 const BACKLOG_AGE_MS: u64 = 2000;
 
 pub(super) struct Link {
+    /// The other end of the link.
     pub(super) far: FarEnd,
     /// Distinguishes this link's frames from those of an earlier stream with the same peer.
     pub(super) number: u32,
+    /// The frames for the task that writes to the stream.
     output: Sender<Box<Frame>>,
     sent: Sent,
     received: Received,
@@ -89,8 +96,11 @@ struct Sent {
 
 /// A sent message that is not acknowledged yet. See [`BridgedLine`] for the fields.
 struct InFlight {
+    /// The log offset just after the message.
     end: u64,
+    /// The bytes that the message counts against the window.
     cost: u32,
+    /// Whether it is a command that a device which replaces the leaf would not get.
     is_queued_command: bool,
 }
 
@@ -119,14 +129,15 @@ struct Received {
     is_urgent: bool,
     /// Whether the hub waits for the answer to a probe.
     is_probed: bool,
-    /// See [`Progress::missed`].
+    /// The offsets just after the large payloads that the leaf lacks. See [`Progress::missed`].
     missed: Vec<u64>,
-    /// See [`Progress::gaps`].
+    /// The number of gaps among all messages of the far end. See [`Progress::gaps`].
     gaps: u32,
 }
 
 /// A received message that waits for a round.
 struct Waiting {
+    /// The message, and when it was written, in milliseconds since 1970.
     arrival: Arrival,
     /// The time on this node's steady clock to which the message's `age_ms` refers.
     dated: Steady,
@@ -269,6 +280,7 @@ impl Link {
             crossing.on_gap_stored();
             let commands = self.sent.in_flight.drain(..=last).filter(|line| line.is_queued_command).count();
             crossing.commands = crossing.commands.saturating_sub(commands as u32);
+            // Record that the far end has acknowledged this node's log up to `end`.
             bridge.pass(&self.far, end);
         }
         if frame.is_probe {

@@ -1,5 +1,10 @@
 //! Schedules all links of a node: one for each leaf at a hub, or the one to the hub at a leaf.
 //!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*, and a *link* is the stream
+//! between the two. It begins with *greetings*, and then carries *frames*, which are batches of messages. A
+//! *gap* is a placeholder for lost messages. A *crossing* is the stored record of how far messages have been
+//! exchanged with the *far end* of a link.
+//!
 //! Received messages (*lines* in the code) are stored in *rounds*. A round is one commit to the history, with
 //! the messages of several links and their *marks*, the positions up to which each far end's log is stored.
 //! For sending, the links take turns at reading *pages* of the room's log from disk. All access to the rooms
@@ -69,13 +74,16 @@ pub(crate) struct Links {
     readers: VecDeque<PeerId>,
     /// The links whose received messages wait for a round, in the order of their turns.
     senders: VecDeque<PeerId>,
-    /// The links that may not send before a commit has recorded them.
+    /// The links that may not send before a commit has recorded them. Without that record, a crash could make
+    /// this node forget the start to which the far end's mark refers.
     unrecorded: FlatSet<PeerId>,
     /// The commit under way that records links.
     recording: Option<Recording>,
     /// The senders of the round that is under way.
     round: Vec<PeerId>,
+    /// When the latest round ended.
     round_ended: Instant,
+    /// When to start the next round, if messages wait for one.
     round_due: Option<Instant>,
     /// When to poll all links, because some owe an acknowledgement or have unsent messages.
     sweep_due: Option<Instant>,
@@ -97,6 +105,7 @@ pub(crate) struct Links {
 struct LogEnd {
     /// Whether this node is the leaf in the room, and not the hub.
     is_leaf: bool,
+    /// The offset up to which the log could be sent.
     offset: u64,
 }
 
@@ -209,7 +218,9 @@ impl Links {
             crossing.missed = greeting.missed.iter().take(limits::MISSED_PAYLOADS).copied().collect();
         }
         let missed = crossing.missed.clone();
+        // The large payloads that the leaf has missed, and that the hub can send again.
         let values = bridge.missed_values(&far, &missed, greeting.largest);
+        // Set if messages for the far end may have been lost, for example in a crash or by a restore.
         let gap = bridge.owed_gap(&far, greeting.stored());
         let begins_with_gap = bridge.crossing(&far)?.report_gap(gap, greeting.stored_gaps);
         let (output, frames) = async_channel::unbounded();
@@ -328,7 +339,7 @@ impl Links {
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }
-        // A round can finish at once, if its messages cannot be sealed.
+        // A round can finish at once, if its messages cannot be signed and encrypted.
         let has_ended = !self.round.is_empty() && bridge.can_stage();
         let has_work =
             has_ended || !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
@@ -443,6 +454,7 @@ impl Links {
         }
     }
 
+    /// Finishes a round. If its messages were not published, the links of their senders are closed.
     fn end_round(&mut self, outcome: Outcome, now: Instant) {
         self.round_ended = now;
         self.round_due = self.round_due.map(|due| due.max(now + URGENT_ROUND_INTERVAL));

@@ -1,6 +1,7 @@
 //! Read-only views of the leaves for other subsystems.
 //!
-//! The directory gets a hub's leaves, to resolve their names. The MQTT server gets the states of the links.
+//! A *leaf* is a device that takes part in a room over a *link* to one member, its *hub*. The directory,
+//! which resolves the names of peers, gets a hub's leaves. The MQTT server gets the states of the links.
 
 use libp2p::PeerId;
 
@@ -39,14 +40,16 @@ impl Leaves {
             .collect()
     }
 
-    /// See [`Registry::revision`].
+    /// Returns a number that changes when leaves are loaded, and when changes to them are saved. See
+    /// [`Registry::revision`].
     pub(crate) fn registry_revision(&self) -> u64 {
         self.hub.registry.revision()
     }
 }
 
 impl Registry {
-    /// Lists the devices of `room`, whose meeting point is `fleet`.
+    /// Lists the devices of `room`. `fleet` is the room's meeting point (its name in the DHT), by which the
+    /// registry identifies the room.
     pub(super) fn entries<'a>(&'a self, fleet: &Room, room: &'a Room) -> Vec<LeafEntry<'a>> {
         let mut entries = Vec::new();
         for (peer, enrolment, state) in self.devices().filter(|(_, enrolment, _)| enrolment.fleet == *fleet) {

@@ -1,5 +1,9 @@
 //! The task of a link, which moves frames between the link's stream and the node's loop.
 //!
+//! A *link* connects a *leaf*, a device that is not a member of a room, to its *hub*, the member that carries
+//! its messages. It begins with a *greeting* from each end, and then carries *frames*, which are batches of
+//! messages.
+//!
 //! It also transfers large payloads, which only a hub sends. A frame has just a reference to such a payload,
 //! and the payload's *body* follows the frame in pieces.
 
@@ -39,6 +43,7 @@ const CONCURRENT_BODIES: usize = 8;
 /// State shared by the tasks of all links.
 pub(super) struct Pumps {
     node: Handle,
+    /// The channel to the node's loop.
     inputs: Sender<Box<Input>>,
     /// Enforces [`CONCURRENT_BODIES`].
     bodies: Semaphore,
@@ -161,7 +166,7 @@ impl Pumps {
     }
 
     /// Receives and stores the large payload of a message, and points the message to the stored copy. If the
-    /// payload is unavailable or too large, the message becomes a gap.
+    /// payload is unavailable or too large, the message becomes a gap: a report of one lost message.
     async fn receive_body(
         &self,
         reader: &mut ReadHalf<Stream>,
@@ -170,6 +175,7 @@ impl Pumps {
     ) -> io::Result<Option<Body>> {
         let Large { size, hash, media_type, name, .. } =
             Large::decode(&line.large).ok_or_else(frame::malformed)?;
+        // The message counts as lost until its payload is stored.
         line.lost = Some(1);
         let bytes = loop {
             let Piece { offset, bytes } = frame::read(reader, limits::FRAME_BYTES).await?;

@@ -1,7 +1,11 @@
 //! A hub's invitations and leaves, the rules for admitting a new leaf, and the state file `leaves`.
 //!
-//! A *fleet* is the set of leaves of one room. It is identified by the room's meeting point, so another room
-//! of the same name has other leaves. The file has this format:
+//! A *leaf* is a device that takes part in a room through one member, its *hub*. A device *calls* the hub
+//! with a greeting that presents the *seed* (the secret) of an invitation, and the hub *enrols* it as a leaf.
+//!
+//! A *fleet* is the set of leaves of one room. It is identified by the room's meeting point, the name under
+//! which the room's members find each other in the DHT. So another room of the same name has other leaves.
+//! The file has this format:
 //!
 //! ```text
 //! warren leaves 1
@@ -65,6 +69,7 @@ pub(crate) struct Registry {
     pub(super) waiting: VecDeque<Applicant>,
     /// Leaves that have just enrolled in another fleet, each with the fleet that it has left.
     pub(super) moved: Vec<(PeerId, Room)>,
+    /// Whether there are changes that have not been written to the file.
     is_unsaved: bool,
     /// Counts the reads and writes of the file.
     revision: u64,
@@ -95,8 +100,10 @@ pub(crate) enum AdmissionError {
     InvalidName(String),
     #[error("a member is called '{0}', or looks like it; give this node another --nick")]
     NameOfMember(Nick),
+    /// The hub's user has to approve the device. `target` is the name or the short peer ID for that command.
     #[error("{reason}; it waits for 'warren approve {target}' at the hub, and --nick sets its name")]
     NeedsApproval { reason: String, target: String },
+    /// The hub has reached its limit, which is this number of leaves.
     #[error("the hub is full with up to {0} leaves; remove some, or use another hub")]
     Full(usize),
 }
@@ -314,7 +321,8 @@ impl Registry {
     }
 
     /// Returns the name of a calling leaf, and enrols the leaf first if it is new. Returns `Ok(None)` if it
-    /// is not known yet whether the name is free.
+    /// is not known yet whether the name is free. `seconds` is the present time, and `use_of` looks up how
+    /// the members use a name.
     pub(super) fn admit(
         &mut self,
         peer: PeerId,

@@ -1,4 +1,5 @@
-//! What a leaf stores about its hub, in the state file `hub`. The file has this format:
+//! What a leaf stores about its hub, in the state file `hub`. A *leaf* is a device that takes part in a room
+//! through one member, its *hub*. The file has this format:
 //!
 //! ```text
 //! warren hub 1
@@ -42,8 +43,9 @@ pub(crate) struct Uplink {
     pub(super) hub: Option<(PeerId, Invitation)>,
     /// The name under which the hub has enrolled this leaf.
     pub(super) name: Option<Nick>,
-    /// Whether the leaf has run with a history on disk. It then does not call the hub when started without
-    /// that history, as for a single command, since it would acknowledge commands and then forget them.
+    /// Whether the leaf has run with a history on disk. If such a leaf is started without that history, as
+    /// for a single shell command, it does not contact the hub. It would acknowledge the hub's messages and
+    /// then forget them.
     pub(super) has_history: bool,
     /// The invitations that this leaf has replaced. An outdated configuration must not move it back to them.
     former: Vec<InvitationId>,
@@ -150,7 +152,8 @@ impl Uplink {
     }
 }
 
-/// Returns the hub of an invitation for leaves: the peer among its addresses whose key the secret pins.
+/// Returns the hub of an invitation for leaves: the peer among the invitation's addresses that its secret
+/// identifies as the inviter.
 pub(crate) fn hub_of(invitation: &Invitation) -> Option<PeerId> {
     let secret = invitation.secret.as_ref().filter(|secret| secret.is_leaf)?;
     invitation.addrs.iter().filter_map(peer_of).find(|peer| secret.is_of(&peer.to_bytes()))

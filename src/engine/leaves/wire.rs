@@ -1,6 +1,9 @@
 //! The protobuf messages of `/warren/leaf/1.0.0`, the protocol between a leaf and its hub. Each is prefixed
 //! with its length.
 //!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*. Each end has a *log* of the
+//! room's messages, in which an *offset* is a position. A *gap* is a placeholder for lost messages.
+//!
 //! The leaf opens the stream, both ends send a [`Greeting`], and [`Frame`]s follow in both directions. A
 //! frame is followed by the [`Piece`]s of its large payloads.
 
@@ -76,9 +79,9 @@ pub(crate) struct Frame {
     /// gap.
     #[prost(uint64, repeated, tag = "5")]
     pub(super) missed: Vec<u64>,
-    /// The hub's steady clock when it sent the frame, from which the leaf learns the frame's delay. A hub
-    /// sends it with each command of QoS 0, and periodically in between. Version 0.5 neither sends nor reads
-    /// it.
+    /// The hub's steady clock (a count of milliseconds that nobody can set) when it sent the frame, from
+    /// which the leaf learns the frame's delay. A hub sends it with each command (a message that is not
+    /// retained) of QoS 0, and periodically in between. Version 0.5 neither sends nor reads it.
     #[prost(sint64, optional, tag = "6")]
     pub(super) clock_ms: Option<i64>,
     /// Sent by a leaf whenever the kinds of its active faults have changed. A link starts with no faults.
@@ -90,7 +93,7 @@ pub(crate) struct Frame {
 }
 
 /// The kinds of a leaf's active faults. Their messages are not sent, since they can name files and addresses,
-/// which only an operator may read.
+/// which only an operator, a peer that may control the leaf, may read.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct FaultReport {
     #[prost(string, repeated, tag = "1")]
