@@ -1,6 +1,9 @@
 //! Meeting without a server: nodes that share a secret find each other in BitTorrent's mainline DHT, and then
 //! punch through their NATs without a relay.
 //!
+//! A *slot* is one mutable item of the DHT, identified by a public key. A node *calls* a peer by writing a
+//! record that asks for an answer.
+//!
 //! For each shared secret, or [`Relation`](crate::base::model::relation::Relation), a node publishes an
 //! [address record](peer_record) in a slot of the DHT. The record names the node's *signalling slot*, a
 //! random slot into which callers write their own records. So a waiting node polls one slot, however many
@@ -58,6 +61,7 @@ pub(crate) struct Meeting {
     mainline: Option<Mainline>,
     /// `None` while the DHT is off.
     schedule: Option<Schedule>,
+    /// When to poll next.
     due: Option<Instant>,
     /// The earliest time at which the relations may be reviewed again.
     review: Instant,
@@ -69,6 +73,7 @@ pub(crate) struct Meeting {
     hosts: Vec<(Room, PeerId)>,
     /// Whether an invitation has asked for the DHT, or the node has used the DHT before its restart.
     is_needed: bool,
+    /// Whether the uplink is metered, so that the DHT is polled less often.
     pub(crate) is_metered: bool,
     /// The test for blocked UDP, while the DHT does not answer.
     probe: Option<Probe>,
@@ -157,6 +162,7 @@ impl Meeting {
         match event {
             Event::Value(slot, value) => schedule.on_value(&slot.key, &value, now),
             Event::Done(outcome) => {
+                // Whether the operation has reached the DHT nodes that other peers find, too.
                 let is_reached = outcome.nodes > 0 && outcome.is_near;
                 schedule.on_done(&outcome.key, is_reached, now);
                 // After a failure, the DHT may be unreachable, or our record may need republishing.
@@ -221,7 +227,8 @@ impl Meeting {
 
     /// Updates the relations and this node's addresses, and starts the DHT operations that are due.
     ///
-    /// `place` is `None` until the DHT has reported this node's external address.
+    /// `wishes` lists the relations, each with whether this node looks for its other end. `place` has this
+    /// node's addresses, and is `None` until the DHT has reported the external one.
     pub(crate) fn poll(
         &mut self,
         wishes: &[MeetingTarget],

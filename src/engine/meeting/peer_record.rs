@@ -1,6 +1,10 @@
 //! The address record: a signed and encrypted item in the mainline DHT that gives a node's addresses to the
 //! peers that share a secret with it. On the wire it is labelled "card".
 //!
+//! A *slot* is one mutable item of the DHT, identified by a public key. A *relation* is a secret that a node
+//! shares with a peer or a group, and has a slot for the node's record. A node also polls its own *signalling
+//! slot*, into which a peer writes its record in order to *call* that node.
+//!
 //! This module encodes records, and derives the keys of their slots. It does no I/O except for drawing a
 //! nonce.
 //!
@@ -70,6 +74,7 @@ pub(super) struct PeerRecord {
     pub(super) peer: PeerId,
     /// The time of expiry by the writer's clock, in seconds since 1970.
     pub(super) expires: u32,
+    /// How the writer can be reached.
     pub(super) place: AddressInfo,
     /// A random number that changes with the writer's external addresses. It is never 0.
     pub(super) number: u32,
@@ -206,6 +211,7 @@ impl SlotKey {
         Self::new(signal_seed, &[])
     }
 
+    /// Derives a slot's key pair from a secret. `of` distinguishes the slots of that secret.
     fn new(secret: &[u8], of: &[u8]) -> Option<Self> {
         let signer = keys::signer(*derivation(secret).secret(b"slot", of).ok()?).ok()?;
         Some(SlotKey { public: public_ed25519(&signer)?, signer })
@@ -223,6 +229,7 @@ pub(crate) fn open_secret(peer: &PeerId) -> [u8; 32] {
     *derivation(&peer.to_bytes()).secret(b"open", &[]).unwrap_or_default()
 }
 
+/// Returns the source of all keys that are derived from a secret.
 fn derivation(secret: &[u8]) -> Derivation {
     Derivation::new(b"warren-meeting", secret)
 }

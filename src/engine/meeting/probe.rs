@@ -1,4 +1,5 @@
-//! Finds out why the mainline DHT does not answer: either this network blocks UDP, or the DHT is down.
+//! Finds out why BitTorrent's mainline DHT does not answer: either this network blocks UDP, or the DHT is
+//! down.
 //!
 //! If UDP is blocked, the DHT's hosts still answer by TCP, if only with a refusal.
 
@@ -20,6 +21,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Probe {
     /// A UDP and a TCP socket for each host, until the probe has finished.
     sockets: Vec<[Socket; 2]>,
+    /// When the sockets are evaluated.
     end: Instant,
     is_udp_blocked: bool,
 }

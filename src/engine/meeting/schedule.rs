@@ -2,7 +2,11 @@
 //!
 //! The schedule has one [`Entry`] for each relation, which is a secret shared with a peer or a group. An
 //! entry publishes this node's record, reads the other end's record, and *calls* that end by writing to its
-//! signalling slot (see [`call`]). The parent module explains the slots.
+//! signalling slot (see [`call`]).
+//!
+//! A *slot* is one mutable item of BitTorrent's mainline DHT. A node's *signalling slot* is the one that it
+//! polls for calls, and a room's *shared slot* is one into which all members write their records. A relation
+//! is *open* if anybody can derive its secret from a peer ID, and otherwise *trusted*.
 //!
 //! The schedule does no I/O except for drawing random numbers. It takes the time as an argument, and returns
 //! [`Action`]s.
@@ -37,7 +41,8 @@ const RECORD_REFRESH: Duration = Duration::from_secs(55 * 60);
 /// [`RECORD_REFRESH`].
 const RECORD_RETRY: Duration = Duration::from_secs(4);
 
-/// Maximum number of relations whose lookups all fit into the NAT's table at once.
+/// Maximum number of relations whose lookups all fit into the NAT's table at once. A node with no more
+/// relations than this gives their lookups the highest urgency.
 const FEW_RELATIONS: usize = 3;
 
 /// How many times in a row all records may be republished because this node's addresses have changed.
@@ -118,6 +123,7 @@ pub(crate) struct MeetingTarget {
     pub(crate) is_open: bool,
     /// Whether the other end is a member of a room that has a shared slot.
     pub(crate) has_shared_slot: bool,
+    /// Whether the other end is a contact, a peer that the user has paired with.
     pub(crate) is_contact: bool,
     pub(crate) want: Want,
 }
@@ -148,6 +154,7 @@ pub(super) enum Action {
     GetFromOne([u8; 32]),
     /// Write a value to the slot of a key pair.
     Put(Keypair, Vec<u8>, Urgency),
+    /// Open this node's NAT towards a peer, or dial the peer.
     PunchRequest(PunchRequest),
     /// Check the connections to a peer. It seems to be connected, but has called, so it may have restarted.
     Check(PeerId),
@@ -156,6 +163,7 @@ pub(super) enum Action {
 /// A request to send packets towards a peer, either to open this node's NAT or to dial.
 pub(crate) struct PunchRequest {
     pub(crate) peer: PeerId,
+    /// The peer's addresses and its NAT.
     pub(crate) place: AddressInfo,
     pub(crate) stage: Stage,
     /// Identifies the hole punch at both ends.
@@ -185,6 +193,7 @@ pub(super) struct Schedule {
     quick_until: Instant,
     /// Whether the DHT does not answer.
     is_silent: bool,
+    /// Whether the uplink is metered, so that the signalling slots are polled less often.
     pub(super) is_metered: bool,
 }
 
@@ -192,6 +201,7 @@ pub(super) struct Schedule {
 struct Own {
     key: Keypair,
     peer: PeerId,
+    /// This node's addresses and its NAT. `None` until the external address is known.
     place: Option<AddressInfo>,
     /// See [`PeerRecord::number`].
     number: u32,
@@ -203,6 +213,7 @@ struct Own {
 /// One of this node's signalling slots.
 #[derive(Default)]
 struct SignalSlot {
+    /// The seed from which the slot's key is derived. This node's records pass it to peers.
     seed: SignalSeed,
     slot: TrackedSlot,
     /// When the slot was last polled.
@@ -220,6 +231,7 @@ struct TrackedSlot {
 
 /// The state of one relation.
 struct Entry {
+    /// The relation, and whether this node looks for its other end.
     wish: MeetingTarget,
     /// Since when this node has been looking for the other end.
     since: Instant,

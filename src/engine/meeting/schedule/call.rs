@@ -1,7 +1,9 @@
 //! The exchange through the DHT that leads to a hole punch with one peer, once this node has the peer's
 //! address record. It does no I/O and takes the time as an argument.
 //!
-//! A *signal* is a record that a node writes to the other's signalling slot: either a call or an answer.
+//! A node's *signalling slot* is an item of the DHT that the node polls. A *signal* is a record that one node
+//! writes to the other's signalling slot: either a call or an answer. A *listing* is a record that is merely
+//! published, and asks for nothing.
 //!
 //! ```text
 //!   caller                                                  callee
@@ -43,7 +45,7 @@ const CALL_REST: Duration = Duration::from_secs(60);
 /// Pauses between the calls to one peer.
 const CALLS: Backoff = Backoff { first: CALL_FIRST, most: CALL_MOST };
 
-/// The state of the exchange with the other end of a relation.
+/// The state of the exchange with one peer, which is the other end of a *relation*: a secret that both share.
 pub(super) struct Remote {
     /// The peer's latest record.
     pub(super) record: PeerRecord,
@@ -59,7 +61,8 @@ pub(super) struct Remote {
     tried: Option<Instant>,
     /// Whether the peer has sent a signal since then.
     has_signalled: bool,
-    /// Whether the record came from a room's shared slot, and the peer has not been called yet.
+    /// Whether the record came from a room's shared slot, into which all members write, and the peer has not
+    /// been called yet.
     pub(super) is_from_shared_slot: bool,
     /// When to call again. `None` means at once.
     again: Option<Instant>,
@@ -175,6 +178,7 @@ impl Remote {
         let is_recent = |at: Instant| now < at + limits::CALL_PATIENCE;
         let has_fresh_signal = std::mem::take(&mut self.is_pending) && is_recent(self.heard);
         let stage = match self.again {
+            // The signal names this node's present record, so the peer's NAT is open and this node may dial.
             _ if has_fresh_signal && self.record.opened == number => Some(Stage::Go),
             _ if has_fresh_signal => Some(Stage::Open),
             _ if !self.should_call(wish.want) => return Step::default(),
@@ -196,7 +200,8 @@ impl Remote {
         let purpose = match (stage, self.record.purpose) {
             (Some(Stage::Go), Purpose::Call) => Some(Purpose::Answer),
             (Some(Stage::Go), _) => None,
-            // Anybody can read a call of an open relation, and a dial is enough.
+            // If the relation is open, anybody can know its secret and read a call. The peer is dialable, so
+            // a dial is enough.
             (Some(_), _) if wish.is_open && self.record.place.is_dialable && !has_fresh_signal => None,
             _ => Some(Purpose::Call),
         };
