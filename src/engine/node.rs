@@ -110,21 +110,29 @@ const WORK_BEFORE_YIELD: Duration = Duration::from_millis(20);
 /// A peer-to-peer node. Create it with [`Node::new`], and drive it with [`Node::run`].
 pub struct Node {
     swarm: Swarm<Behaviour>,
+    /// The configured listen addresses, and the retries for those that do not work yet.
     listening: Listening,
+    /// Keeps the node reachable for browsers.
     browsers: Browsers,
     connections: Connections,
     /// Looks for other ways to a peer when a connection carries little or nothing.
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
     /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
     rooms: Box<Rooms>,
+    /// The payloads that are too large for a message, and that peers fetch separately as *bodies*.
     large: LargeValues,
+    /// The links between leaves and their hub. A *leaf* is a device that takes part in a room through one
+    /// member, its *hub*.
     leaves: LeafLinks,
     /// Detects silent members quickly, with `--offline-after`.
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
+    /// Counts the bytes received and sent.
     traffic: transport::traffic::Traffic,
     /// The peers that the node has seen, so that their names still work while they are offline.
     seen: Seen,
+    /// The peers that the user has paired with, and the stored permissions.
     contacts: Contacts,
+    /// Makes two nodes contacts by a short code.
     pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
     /// Finds peers through BitTorrent's mainline DHT.
     meeting: Meeting,
@@ -132,14 +140,22 @@ pub struct Node {
     mail: Optional<Mail, { features::MAIL.is_built as usize }>,
     /// NAT traversal.
     traversal: Box<Traversal>,
+    /// Sends files to single peers, and receives files.
     transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
+    /// The Kademlia DHT, in which the members of a room find each other.
     dht: Dht,
+    /// The services that this node offers as a relay.
     relaying: Relaying,
+    /// Connects local sockets to the ports and services of peers.
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
+    /// The current configuration, and its reloading.
     reloads: Reloads,
+    /// The user's choices that outlast a restart: the nickname, the rooms and the use of the mainline DHT.
     choices: Choices,
+    /// Decides whether this node counts as reachable from the Internet.
     exposure: Exposure,
     api: Api,
+    /// Wakes the loop, and notices when the machine has slept or is short of CPU.
     timer: Timer,
 }
 
@@ -153,8 +169,11 @@ struct Api {
     /// The traffic since midnight.
     today: Today,
     started: Instant,
+    /// The current problems, which the node reports until their causes are gone.
     faults: FaultList,
+    /// Schedules the checks that update `faults`.
     review: FaultReview,
+    /// The state of the readiness probe.
     readiness: Readiness,
     shutdown: Shutdown,
 }
@@ -273,6 +292,7 @@ impl Node {
     /// Starts listening, joins the rooms, and restores the state of earlier runs.
     fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
         let local = *self.swarm.local_peer_id();
+        // The abridgers are the codecs with which connections shorten the messages of each room.
         let abridgers = self.rooms.membership().abridgers();
         self.swarm.behaviour_mut().mesh.abridge(local, abridgers);
         self.dht.begin(self.exposure.is_relay(), &self.swarm, &self.connections);
@@ -300,7 +320,8 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the handle through which the server of `--web` passes connections of member pages to the node.
+    /// Returns the handle through which the server of `--web` passes the connections of member pages to the
+    /// node. A *member page* is a web page that makes the browser itself a member of a room.
     pub(crate) fn handshakes(&self) -> Handshakes {
         self.browsers.handshakes()
     }
@@ -326,6 +347,8 @@ impl Node {
         let mut worked = Duration::ZERO;
         loop {
             self.poll();
+            // A `quit` command returns here once it no longer waits for peers to fetch this node's large
+            // payloads.
             if let Some(request) = self.large.take_quit() {
                 self.api.shutdown.on_quit(request.answer);
                 if self.api.shutdown.may_begin(&self.api.event_bus) {
@@ -362,6 +385,8 @@ impl Node {
         match task {
             Task::Swarm(event) => self.on_swarm(*event),
             Task::Request(request) if matches!(request.command, Command::Quit) => {
+                // The command is held back until peers have fetched the large payloads that this node has
+                // published.
                 self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
             }
             Task::Request(request) => self.on_request(request),
@@ -421,8 +446,8 @@ impl Node {
         }
     }
 
-    /// Lets each subsystem do the work that is due. Switching the [`Account`] attributes the allocations to
-    /// it.
+    /// Lets each subsystem do the work that is due. Switching the [`Account`] attributes the following memory
+    /// allocations to that subsystem.
     fn poll(&mut self) {
         let now = Instant::now();
         let _entered = Account::Node.enter();
@@ -537,7 +562,7 @@ impl Node {
             };
             match result {
                 Ok(listener) => self.listening.on_listening(index, listener),
-                // A machine without IPv6 causes no warning, unless the operator named the address.
+                // A machine without IPv6 causes no warning, unless the address was set explicitly.
                 Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {
                     logs::info!("not listening on {addr}: {}", detail(&e));
                     self.listening.omit(index);
@@ -588,7 +613,8 @@ impl Node {
             || self.contacts.stored().names(grantee)
     }
 
-    /// Returns why the page or an operator must not give a command, or `None` if they may.
+    /// Returns why the web page or an operator (a peer that controls this node) must not give a command, or
+    /// `None` if they may.
     fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
         remote::refusal(command, self.rooms.membership().order().first(), &|grantee| self.has_rights(grantee))
     }

@@ -31,7 +31,8 @@ use crate::{
 /// The protocols of every node.
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
-    /// Comes first, so that no other protocol sees a connection that exceeds the limits.
+    /// Enforces the limits on connections. It comes first, so that no other protocol sees a connection that
+    /// exceeds them.
     pub(super) admission: Admission,
     /// Gossipsub, which carries the messages of rooms.
     pub(super) mesh: gossip::Behaviour,
@@ -112,7 +113,8 @@ impl Behaviour {
         }
     }
 
-    /// Whether a peer has a reservation or a circuit at this relay, or is a leaf of this hub.
+    /// Whether a peer has a reservation or a circuit at this relay, or is a leaf of this node: a device that
+    /// takes part in a room through this node.
     pub(super) fn is_served(&self, peer: &PeerId) -> bool {
         self.relay_server().is_some_and(|relay| relay.has(peer)) || self.admission.leaves().contains(peer)
     }
@@ -157,8 +159,8 @@ impl Behaviour {
         }
     }
 
-    /// Records that the operator named a connected peer, which exempts it from the shares and budgets of its
-    /// network.
+    /// Records that a connected peer is one that the user has set explicitly, such as a bootstrap peer or a
+    /// contact. That exempts the peer from the limits that all peers of its network share.
     pub(super) fn on_named(&mut self, peer: PeerId) {
         self.streams.on_named(peer);
         if let Some(relay) = self.relay_server_mut() {

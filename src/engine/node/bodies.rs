@@ -3,6 +3,9 @@
 //! A message with a large value carries only a *reference*. Members fetch the value's *body* separately,
 //! which [`Blobs`] does. In a build without large values, the methods here do nothing or go straight to the
 //! rooms.
+//!
+//! A *neighbour* is a connected peer in the same room, and `mesh` is the gossipsub router, which knows the
+//! neighbours.
 
 use std::time::Instant;
 
@@ -66,6 +69,7 @@ impl LargeValues {
         self.bodies.get().is_some_and(|bodies| bodies.has(room, id))
     }
 
+    /// Returns how durably a body is stored when the node acknowledges it.
     pub(super) fn storage(&self) -> Storage {
         self.bodies.get().map_or(Storage::Memory, Blobs::storage)
     }
@@ -173,6 +177,8 @@ impl LargeValues {
     pub(super) fn on_room(&mut self, event: &RoomEvent, rooms: &mut Rooms, now: Instant) {
         let Some(bodies) = self.bodies.get_mut() else { return };
         match event {
+            // Collect the references among the retained values that were read from disk, so that their bodies
+            // are kept.
             RoomEvent::Joined(room) if bodies.has_disk() => rooms.note_retained(room),
             RoomEvent::Left(room) => bodies.on_left(room, now),
             _ => {}

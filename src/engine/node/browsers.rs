@@ -24,6 +24,7 @@ const USUAL_PORTS: Range<u16> = 61_000..65_535;
 
 /// The node's WebTransport server, and the port that browsers dial.
 pub(super) struct Browsers {
+    /// Knows which inbound connections come from browsers.
     handshakes: Handshakes,
     webtransport: Option<Arc<WebTransport>>,
     /// Why WebTransport is not offered. The reason has been logged.
@@ -72,8 +73,8 @@ impl Browsers {
     /// Appends `/webtransport/certhash/H/certhash/H` to the addresses of an announcement, if WebTransport is
     /// offered.
     ///
-    /// A page appends that entry to the QUIC addresses. Nodes skip it, like any address that they cannot
-    /// dial.
+    /// A browser's page appends that entry to this node's QUIC addresses. Other nodes skip the entry, like
+    /// any address that they cannot dial.
     pub(super) fn announced(&self, mut addrs: Vec<Multiaddr>) -> Vec<Multiaddr> {
         if features::WEBTRANSPORT.is_built
             && addrs.iter().any(|addr| scope::is_quic(addr) && !scope::is_circuit(addr))

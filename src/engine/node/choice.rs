@@ -4,6 +4,9 @@
 //! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The mainline DHT is BitTorrent's
 //! public DHT, which a node uses only if the user chooses it. An invitation has a *mark* if its inviter can
 //! be found there.
+//!
+//! The *paired rooms* are the private rooms that the node has entered by a pairing or a command. The *lobby*
+//! is the public room that a node joins by default. `Meeting` is the subsystem that uses the mainline DHT.
 
 use libp2p::PeerId;
 
@@ -56,7 +59,7 @@ impl Choices {
 
     /// Records that the user has joined or created a room by a command. Every such command has to call this.
     pub(super) fn on_chosen(&mut self, room: &Room, rooms: &mut Rooms, config: &Config) {
-        // A room that the configuration names is not stored as paired, so that deleting its line there still
+        // A room that the configuration lists is not stored as paired, so that deleting its line there still
         // takes the node out of the room.
         if rooms.membership().is_private(room) && !config.rooms.contains(room) {
             self.add_paired_room(room, rooms.membership().order());
@@ -87,7 +90,7 @@ impl Choices {
         self.paired_rooms.get_mut().is_some_and(|paired| paired.remove(room))
     }
 
-    /// Records whether the node is in the lobby because the user named it, and not by default.
+    /// Records whether the node is in the lobby because the user chose it explicitly, and not by default.
     pub(super) fn set_lobby_named(&mut self, is_named: bool, rooms: &mut Rooms) {
         rooms.membership_mut().set_lobby_named(is_named);
         self.remembered.set_lobby_named(is_named);
@@ -95,8 +98,8 @@ impl Choices {
 
     /// Applies the choices of earlier runs about the mainline DHT.
     ///
-    /// A stored yes turns the DHT on, unless the options rule it out. The `--mainline` of an earlier run is
-    /// no yes.
+    /// If the user has chosen the DHT, it is turned on, unless the options rule it out. Giving `--mainline`
+    /// in an earlier run does not count as such a choice.
     pub(super) fn restore_mainline(&mut self, meeting: &mut Meeting, config: &Config) {
         for (room, peer) in &self.remembered.inviters() {
             meeting.on_invitation(room, *peer);

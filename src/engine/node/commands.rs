@@ -3,6 +3,9 @@
 //! The node's event loop calls [`Node::on_request`] or [`Node::on_internal_request`] for each entry of the
 //! request queue (see [`crate::engine::api`]). A handler either returns a result, which is sent at once, or
 //! passes the answer's channel to a subsystem, which may reply later.
+//!
+//! A *leaf* is a device that takes part in a room through one member, its *hub*. A client *visits* a room if
+//! the node joins that room only while the client is connected.
 
 use std::time::{Instant, SystemTime};
 
@@ -24,7 +27,8 @@ use crate::{
 };
 
 impl Node {
-    /// Handles one command, after checking that a remote client may give it.
+    /// Handles one command, after checking that a remote client (the web page, or a peer that controls this
+    /// node) may give it.
     pub(super) fn on_request(&mut self, request: Request) {
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
         if request.is_remote
@@ -32,6 +36,7 @@ impl Node {
         {
             return reply(&request.answer, Err(refusal));
         }
+        // `on_fleet_request` handles the commands about hubs and leaves, and returns all others.
         let Some(request) = self.on_fleet_request(request) else { return };
         let result = match request.command {
             Command::Send { .. }
@@ -97,6 +102,8 @@ impl Node {
             }
             Command::Send { room, content } => {
                 let mut lines = vec![(content, Some(answer))];
+                // Add the messages that the same client has already queued, so that they are sent as one
+                // batch.
                 while lines.len() < limits::BATCH_LINES
                     && let Some(line) = self.api.inbox.requests.next_line(&room, mode)
                 {
@@ -123,9 +130,12 @@ impl Node {
                 Err(Refusal::NotBuilt(features::CONTROL.noun))
             }
             Command::ConfirmQueued(room) => {
+                // Checks that the node still has all messages that the client has queued, and their large
+                // payloads.
                 return self.rooms.check_input(&room, client, &|id| self.large.has(&room, id), answer);
             }
             Command::Confirm { room, lines } => {
+                // This first waits for peers to fetch any large payloads, and then confirms the messages.
                 return self.large.confirm(
                     room,
                     lines,
@@ -173,6 +183,7 @@ impl Node {
             }
             Command::Visit { room, inviter, sends_only, subject, .. } => {
                 if let Some(inviter) = inviter {
+                    // The invitation says that the inviter can be found in BitTorrent's mainline DHT.
                     self.on_mark(&room, inviter);
                 }
                 self.api.event_bus.visit(client, &room);
@@ -336,6 +347,7 @@ impl Node {
         Ok(Answer::Peer(peer, self.directory().name_of(&peer)))
     }
 
+    /// Carries out `Command::Listen`, which explains the flags.
     fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>, keep: bool) -> Answer {
         self.api.event_bus.listen(client, own);
         self.api.event_bus.set_keeps(client, keep);

@@ -28,6 +28,7 @@ pub(super) struct Connectivity<'a> {
     swarm: &'a Swarm<Behaviour>,
     connections: &'a Connections,
     traversal: &'a Traversal,
+    /// What the configuration and earlier connections say about whether this node is reachable.
     exposure: &'a Exposure,
 }
 
@@ -45,7 +46,7 @@ impl<'a> Connectivity<'a> {
         self.exposure.is_relay()
     }
 
-    /// Whether every peer can dial this node, as its operator has declared or as AutoNAT has found.
+    /// Whether every peer can dial this node, as its configuration declares or as AutoNAT has found.
     pub(super) fn is_dialable(&self) -> bool {
         self.exposure.is_declared_dialable() || self.traversal.autonat.is_reachable()
     }
@@ -106,12 +107,14 @@ impl<'a> Connectivity<'a> {
         addrs
     }
 
-    /// Whether no way is known by which a peer outside the local network can reach this node.
+    /// Whether no way is known by which a peer outside the local network can reach this node. If `meeting` is
+    /// on, BitTorrent's mainline DHT counts as such a way.
     pub(super) fn is_local_only(&self, meeting: &Meeting) -> bool {
         features::MAINLINE.is_built && !meeting.is_on() && self.open_addresses().is_empty()
     }
 
-    /// Returns the state of the bootstrap peers, relays and STUN servers that the operator named.
+    /// Returns the state of the *named hosts*: the bootstrap peers, relays and STUN servers that were set
+    /// explicitly.
     pub(super) fn named_hosts(&self, now: Instant) -> Vec<NamedHost> {
         let relays = self.swarm.behaviour().relay_client.reservations();
         let stun = self.traversal.stun.named_servers(now);

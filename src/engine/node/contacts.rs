@@ -4,6 +4,10 @@
 //! code, lets a peer or the members of a private room reach a port, send files, or operate this node.
 //! [`Contacts`] combines the stored permissions with those of the configuration, and hands the result to the
 //! subsystems that enforce them.
+//!
+//! A *grantee* is the peer or room that gets a permission, and a `Holder` describes a grantee with its
+//! permissions. A *roster* is the member list of a private room. A *leaf* is a device that takes part in a
+//! room through one member instead of being a member itself.
 
 use std::time::Instant;
 
@@ -57,12 +61,14 @@ impl Context<'_> {
         Directory::new(self.rooms, self.leaves, self.seen)
     }
 
-    /// Cancels the transfers from a grantee that began without acceptance, and would need it now.
+    /// Cancels the file transfers from a grantee that were accepted automatically, and that the user would
+    /// have to accept now.
     fn cancel_automatic_transfers(&mut self, grantee: &Grantee) {
         self.transfers.with(|transfers| transfers.cancel(grantee, false, self.rooms));
     }
 
-    /// Closes all tunnels and transfers with a peer, and forgets that the user has addressed it.
+    /// Closes all tunnels and transfers with a peer, and forgets that the user has addressed it, which let it
+    /// write to this node without a common room.
     fn cut_off(&mut self, peer: PeerId) {
         self.tunnels.with(|tunnels| tunnels.forget(peer));
         self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), true, self.rooms));
@@ -240,6 +246,7 @@ impl Contacts {
         }
     }
 
+    /// Carries out a command, and returns the grantees that its answer describes.
     fn run(&mut self, command: ContactCommand, cx: &mut Context<'_>) -> Result<Vec<Holder>, Refusal> {
         let grantee = match command {
             ContactCommand::List => return Ok(self.holders(false, cx)),
@@ -263,6 +270,7 @@ impl Contacts {
         Ok(vec![self.holder(grantee, cx)])
     }
 
+    /// Grants and stores permissions for the grantee that `word` names, and returns that grantee.
     fn allow(&mut self, word: &str, rights: &[Right], cx: &mut Context<'_>) -> Result<Grantee, Refusal> {
         let (grantee, namings) = self.resolve_grantee(word, cx)?;
         let membership = cx.rooms.membership();

@@ -3,6 +3,10 @@
 //!
 //! A *leaf* is no member of a room, and exchanges its messages with one member, its *hub*. The descriptions
 //! are made on request from what the node already knows, and cause no traffic.
+//!
+//! A *roster* is the member list of a private room. A leaf is *enrolled* once its hub has accepted it, and a
+//! *link* is the stream between the two. A *keeper* stores a private room's history but cannot read it. A
+//! *fault* is a current problem that a node reports until its cause is gone.
 
 use std::time::Instant;
 
@@ -138,6 +142,7 @@ impl<'a> DeviceView<'a> {
         }
     }
 
+    /// Describes this node itself.
     fn local_status(&self, room: &Room, name: Nick, role: DeviceRole) -> DeviceStatus {
         let mut device = self.basic_status(room, self.rooms.membership().local(), role, true);
         device.name = Some(name);
@@ -214,8 +219,8 @@ impl<'a> DeviceView<'a> {
             .unwrap_or_default()
     }
 
-    /// Adds the enrolled leaves to the `nodes` of an operator's fleet. `named` is the value of `--fleet`,
-    /// which restricts the rooms unless it is empty.
+    /// Adds the enrolled leaves to `nodes`, the fleet of nodes that this node controls remotely. `named` is
+    /// the value of `--fleet`, which restricts the rooms unless it is empty.
     pub(super) fn add_leaves_to_fleet(&self, nodes: &mut Vec<(PeerId, Option<Nick>)>, named: &[Grantee]) {
         let members = nodes.len();
         for room in self.rooms.membership().order() {

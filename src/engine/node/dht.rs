@@ -172,7 +172,10 @@ impl Dht {
         self.protocol.serve(caller, task, StreamOutcome::Served);
     }
 
+    /// Prepares the DHT at the node's start. `is_server` is whether it answers requests from the beginning.
     pub(super) fn begin(&mut self, is_server: bool, swarm: &Swarm<Behaviour>, connections: &Connections) {
+        // `hearsay` limits the dials at addresses that peers have reported, which may be those of third
+        // parties.
         self.kademlia.hearsay = connections.hearsay.clone();
         self.set_server(is_server, swarm);
     }
@@ -198,6 +201,7 @@ impl Dht {
         for room in rooms.membership().order() {
             rendezvous.satisfied(room, rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
         }
+        // `is_strained` means that this node or its neighbours are short of CPU.
         if *is_strained {
             rendezvous.on_strain(now);
         }
@@ -224,7 +228,8 @@ impl Dht {
         kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut network, now);
     }
 
-    /// Handles an event of [`Self::next`]. Returns a room and its providers, if a lookup has found some.
+    /// Handles an event of [`Self::next`]. Returns a room and the peers that have announced themselves in it,
+    /// if a lookup has found some.
     pub(super) fn on_event(
         &mut self,
         event: Event,
@@ -262,6 +267,7 @@ impl Dht {
         None
     }
 
+    /// Sends Kademlia's answer to a peer's request, or handles its refusal.
     fn answer(
         &mut self,
         caller: Caller,

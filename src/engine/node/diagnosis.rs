@@ -2,6 +2,10 @@
 //!
 //! Several subsystems have advice of their own. [`diagnose`] collects it, and [`Findings`] picks the most
 //! important. This happens only on request, so it costs an idle node nothing.
+//!
+//! A *named host* is a bootstrap peer, relay or STUN server that was set explicitly. A *leaf* is a device
+//! that takes part in a room through one member, its *hub*. A *fault* is a current problem that the node
+//! reports until its cause is gone.
 
 use std::time::Instant;
 
@@ -32,11 +36,13 @@ use crate::{
 pub(super) struct Sources<'a> {
     pub(super) connectivity: Connectivity<'a>,
     pub(super) rooms: &'a Rooms,
+    /// The subsystem that finds peers through BitTorrent's mainline DHT.
     pub(super) meeting: &'a Meeting,
     pub(super) leaves: &'a LeafLinks,
     pub(super) leaf_alerts: &'a LeafAlerts,
     /// The configured listen addresses.
     pub(super) listen: &'a [Multiaddr],
+    /// Whether this node has any contacts, which are peers that it has paired with.
     pub(super) has_contacts: bool,
     /// Advice about the proxy, which matters only while a named host is down.
     pub(super) proxy_advice: Option<String>,
@@ -44,7 +50,7 @@ pub(super) struct Sources<'a> {
     pub(super) gravest_fault: Option<&'a ActiveFault>,
 }
 
-/// Returns the state of the hosts that the operator named, and the advice. The caller adds the uplinks.
+/// Returns the state of the named hosts, and the advice. The caller adds the uplinks.
 pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     let Sources { ref connectivity, rooms, meeting, leaves, .. } = sources;
     let membership = rooms.membership();
@@ -106,7 +112,7 @@ pub(super) fn report_hidden_relay(connectivity: &Connectivity<'_>, meeting: &Mee
 #[derive(Default)]
 struct Findings {
     proxy: Option<String>,
-    /// About leaves that wait for approval or are overdue.
+    /// About leaves that wait for approval, or have been offline for too long.
     leaf_alerts: Option<String>,
     /// For a node that is a hub or a leaf.
     leaf_links: Option<String>,
@@ -168,7 +174,7 @@ fn advice_on_closed_room(rooms: &Rooms) -> Option<String> {
 fn advice_on_reachability(sources: &Sources<'_>, needed: &[NamedHost]) -> Option<String> {
     let Sources { connectivity, listen, .. } = sources;
     let is_loopback = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
-    // An operator who listens on loopback only wants no peers from elsewhere.
+    // A user who listens on loopback only wants no peers from elsewhere.
     if !listen.is_empty() && listen.iter().all(is_loopback) {
         return None;
     }

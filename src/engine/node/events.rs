@@ -2,6 +2,11 @@
 //!
 //! The loop in `node.rs` calls these methods. Most events concern several subsystems: a new connection, for
 //! example, matters to the address book, the DHT, hole punching and the frontends.
+//!
+//! Some of the subsystems: `large` stores large payloads, `paths` looks for other ways to a peer, `meeting`
+//! finds peers in BitTorrent's mainline DHT, `exposure` decides whether this node counts as reachable,
+//! `pulse` detects silent members, and `mail` carries direct messages. `leaves` links a *leaf*, a device that
+//! is not a member of a room, to its *hub*, the member that carries its messages.
 
 use std::{io, net::IpAddr, time::Instant};
 
@@ -201,6 +206,7 @@ impl Node {
         let has_rights = self.tunnels.get().is_some_and(|tunnels| tunnels.names(&Grantee::Peer(peer)))
             || self.rooms.membership().contact_name(&peer).is_some();
         if is_bootstrap || has_rights || behaviour.relay_client.reservations().is_named(&peer) {
+            // A peer that was set explicitly is exempt from the limits that all peers of its network share.
             behaviour.on_named(peer);
         }
         if is_bootstrap {
@@ -244,8 +250,8 @@ impl Node {
     /// Ends any attempt to punch a hole to the peer without a relay, and returns whether the connection uses
     /// a punched hole.
     ///
-    /// The address book forgets a punched address if the mainline DHT can find the peer again. A dial that
-    /// the peer does not expect can make its gateway give the port away.
+    /// The address book forgets a punched address if the mainline DHT can find the peer again. Dialling that
+    /// address later, when the peer does not expect it, can make the peer's gateway give the port away.
     fn finish_hole_punch(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
         let is_punched =
             self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics) || was_relayed;
@@ -318,6 +324,8 @@ impl Node {
         self.contacts.note_addresses(peer, &self.connections.book, now);
         self.leaves.learn_hub_addresses(peer, &info.listen_addrs, self.connections.book.networks());
         self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
+        // The connection needs no discovery if the peer is only a leaf of this hub, or this node is only a
+        // leaf.
         let is_only_for_link = self.leaves.is_only_for_link(&peer, &self.rooms);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
@@ -357,8 +365,8 @@ impl Node {
         while let Some(event) = self.rooms.membership_mut().next_event() {
             self.large.on_room(&event, &mut self.rooms, now);
             match &event {
-                // A private room without a key is not looked up in the DHT. Its key there would be that of
-                // the public room with the same name.
+                // A private room whose key this node lacks is not looked up in the DHT. Its DHT key would be
+                // that of the public room with the same name.
                 rooms::RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
                 rooms::RoomEvent::Joined(room) => {
                     relaying::update_members(&self.rooms, &mut self.swarm);
@@ -370,6 +378,7 @@ impl Node {
                 }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
                 rooms::RoomEvent::Addresses(..) => self.pulse.with(|pulse| pulse.on_announcement(now)),
+                // A card names the peer's mailbox, which stores its direct messages while it is offline.
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
                     let mut directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                     let seen = directory.see(*peer);
@@ -379,6 +388,7 @@ impl Node {
             }
             self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
         }
+        // The member list of a private room may have changed.
         if self.rooms.membership_mut().take_list_change() {
             self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
             self.drop_mail_for_removed();
@@ -399,6 +409,8 @@ impl Node {
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
         self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
+        // While the key of a private room is not confirmed, the rooms need to know which peers may connect
+        // soon and could be asked about it.
         if self.rooms.membership().private().is_settling() {
             self.rooms.membership_mut().set_pending_peers(self.connections.pending_peers(now));
         }

@@ -1,6 +1,6 @@
 //! Decides whether this node counts as reachable from the Internet.
 //!
-//! The answer combines what the operator has configured with what the node has observed. It determines which
+//! The answer combines what the user has configured with what the node has observed. It determines which
 //! addresses the node publishes, whether it needs relays, and whether it serves the Kademlia DHT.
 
 use libp2p::Multiaddr;
@@ -18,7 +18,7 @@ use crate::{
 pub(super) struct Exposure {
     /// Whether the node runs as a relay, at addresses that peers know.
     is_relay: bool,
-    /// Whether the operator has configured external addresses.
+    /// Whether the user has configured external addresses.
     is_external: bool,
     /// Whether a peer at a public IPv4 address has dialled the node.
     was_dialled: bool,
@@ -42,8 +42,7 @@ impl Exposure {
 
     /// Records a new listen address, and returns whether to publish it as an external address.
     ///
-    /// A relay publishes its listen addresses: by running a relay, the operator states that peers can dial
-    /// it.
+    /// A relay publishes its listen addresses: by running a relay, the user states that peers can dial it.
     pub(super) fn on_new_listen_addr(&mut self, addr: &Multiaddr, networks: &Networks) -> bool {
         if is_of_containers(addr) {
             self.container_addrs.push(addr.clone());
@@ -71,7 +70,7 @@ impl Exposure {
         }
     }
 
-    /// Whether the operator has declared that peers can dial this node.
+    /// Whether the user has declared that peers can dial this node.
     pub(super) fn is_declared_dialable(&self) -> bool {
         self.is_relay || self.is_external
     }
@@ -85,6 +84,7 @@ impl Exposure {
     }
 
     /// Whether a peer outside the local network can probably dial `addr`, which is an address of this node.
+    /// `is_listener` is whether the node listens on exactly that address.
     pub(super) fn is_open(&self, addr: &Multiaddr, verdict: Reachability, is_listener: bool) -> bool {
         let is_proven = self.is_external || matches!(verdict, Reachability::Reachable | Reachability::Partly);
         is_open(addr, is_proven, is_listener)

@@ -3,6 +3,10 @@
 //! A *leaf* is no member of a room. It has a private room of its own under the same name, and exchanges its
 //! messages with one member, its *hub*. The links are owned by `LeafLinks`. This module makes a node a leaf,
 //! and lets a hub invite, approve, rename and remove its leaves, which it calls its *fleet*.
+//!
+//! A *link* is the stream between a leaf and its hub. A leaf's *seclusion* restricts whom it connects to: a
+//! node that is nothing but a leaf looks for no other peers. A *contact* is a peer that this node knows by a
+//! local name.
 
 use std::time::Instant;
 
@@ -50,6 +54,7 @@ impl Node {
         let Some(leaves) = self.leaves.get_mut() else { return };
         let table = &self.connections.table;
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
+        // Reports a fault if a leaf's key is in use at two addresses.
         if let Some((peer, addrs)) = self.connections.same_key.take_found() {
             leaves.hub.on_same_key(&peer, &addrs);
         }
@@ -79,6 +84,8 @@ impl Node {
             .collect();
         self.set_bootstrap(&bootstrap, now);
         for peer in dialled {
+            // With a direct connection to the hub, another peer is needed only if a subsystem has leased it,
+            // that is, asked to keep its connection.
             if self.leaves.seclusion().is_direct() && !self.connections.is_leased(&peer) {
                 // The peer may have disconnected in the meantime.
                 let _ = self.swarm.disconnect_peer_id(peer);
@@ -92,7 +99,8 @@ impl Node {
         }
     }
 
-    /// Sets the peers to stay connected to: the `named` ones that are still needed, and the hub of a leaf.
+    /// Sets the peers to stay connected to: those of the configured addresses `named` that are still needed,
+    /// and the hub of a leaf.
     pub(super) fn set_bootstrap(&mut self, named: &[Multiaddr], now: Instant) {
         let named = without_self(named, *self.swarm.local_peer_id());
         self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(named), now);
@@ -127,12 +135,13 @@ impl Node {
         let invitation =
             Invitation { room: room.clone(), addrs: config.bootstrap.clone(), secret: Some(secret.clone()) };
         let leaf = &self.leaves.get().ok_or(NOT_BUILT)?.leaf;
-        // A file that cannot be read may record a move.
+        // A file that cannot be read may record a move. In either case, only the leaf's own room is joined.
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
             return self.in_rooms(|rooms, cx| rooms.found(room, cx));
         }
         match self.become_leaf(invitation) {
-            // The leaf has lost the file that recorded its move. It must not return to the old hub.
+            // The leaf has lost the file that recorded its move: its history has crossings, the records of
+            // messages exchanged with a hub. It must not return to the old hub.
             Err(Refusal::Contact(_))
                 if self.rooms.log().crossings(room).is_some_and(|crossings| !crossings.all.is_empty()) =>
             {
@@ -487,6 +496,7 @@ impl Node {
         Ok(Some(Answer::Fleet(nodes)))
     }
 
+    /// Returns the answer to a command that has made `change`: the room's members and leaves.
     fn fleet_answer(&self, room: &Room, change: RosterChange) -> Result<Answer, Refusal> {
         let answer = self.devices().roster_after(room, change)?;
         Ok(Answer::Roster(if_private(answer)))
