@@ -1,5 +1,6 @@
-//! The features that a node offers to its users (rooms, blobs, direct messages, transfers, tunnels and
-//! pairing), and the event loop in [`node`] that owns their state.
+//! The features that a node offers to its users, and the event loop in [`node`] that owns their state. The
+//! features include rooms, blobs (large payloads, which peers fetch separately from their messages), direct
+//! messages, file transfers, tunnels to the ports of peers, and pairing by a short code.
 //!
 //! This layer may use `base` and `net`. It gets typed [`settings`], never command-line options, and clients
 //! reach a running node through [`api`].

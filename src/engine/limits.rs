@@ -1,4 +1,8 @@
 //! Limits of the smaller parts of the engine, and those that several parts share.
+//!
+//! A *neighbour* is a connected peer in the same room. The *mainline DHT* is BitTorrent's public DHT, and
+//! "the DHT" alone is the Kademlia DHT in which nodes announce and look up their rooms. A *contact* is a peer
+//! that the user has paired with.
 
 use std::time::Duration;
 
@@ -70,8 +74,8 @@ pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
 /// covers the time until a dead connection is noticed (`DEAD_LINK`), and the time to find another path.
 pub const HISTORY_YOUNG: Duration = Duration::from_secs(120);
 
-/// Maximum number of peers whose nickname and mailbox are remembered for when they are away, at up to 700
-/// bytes each.
+/// Maximum number of peers whose nickname and mailbox (the node that stores their direct messages) are
+/// remembered for when they are away, at up to 700 bytes each.
 pub const MAIL_CONTACTS: usize = 256;
 
 /// Maximum number of peers given with `--mailbox-for`, enough for a household. Their messages may take 2 MiB.
@@ -82,11 +86,13 @@ pub const MAILBOX_OWNERS: usize = 8;
 /// day.
 pub(crate) const RELATIONS: usize = 12;
 
-/// Minimum number of other members from which a private room has a shared slot in the mainline DHT. The
-/// address records of fewer members are read just as quickly.
+/// Minimum number of other members from which a private room has a shared slot in the mainline DHT: one item
+/// into which all members write their address records. With fewer members, reading the record of each is just
+/// as quick.
 pub(crate) const BOARD_MEMBERS: usize = 2;
 
-/// Maximum number of open invitations and keepers of a private room.
+/// Maximum number of open invitations and keepers of a private room. A keeper stores the room's history but
+/// cannot read it.
 pub const PRIVATE_INVITATIONS: usize = 64;
 
 /// Maximum size of a transferred file: 1 PiB, which a JSON number still represents exactly.
@@ -162,8 +168,8 @@ const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs()
 
 // ---- ports --------------------------------------------------------------------------------------
 
-/// Maximum number of channels in a tunnel between two nodes that announce their capacity. Each channel needs
-/// a file descriptor. One service gets up to 1,205 of them.
+/// Maximum number of channels (forwarded connections) in a tunnel between two nodes that announce their
+/// capacity. Each channel needs a file descriptor. One service gets up to 1,205 of them.
 pub(crate) const TUNNEL_PLACES: usize = 1280;
 
 /// Number of channels of a service that get the full initial window, and are served even while file
