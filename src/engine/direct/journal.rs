@@ -65,7 +65,7 @@ impl Journal {
             }
             None => {}
         }
-        // `obstacle` is the reason why the file cannot be read, if there is one.
+        // `obstacle` is set while the file rejects all writes, as it does while it cannot be read.
         Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
     }
 

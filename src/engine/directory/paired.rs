@@ -231,7 +231,7 @@ impl Paired {
     /// Revokes permissions of a grantee, or all of them if `rights` is empty.
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
         let entry = (grantee.clone(), rights.to_vec());
-        // `obstacle` is the reason why the file cannot be read, if there is one.
+        // `obstacle` is set while the file rejects all writes, as it does while it cannot be read.
         if self.file.obstacle().is_some() && !self.withdrawn.contains(&entry) {
             self.withdrawn.push(entry);
         }
