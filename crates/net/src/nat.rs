@@ -197,7 +197,7 @@ impl Traversal {
         }
     }
 
-    /// Returns the next time at which [`Self::poll`] has work to do.
+    /// Returns the next time at which [`Self::poll`] or `poll_approaches` has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         self.autonat.next_timeout().into_iter().chain(self.next_punch()).min()
     }
@@ -207,7 +207,7 @@ impl Traversal {
         if features::MAINLINE { due.into_iter().chain(self.approaches.next_timeout()).min() } else { due }
     }
 
-    /// Whether [`Self::poll`] has work to do now. Check this after each event, too.
+    /// Whether [`Self::poll`] or `poll_approaches` has work to do now. Check this after each event, too.
     pub fn is_due(&self, now: Instant) -> bool {
         self.autonat.is_due(now) || self.next_punch().is_some_and(|due| due <= now)
     }
@@ -284,8 +284,8 @@ impl Traversal {
 }
 
 impl View<'_> {
-    /// Returns all addresses of this node, best first. This includes addresses at which the NAT admits only
-    /// peers that this node has sent to.
+    /// Returns the addresses of this node, best first, except those for browsers and listeners that may not
+    /// be dialled. This includes addresses at which the NAT admits only peers that this node has sent to.
     pub fn addresses(&self) -> Vec<Multiaddr> {
         let is_public = |addr: &&Multiaddr| Networks::default().may_dial(addr);
         // Skip relay listeners: each reservation is among the external addresses already.

@@ -17,7 +17,7 @@
 //! server with one IP address can only test whether packets from *another of its ports* are admitted, not
 //! packets from another IP address. So behind address-dependent filtering (RFC 4787, section 5), an address
 //! seems reachable to all servers. A STUN server with two addresses reveals such filtering ([`super::stun`]),
-//! and overrules the result.
+//! and overrules the result for the QUIC address that it observed.
 //!
 //! - [`client`] decides which address to test, when, and with which server, and evaluates the results.
 //! - [`server`] decides which requests to accept, and which address to dial.
@@ -36,7 +36,8 @@ use libp2p::StreamProtocol;
 
 pub use self::service::{AutoNat, Event};
 
-/// The protocol of the client's request. Only nodes that peers can dial offer it.
+/// The protocol of the client's request. A node offers it if AutoNAT has found the node reachable. A relay or
+/// a node with a configured external address offers it without a test.
 pub const DIAL_REQUEST: StreamProtocol = StreamProtocol::new("/libp2p/autonat/2/dial-request");
 
 /// The protocol by which the server returns the nonce.

@@ -80,9 +80,9 @@ pub struct Agreement {
 /// Which of the specification's two roles this node has in an agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DcutrRole {
-    /// This node reached the peer through the relay, and responds.
+    /// This node responds. Usually it is the one that reached the peer through the relay.
     A,
-    /// This node was reached through the relay, and initiates.
+    /// This node initiates: it was reached through the relay, or has lost its direct connection to the peer.
     B,
 }
 
@@ -304,7 +304,7 @@ impl HolePunch {
         match addrs {
             Ok(addrs) => {
                 attempts.dialled = Some(view.now);
-                // The next attempt waits until the outcome of this one is known.
+                // These dials get at least `DCUTR_RETRY` to succeed before the next attempt starts.
                 attempts.due = attempts.due.map(|due| due.max(view.now + limits::DCUTR_RETRY));
                 match dials(peer, role, addrs, attempts.count > 1, view) {
                     dials if dials.is_empty() => {
@@ -369,7 +369,8 @@ impl HolePunch {
         self.number
     }
 
-    /// The addresses for the peer to dial: the observed external ones, and those of the local network.
+    /// The addresses for the peer to dial: the observed external ones, a guessed TCP address, and then the
+    /// node's other direct addresses, including those of the local network.
     fn own_addresses(&self, view: &View<'_>) -> Vec<Multiaddr> {
         let mut addrs: Vec<Multiaddr> = Vec::new();
         let guessed = guessed_tcp(&self.observed, &view.listeners);

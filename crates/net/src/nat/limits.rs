@@ -1,7 +1,7 @@
 //! Limits and timing of STUN, port blocks, port mapping and uplink selection. AutoNAT and hole punching have
 //! their own `limits` modules.
 //!
-//! A *check* is one round of STUN requests to all servers, and the *verdict* is the NAT behaviour that
+//! A *check* is one round of STUN requests to the servers, and the *verdict* is the NAT behaviour that
 //! follows from it. A *punch* opens a direct path between two peers by sending datagrams, the *probes*, to
 //! predicted or guessed ports of their NATs. An *uplink* is one of the machine's IPv4 default routes. An
 //! *examination* tests which uplink works, by sending probes to the configured peers.
@@ -13,10 +13,11 @@ use crate::transport::limits::DATAGRAM_BYTES;
 /// Number of IP families. Each has its own addresses, NATs and router.
 pub const FAMILIES: usize = 2;
 
-/// Minimum time that `warren nat` waits for results from the other IP family and from the router.
+/// Minimum timeout of the port mapping test of `warren nat`, however long STUN took before it. The test ends
+/// sooner once the routers of both IP families have a final result.
 pub const NAT_REPORT_LEAST: Duration = Duration::from_secs(3);
 
-/// Lowest port that a hole punch probes. NATs do not allocate lower ones.
+/// Lowest port that a hole punch predicts or guesses. NATs do not allocate lower ones.
 pub const PUNCH_LEAST_PORT: u16 = 1024;
 
 // ---- port blocks --------------------------------------------------------------------------------
@@ -24,8 +25,8 @@ pub const PUNCH_LEAST_PORT: u16 = 1024;
 // Many carrier NATs give each customer a small *block* of external ports. A *survey* measures this node's
 // block with STUN requests from new sockets. A *search* is a hole punch between two such NATs.
 
-/// Maximum number of ports in a block. A search between two blocks of this size succeeds in 58 % of cases,
-/// and between two of twice the size in 20 %.
+/// Maximum number of ports in a block. If each peer can send all [`PUNCH_SEARCH`] probes, a search between
+/// two blocks of this size succeeds in 58 % of cases, and between two of twice the size in 20 %.
 pub const BLOCK_PORTS: u16 = 4096;
 
 /// Number of ports in a block that the node's other connections and dials are assumed to occupy.
@@ -48,7 +49,8 @@ pub const SURVEY_FIRST_SOCKETS: usize = 4;
 pub const SURVEY_SOCKETS: usize = 16;
 
 /// Expected number of ports that a complete survey sees twice if the NAT reuses ports. The survey sees none
-/// only once in 1,100 times.
+/// only once in 1,100 times. A block of fewer than 112 ports yields fewer, because a survey creates at most
+/// half as many mappings as the block has ports.
 pub const SURVEY_COLLISIONS: u16 = 7;
 
 /// How long a survey round waits for responses. Longer than a round trip via a geostationary satellite.
@@ -58,7 +60,8 @@ pub const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
 /// together.
 pub const SURVEY_STRAGGLERS: Duration = Duration::from_millis(100);
 
-/// Delay before a failed survey is repeated. It ends before the second UDP punch to a peer.
+/// Minimum time from the start of a failed survey until a later check may start another one. It ends before
+/// the second UDP punch to a peer.
 pub const SURVEY_RETRY: Duration = Duration::from_secs(30);
 
 /// Interval at which a survey round reads its sockets. Short compared with a round trip.
@@ -73,16 +76,16 @@ pub const SURVEY_ANSWERS: u32 = 340;
 pub const SURVEY_HOSTS: u32 = 16;
 
 /// Maximum number of probes that each peer sends in a search. Each probe takes an entry in the sender's NAT
-/// table. Two blocks of 2,048 ports meet in 97 % of searches, and together with DCUtR fewer than 4,000
-/// packets go to the peer.
+/// table. If both peers send this many, two blocks of 2,048 ports meet in 97 % of searches. Together with
+/// DCUtR, fewer than 4,000 packets go to the peer.
 pub const PUNCH_SEARCH: usize = 3800;
 
 /// Maximum number of sockets in a search. Each sends once to each port, which is enough to send all probes to
 /// a block of 60 ports.
 pub const PUNCH_SEARCH_SOCKETS: usize = 64;
 
-/// How long a search waits for a slower peer after its last probe, in multiples of
-/// [`PUNCH_PACE`](crate::nat::hole_punch::limits::PUNCH_PACE).
+/// How long a search waits for a slower peer beyond the time that [`PUNCH_SEARCH`] probes take, even if it
+/// sends fewer. In multiples of [`PUNCH_PACE`](crate::nat::hole_punch::limits::PUNCH_PACE).
 pub const PUNCH_SEARCH_LINGER: usize = 75;
 
 /// Backoff after a failed search, both for the peer and for searches at its IP address. Longer than all
@@ -95,7 +98,7 @@ pub const PUNCH_SEARCH_BACKOFF: Duration = Duration::from_secs(15 * 60);
 pub const PUNCH_BLOCK_SOCKETS: usize = 8;
 
 /// Number of mappings that a search leaves for punches to other peers, if each mapping may occupy a port.
-/// Enough for three punches.
+/// Enough for three punches from a block of up to 1,024 ports.
 pub const PUNCH_SEARCH_RESERVE: usize = 3 * PUNCH_BLOCK_SOCKETS;
 
 const _: () = assert!(2 * (SURVEY_COLLISIONS * BLOCK_PORTS).isqrt() as u32 <= SURVEY_ANSWERS);
@@ -123,7 +126,8 @@ pub const STUN_TEST_SENDS: u32 = 3;
 /// Wait after a test's last transmission, in multiples of [`STUN_RTO`]. A test ends after 2.5 s.
 pub const STUN_TEST_LAST_WAIT: u32 = 2;
 
-/// Number of transmissions after which the verdict no longer waits for a server's response. They take 1.5 s.
+/// Number of transmissions after which the verdict no longer waits for a server's response, provided that
+/// another server has responded. They take 1.5 s.
 pub const STUN_SETTLED_SENDS: u32 = 3;
 
 /// Maximum number of STUN servers queried per IP family. Two reveal the NAT's mapping behaviour; the others
@@ -140,8 +144,8 @@ pub const STUN_SILENT: usize = 4 * STUN_SERVER_NAMES;
 /// mapping tests.
 pub const STUN_TRANSACTIONS: usize = STUN_SERVERS + 2 + 3;
 
-/// Maximum number of queued client events per IP family. Each request yields one event, and each check two
-/// more.
+/// Room for the client's events per IP family. Both families share one queue of twice this size. Each request
+/// yields at most one event, and each check up to two more.
 pub const STUN_EVENTS: usize = 4 * STUN_TRANSACTIONS;
 
 /// Maximum number of attributes in a STUN message. Binding responses have about six.
@@ -166,8 +170,9 @@ pub const STUN_QUIET: Duration = Duration::from_secs(330);
 /// Number of addresses for which the [`STUN_QUIET`] period is tracked.
 pub const STUN_QUIET_ADDRESSES: usize = 16;
 
-/// Interval between checks on an idle node, shortened at random by up to a quarter. A check is one datagram
-/// to each server and back, 500 bytes.
+/// Interval between checks on an idle node, shortened at random by up to a quarter. Most checks are one
+/// datagram to each server and back, 500 bytes. About twice an hour, a check also tests mapping and
+/// filtering.
 pub const STUN_CHECK: Duration = Duration::from_secs(5 * 60);
 
 /// Minimum interval between checks. Longer than a filtering test takes.
@@ -214,8 +219,8 @@ pub const STUN_ANSWER_BYTES: usize = 20 + 4 * 24 + 8;
 /// Maximum number of sockets of a STUN server: in each family, two IP addresses with two ports each.
 pub const STUN_SOCKETS: usize = 8;
 
-/// Capacity of the STUN driver's command queue. Further commands are dropped, since a check is in progress by
-/// then.
+/// Capacity of the STUN driver's command queue. Further commands are dropped, on the assumption that the
+/// queued ones cause a check anyway. Only a request for the counters waits for room.
 pub const STUN_COMMANDS: usize = 16;
 
 /// Capacity of the queue of verdicts and addresses for the node. Further events wait, and newer verdicts
@@ -244,17 +249,19 @@ pub const PORTMAP_MAPPINGS: usize = 8;
 
 /// Requested lifetime of a mapping.
 ///
-/// A mapping is renewed halfway through. A node that crashes leaves its port open for at most this long.
+/// A mapping is renewed about halfway through, or sooner. A node that crashes leaves its port open for at
+/// most this long, unless the gateway granted more time or accepted only a permanent UPnP mapping.
 pub const PORTMAP_LEASE: Duration = Duration::from_secs(3600);
 
 /// Maximum lifetime accepted from a gateway. The gateway may be replaced, which only the next renewal
 /// detects.
 pub const PORTMAP_LEASE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Minimum time until a renewal, so that a gateway that grants one second is not asked twice a second.
+/// Minimum time from a grant until its regular renewal, so that a gateway that grants one second is not asked
+/// twice a second.
 ///
-/// RFC 6887, section 11.2.1, requires 4 s between two requests for a renewal; this limit applies to the
-/// first.
+/// RFC 6887, section 11.2.1, requires 4 s between two requests for a renewal. This limit applies only to the
+/// first request; retransmissions follow [`PORTMAP_QUICK`].
 pub const PORTMAP_RENEWAL_MIN: Duration = Duration::from_secs(2);
 
 /// Maximum time until a UPnP mapping is renewed.
@@ -302,8 +309,12 @@ pub const PORTMAP_REQUEST_BURST: u32 = 4 * PORTMAP_MAPPINGS as u32;
 /// Interval between requests once [`PORTMAP_REQUEST_BURST`] is spent.
 pub const PORTMAP_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Minimum and maximum delay between two renewals of all mappings that apparent gateway restarts cause. The
-/// delay doubles while restarts keep appearing, since the gateway's clock is then wrong.
+/// Minimum and maximum interval between early renewals of all mappings. The interval doubles while their
+/// causes keep appearing, as they do if the gateway's clock is wrong.
+///
+/// The causes are a response or UPnP notification that suggests a restart, a failed reachability test and,
+/// with an interval of its own, a peer that connects through a relay. A restart that PCP or NAT-PMP announces
+/// follows [`PORTMAP_ANNOUNCED`] instead.
 pub const PORTMAP_RESTARTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(1800)];
 
 /// After a gateway has announced a restart, requests are spread over this time (RFC 6887, section 14.1.3).
@@ -317,11 +328,13 @@ pub const PORTMAP_SETTLE: Duration = Duration::from_millis(500);
 /// routes that change constantly; this limits lookups to 0.5 % of a processor.
 pub const PORTMAP_LOOKUP_REST: u32 = 200;
 
-/// Minimum and maximum delay after a lookup that found a different gateway. The delay doubles while the
-/// gateway keeps changing, since each new gateway receives requests.
+/// Minimum and maximum step of the backoff between lookups that keep finding a different gateway or local
+/// address. A single change causes no delay. The step doubles while the changes go on, since each new gateway
+/// receives requests.
 pub const PORTMAP_MOVES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(64)];
 
-/// Time limit for releasing all mappings at shutdown. Remaining mappings expire with their lease.
+/// Time limit for releasing all mappings at shutdown. Remaining mappings expire with their lease, unless they
+/// are permanent.
 pub const PORTMAP_RELEASE: Duration = Duration::from_secs(1);
 
 /// Capacity of the queue of events for the node. The mapper waits while the queue is full.
@@ -336,8 +349,9 @@ pub const PORTMAP_DATAGRAM_BYTES: usize = 1500;
 
 // ---- UPnP and uplinks ---------------------------------------------------------------------------
 
-/// Minimum duration of an SSDP search. The search is sent twice, and responses arrive within a second
-/// (`MX: 1`) of either.
+/// How long an SSDP search waits for responses, unless it finds a suitable service sooner. The search is sent
+/// twice, and responses arrive within a second (`MX: 1`) of either. A search that has found nothing waits
+/// longer if an earlier one had no response either.
 pub const UPNP_SEARCH: Duration = Duration::from_millis(2500);
 
 /// Delay before the search is sent again, because datagrams get lost on Wi-Fi.
@@ -351,8 +365,8 @@ pub const UPNP_ANSWERS: usize = 1024;
 /// with a description for each.
 pub const UPNP_LOCATIONS: usize = 8;
 
-/// Maximum number of descriptions accepted from responses whose source is not the gateway's address. Each
-/// wrong one can cost [`UPNP_HTTP`].
+/// A response whose source is not the gateway's address is accepted only while the search has found fewer
+/// descriptions than this, from any source. Each wrong description can cost [`UPNP_HTTP`].
 pub const UPNP_OTHER_LOCATIONS: usize = 2;
 
 /// Maximum number of WAN connection services read from a description. A gateway has one or two.
@@ -361,11 +375,13 @@ pub const UPNP_SERVICES: usize = 4;
 /// Maximum number of control URLs tried for a description. A relative URL is tried against several bases.
 pub const UPNP_CONNECTIONS: usize = 8;
 
-/// Maximum length in bytes of a URL or service type in a description, and of a URL in a search response.
+/// Maximum length in bytes of a URL or service type as written in a description. It also limits the
+/// percent-encoded path and query of every URL that is requested, which is the only length check on a URL
+/// from a search response.
 pub const UPNP_URL_BYTES: usize = 256;
 
-/// Maximum size of an HTTP response, head and body. The rest is ignored. Routers' descriptions have 3 to
-/// 20 kB.
+/// Size of an HTTP response, head and body, at which reading stops. The last read may exceed it by up to
+/// 2 KiB, and the rest is ignored. Routers' descriptions have 3 to 20 kB.
 pub const UPNP_HTTP_BYTES: usize = 64 * 1024;
 
 /// Timeout of one HTTP request. Slow routers need a second for a mapping, and six when they are busy.
@@ -374,14 +390,16 @@ pub const UPNP_HTTP: Duration = Duration::from_secs(10);
 /// How long to wait for more data if a response has reached its announced length but its XML is incomplete.
 pub const UPNP_HTTP_REST: Duration = Duration::from_millis(500);
 
-/// If the first mapping takes longer than this, it is published at once, and verified only at its renewal.
+/// If the first mapping after a search takes longer than this, it is published at once, and verified only at
+/// its renewal.
 pub const UPNP_SLOW: Duration = Duration::from_secs(4);
 
 /// Timeout of one UPnP operation, with all its requests.
 pub const UPNP_JOB: Duration = Duration::from_secs(60);
 
-/// Maximum number of attempts to add one mapping. A later attempt asks for another port if the previous one
-/// belongs to another host, or asks for a mapping without a time limit.
+/// Number of failed `AddPortMapping` requests after which no further parameters are tried for a mapping. A
+/// later request asks for another port, for example if the previous one belongs to another host, or asks for
+/// a mapping without a time limit.
 pub const UPNP_TRIES: usize = 8;
 
 const _: () = assert!(PORTMAP_LEASE.as_secs() < PORTMAP_LEASE_MAX.as_secs());
@@ -401,16 +419,16 @@ pub const UPLINKS: usize = 4;
 /// interface as down before it removes the routes.
 pub const UPLINK_SETTLE: Duration = Duration::from_millis(20);
 
-/// Replaces [`UPLINK_SETTLE`] if there are more than `UPLINK_ROUTES` routes. Reading thousands of routes
-/// blocks the node for milliseconds.
+/// Replaces [`UPLINK_SETTLE`] if the latest reading of the routes failed, or found more than `UPLINK_ROUTES`.
+/// Reading thousands of routes blocks the node for milliseconds.
 pub const UPLINK_SETTLE_LONG: Duration = Duration::from_secs(5);
 
 /// Maximum number of addresses of configured peers that an uplink probe targets, each with a socket. Enough
 /// for two relays with QUIC and TCP.
 pub const UPLINK_TARGETS: usize = 4;
 
-/// Number of unanswered probes after which an uplink counts as dead. Each probe is a packet of 1,200 bytes
-/// per address.
+/// Number of unanswered probes after which the next uplink is tried too. Each probe is a packet of 1,200
+/// bytes per QUIC address. A TCP address gets one connection attempt for all probes together.
 pub const UPLINK_PROBES: usize = 4;
 
 /// Interval between probes. All probes together leave TCP enough time to retransmit its SYN.

@@ -2,9 +2,10 @@
 //! node's interface, and [`PortMapper`] the handle of the task that talks to the gateway.
 //!
 //! - The protocols are tried in this order: PCP (RFC 6887), NAT-PMP (RFC 6886), UPnP IGD 1 and 2.
-//! - A *lease*, the lifetime of a mapping, is finite. Mappings are renewed halfway through, and released at
-//!   shutdown. With PCP and NAT-PMP, responses and multicast announcements carry an *epoch*, a count of
-//!   seconds that reveals a restart of the gateway. UPnP mappings are renewed every ten minutes.
+//! - A *lease*, the lifetime of a mapping, is finite, unless a UPnP gateway accepts only permanent mappings.
+//!   Mappings are renewed about halfway through, and released at shutdown. With PCP and NAT-PMP, responses
+//!   and multicast announcements carry an *epoch*, a count of seconds that reveals a restart of the gateway.
+//!   UPnP mappings are renewed at least every ten minutes.
 //! - PCP requires a mapping's nonce to change it. Nonces derive from the node's key, so they survive a crash.
 //! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is
 //!   kept, since it helps with that one NAT, and [`RouterReport::double_nat`] is set, but there is no
@@ -88,7 +89,8 @@ pub enum Event {
         /// When the lease expires. It is renewed before then.
         until: Instant,
     },
-    /// The mapping no longer exists.
+    /// This node no longer relies on the mapping, for example because a lease has expired or the gateway has
+    /// changed. The mapping may still exist at the gateway.
     Lost { protocol: Protocol, internal: u16, external: SocketAddr },
     /// The first report on a router, or a changed one.
     Report(RouterReport),
@@ -189,7 +191,7 @@ impl PortMapper {
     }
 
     /// Releases the mappings. Takes at most [`limits::PORTMAP_RELEASE`] if the future is running. Mappings
-    /// that are not released by then expire with their lease.
+    /// that are not released by then expire with their lease, unless they are permanent.
     pub async fn stop(self) {
         self.wanted.close();
         let drained = async { while self.events.recv().await.is_ok() {} };

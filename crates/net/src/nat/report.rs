@@ -28,7 +28,8 @@ pub fn quic_addr(addr: SocketAddr) -> Multiaddr {
 /// Whether peers can dial this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reachability {
-    /// No AutoNAT server has tested this node.
+    /// AutoNAT has no conclusive result: no address has one, or some are unreachable and others are still
+    /// untested.
     #[default]
     Unknown,
     Reachable,
@@ -88,9 +89,10 @@ impl fmt::Display for NatSummary {
 /// STUN counters since the node started. They wrap around.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StunCounts {
-    /// Checks started. A check is one round of requests to the servers.
+    /// Checks started. A check is one round of requests to the servers of one IP family. Both families are
+    /// always checked together, so this rises by two.
     pub checks: u32,
-    /// Responses that were dropped as invalid.
+    /// Responses that were dropped as invalid or unexpected, and error responses.
     pub dropped: u32,
     /// Requests that this node's STUN server answered.
     pub answered: u32,
@@ -105,13 +107,15 @@ pub struct StunCounts {
 /// Whether a gateway supports a port mapping protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Support {
-    /// Not tried: another protocol works, or no mapping was requested.
+    /// No result: another protocol works, this one has not been tried to the end yet, or no mapping was
+    /// requested. NAT-PMP is never tried for IPv6.
     #[default]
     Untried,
     Supported,
     /// There was no response.
     Silent,
-    /// The gateway responded but granted no mapping, for this reason.
+    /// A request failed for this reason. Usually the gateway refused it or its port is closed, but with UPnP
+    /// the reason may also be a timeout or a local error.
     Refused(String),
 }
 
@@ -121,21 +125,23 @@ pub struct RouterReport {
     pub is_ipv6: bool,
     /// The default gateway. `None` if the best default route has none, or there is no such route.
     pub gateway: Option<IpAddr>,
-    /// The local address of the route to the gateway, or to the Internet if there is no gateway.
+    /// The local address of the route to the gateway. For IPv6, or if there is no gateway, it is that of the
+    /// route to the Internet.
     pub own: Option<IpAddr>,
     pub pcp: Support,
     pub natpmp: Support,
     pub upnp: Support,
     /// The external address that the gateway reports.
     pub external: Option<IpAddr>,
-    /// Whether the external address is not public, which means that there is a second NAT, such as a
-    /// carrier's.
+    /// Whether there is a second NAT, such as a carrier's: the external address is a private one, or a UPnP
+    /// gateway reports that it is connected but has no external address.
     pub double_nat: bool,
     /// Whether no mapping is needed, because the local IPv4 address is public or there is no gateway.
     pub not_needed: bool,
-    /// Whether the gateway supports only permanent UPnP mappings. They remain if this node is killed.
+    /// Whether the gateway accepted the latest UPnP mapping only as a permanent one. Such a mapping remains
+    /// if this node is killed.
     pub permanent: bool,
-    /// Whether the gateway has granted less than half of the requested lifetime, or has dropped a mapping
-    /// early.
+    /// Whether the gateway has granted less than half of the requested lifetime, or seems to have dropped a
+    /// mapping early. One failed reachability test of a port that was reachable counts as such a sign.
     pub ends_early: bool,
 }

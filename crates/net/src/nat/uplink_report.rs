@@ -17,9 +17,10 @@ pub struct UplinkInfo {
 pub enum UplinkState {
     /// The node dials through this uplink.
     Active,
-    /// The uplink is a spare. It carries only replies to packets that arrive through it.
+    /// The uplink is a spare. It carries replies to packets that arrive through it, and probes if the better
+    /// uplinks do not respond.
     Standby,
-    /// The configured relays and bootstrap peers respond through another uplink, but not through this one.
+    /// Another uplink works, but the configured relays and bootstrap peers do not respond through this one.
     Silent,
     /// The interface has no carrier.
     Down,

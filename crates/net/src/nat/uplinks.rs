@@ -86,9 +86,12 @@ struct UplinkEntry {
     state: UplinkState,
 }
 
-/// Event: the egress has changed, or more is known about it.
+/// Event: the egress has been selected anew, after a notification from the kernel or an examination. It may
+/// be the same as before.
 pub struct UplinkChange {
-    /// Whether peers see this node at a different address now.
+    /// Whether the node has switched to a new NAT64, or from an uplink or NAT64 to another uplink, so that
+    /// peers see it at a different address. False if it has lost its egress, or gained an uplink after having
+    /// no egress.
     pub has_moved: bool,
 }
 
@@ -169,6 +172,9 @@ impl Uplinks {
 
     /// Returns the IPv4 QUIC addresses of the configured peers, for use as STUN servers. A connection to
     /// these peers by name or by IPv6 does not reveal the external IPv4 address.
+    ///
+    /// Only an examination resolves these addresses, and examinations run only with several uplinks or
+    /// without IPv4. So the list is empty on a machine that has always had one uplink.
     pub fn stun_servers(&self) -> Vec<Multiaddr> {
         self.targets.iter().filter(|target| target.is_quic).map(|target| quic_addr(target.addr)).collect()
     }
@@ -357,7 +363,8 @@ impl Uplinks {
     }
 }
 
-/// Returns the address and name of an interface, or `None` if it is a VPN or sockets cannot be bound to it.
+/// Returns the address and name of an interface. Returns `None` if it is a VPN, if sockets cannot be bound to
+/// it, or if its type cannot be read from `/sys`.
 fn exit_at(interface: u32) -> Option<(Exit, String)> {
     let interface = NonZeroU32::new(interface)?;
     let socket =

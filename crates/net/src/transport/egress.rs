@@ -3,7 +3,8 @@
 //!
 //! The TCP and UDP sockets look up each destination in their node's [`UplinkTable`], so everything above them
 //! sees plain IPv4. `nat::uplinks` fills the table, and probes the uplink when the sockets report that
-//! nothing comes back. On a machine with one uplink, a lookup only loads an atomic flag.
+//! nothing comes back. A lookup only loads an atomic flag, unless a NAT64 is in use or the table lists
+//! several uplinks; then it takes a lock. An uplink that has been removed may still be listed.
 
 use std::{
     io::{self, IoSlice},
@@ -53,7 +54,7 @@ pub(crate) struct Table {
     pub(crate) default: Egress,
     /// This machine's address on the uplink that such packets take.
     pub(crate) active: Option<IpAddr>,
-    /// All uplinks, if there are several.
+    /// All uplinks, including at most one that has been removed. Empty unless that makes several.
     pub(crate) exits: Vec<Exit>,
     /// Destinations with routes of their own, which are left to the kernel.
     pub(crate) routed: Vec<scope::Prefix>,
