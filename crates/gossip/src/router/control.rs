@@ -3,6 +3,10 @@
 //! This part of the [`Router`] joins and leaves topics, answers questions about subscribers and meshes, and
 //! handles the control messages of peers. The handlers return how many bytes were *useful*, which means that
 //! they served a joined topic. `Router::on_bytes` pauses a peer that sends too many other bytes.
+//!
+//! Some functions deal with our extensions of gossipsub. With the *notes* of `tree.rs`, a node chooses one
+//! *parent* that pushes an author's messages to it, while other peers only announce them. A peer that reads
+//! too little has *stalled*, and one that does read says so with *receipts*: see `pace.rs`.
 
 use std::time::{Duration, Instant};
 
@@ -134,7 +138,8 @@ impl Router {
         self.peers.values().any(|peer| peer.is_usable() && waits(peer))
     }
 
-    /// Whether a peer is stalled, which lasts from [`Event::Stalled`] until its stream accepts data again.
+    /// Whether a peer is stalled, which lasts from [`Event::Stalled`] until its stream has room again, or
+    /// until that stream or its connection is lost or replaced.
     #[doc(hidden)]
     pub fn is_peer_stalled(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
@@ -279,6 +284,7 @@ impl Router {
         let mut missing = Vec::new();
         for id in peer.charge_ids(ids, now) {
             useful += id.len();
+            // An ID of another length than ours is foreign, and is known by its hash.
             let own = <&MessageId>::try_from(id);
             // The hash of a foreign ID is inverted. Otherwise a peer could offer the data of a short message as
             // an ID, and the message itself would count as a duplicate.
@@ -340,6 +346,9 @@ impl Router {
         if peer.mesh.contains(topic) {
             return;
         }
+        // A full mesh still accepts a peer that this node dialled. If it is not above D_high yet, it also
+        // accepts a further source that it needs: a peer that is not idle, and that is in another IP network
+        // than the present sources. See `Sources` in `heartbeat.rs`.
         let is_welcome = peer.is_outbound || (in_mesh == high && sources.would_gain(peer));
         let backoff = peer.backoff_of(topic, now);
         if backoff.is_some() {
@@ -377,8 +386,8 @@ impl Router {
     }
 
     /// Sends a peer all state that both ends must agree on: each subscription, and a GRAFT for each mesh that
-    /// has the peer. That happens periodically and on a new connection, since the peer may not know that an
-    /// older one has died.
+    /// has the peer. That happens periodically for a mesh peer, and on a new connection, since the peer may
+    /// not know that an older one has died.
     pub(super) fn greet(&mut self, id: &PeerId) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         peer.is_greeted = true;
@@ -390,7 +399,8 @@ impl Router {
         }
     }
 
-    /// Offers a peer the messages since `since`, which may have been lost with a connection.
+    /// Offers a peer the messages since `since`, which may have been lost with a connection. It goes back at
+    /// most `limits::OFFER_AGAIN`, and not beyond the first connection of the peer's current process.
     ///
     /// A peer without support for notes gets the latest messages themselves. rust-libp2p requests a message
     /// only once, perhaps over the dead connection, and then counts it as a broken promise.

@@ -1,9 +1,10 @@
-//! Chooses how IPv4 packets leave this machine where the kernel's choice does not work: by another uplink, or
-//! through a NAT64.
+//! Chooses the *egress*, the way by which IPv4 packets leave this machine, where the kernel's choice does not
+//! work: by another *uplink* (an interface with a default route), or through a NAT64.
 //!
 //! The TCP and UDP sockets look up each destination in their node's [`UplinkTable`], so everything above them
 //! sees plain IPv4. `nat::uplinks` fills the table, and probes the uplink when the sockets report that
-//! nothing comes back. On a machine with one uplink, a lookup only loads an atomic flag.
+//! nothing comes back. A lookup only loads an atomic flag, unless a NAT64 is in use or the table lists
+//! several uplinks; then it takes a lock. An uplink that has been removed may still be listed.
 
 use std::{
     io::{self, IoSlice},
@@ -53,7 +54,7 @@ pub(crate) struct Table {
     pub(crate) default: Egress,
     /// This machine's address on the uplink that such packets take.
     pub(crate) active: Option<IpAddr>,
-    /// All uplinks, if there are several.
+    /// All uplinks, including at most one that has been removed. Empty unless that makes several.
     pub(crate) exits: Vec<Exit>,
     /// Destinations with routes of their own, which are left to the kernel.
     pub(crate) routed: Vec<scope::Prefix>,
@@ -120,8 +121,9 @@ struct Shared {
 #[derive(Clone)]
 pub struct UplinkTable(Arc<Shared>);
 
-/// Returns the process-wide table for transports and sockets that are created without a node. Their released
-/// constructors accept no table, and their sockets still have to follow the program's `Uplinks`.
+/// Returns the process-wide table for transports and sockets that are created without a node. Their
+/// constructors were published without a parameter for a table, but their sockets still have to follow the
+/// choice of the program's `Uplinks`.
 impl Default for UplinkTable {
     fn default() -> Self {
         static STANDALONE: LazyLock<UplinkTable> = LazyLock::new(UplinkTable::separate);
