@@ -73,7 +73,7 @@ impl NatReport {
         let pinholes = match router.external {
             Some(_) => "IPv6: the router opens pinholes, so peers can dial this machine",
             None => "IPv6: the router opens no pinholes; if it has a firewall, peers punch holes",
-        // The router maps ports at its `external` address, whereas STUN servers have seen these addresses.
+            // The router maps ports at its `external` address, whereas STUN servers have seen these addresses.
         };
         let mut seen = self.nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip());
         let mapped = if router.is_ipv6 || router.double_nat { None } else { router.external };

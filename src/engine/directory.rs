@@ -61,9 +61,7 @@ enum PeerSet<'a> {
     /// The members of one room, or of all rooms.
     Members(Option<&'a Room>),
     /// All seen peers if `is_any`, and otherwise only the addressed ones.
-    Seen {
-        is_any: bool,
-    },
+    Seen { is_any: bool },
     /// The authors of the latest messages. They may have left.
     Authors,
     /// The devices in the rosters, with their last nicknames.

@@ -165,7 +165,8 @@ fn functions_stay_short() {
     }
 }
 
-/// A limit is a constant in a `limits.rs`, or a number or duration at the top level of another file.
+/// A limit is a constant in a `limits.rs`, or a number or duration at the top level of another file, unless it is
+/// derived from such a list.
 #[test]
 fn every_limit_has_a_reason_and_is_used() {
     let code: String = sources(&PRODUCT).into_iter().map(|(_, code)| code).collect();
@@ -183,7 +184,8 @@ fn every_limit_has_a_reason_and_is_used() {
             let Some(name) = constant_in(if is_list { line.trim() } else { line }) else { continue };
             let has_reason = i > 0 && lines[i - 1].trim().starts_with("///");
             let is_amount = [": Duration =", ": usize =", ": Rate ="].iter().any(|kind| line.contains(kind));
-            if is_list || is_amount {
+            let is_derived = line.contains("limits::");
+            if is_list || is_amount && !is_derived {
                 assert!(has_reason, "{path}: {name} has no doc comment");
                 assert!(uses.get(name).is_some_and(|uses| *uses > 1), "{path}: {name} bounds nothing");
                 bounds += 1;

@@ -15,7 +15,6 @@ pub mod errands;
 pub mod faults;
 pub mod files;
 pub mod flat;
-#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod hash;
 pub mod keys;

@@ -1,6 +1,7 @@
 //! Values, streams and swarms that the unit tests of all crates need.
 
 use std::{
+    cell::RefCell,
     env, fs, io,
     net::{IpAddr, SocketAddr},
     os::unix::net::UnixStream,
@@ -123,4 +124,19 @@ impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
+}
+
+thread_local! {
+    static SEEDED: RefCell<Option<fastrand::Rng>> = const { RefCell::new(None) };
+}
+
+/// Makes the bytes of [`crate::random`] repeatable on this thread. They differ from `fastrand`'s output for the
+/// same seed.
+pub fn seed_random(seed: u64) {
+    SEEDED.set(Some(fastrand::Rng::with_seed(seed).fork()));
+}
+
+/// Fills a buffer, and returns `true`, if this thread has called [`seed_random`].
+pub(crate) fn fill_if_seeded(bytes: &mut [u8]) -> bool {
+    SEEDED.with_borrow_mut(|seeded| seeded.as_mut().map(|rng| rng.fill(bytes))).is_some()
 }

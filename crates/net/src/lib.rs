@@ -1,17 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 // Unused code is looked for in the full build: a smaller one does not need all that its parts share.
-#![cfg_attr(
-    not(all(
-        feature = "kad",
-        feature = "mainline",
-        feature = "mdns",
-        feature = "portmap",
-        feature = "relay-server",
-        feature = "web"
-    )),
-    allow(dead_code, unused_imports)
-)]
+#![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
 
 // The unit tests include a harness of `tests/fuzz`, which uses the paths of the main crate.
 #[cfg(test)]

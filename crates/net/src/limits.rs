@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-// The harness in `tests/fuzz/src/stun.rs` looks for it here.
-#[cfg(test)]
-pub(crate) use crate::nat::limits::STUN_ANSWER_BYTES;
-
 /// Maximum number of inbound handshakes. A further one evicts the youngest handshake of the network that has
 /// the most.
 pub const PENDING_INBOUND: u32 = 32;

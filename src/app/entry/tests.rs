@@ -179,11 +179,16 @@ fn each_short_help_fits_a_screen_and_the_help_names_all_commands() {
         let (short, whole) = (help(&format!("{path} --help")), help(&format!("{path} --help-all")));
         assert!(short.lines().count() < 24 && short.lines().all(|line| line.len() <= 80), "{short}");
         assert_eq!(short.contains("--help-all"), short != whole, "{short}");
-        let listed = short.split("\n\n").find(|part| part.starts_with("Commands:")).unwrap_or_default();
-        // The program's own short help has only the everyday commands.
-        let groups = if path.is_empty() { whole.as_str() } else { listed };
+        let groups = short.split("\n\n").find(|part| part.starts_with("Commands:")).unwrap_or_default();
         for command in (grammar.commands)().iter().filter(|command| command.missing.is_none()) {
-            let is_named = groups.split([' ', ',', '\n']).any(|word| word == command.name);
+            // The program's own short help has only the everyday commands.
+            let is_named = if path.is_empty() {
+                whole.lines().any(|line| {
+                    line.starts_with("  ") && line.split_whitespace().next() == Some(command.name)
+                })
+            } else {
+                groups.split([' ', ',', '\n']).any(|word| word == command.name)
+            };
             assert!(is_named, "'{}' in {short}", command.name);
         }
     }

@@ -120,7 +120,7 @@ impl LeafRoom {
         if scope(subject) == name.as_str() && !is_downward(subject) {
             return Ok(());
         }
-        Err(format!("this node is a leaf, and writes only below its name, as '{room}/{name}/temp'"))
+        Err(format!("this node is a leaf, and writes only under its name, as '{room}/{name}/temp'"))
     }
 }
 

@@ -149,7 +149,10 @@ pub enum Refusal {
     EmptyText,
     /// A plain room takes neither actions nor data.
     TextOnly,
-    Dial { addr: Multiaddr, why: String },
+    Dial {
+        addr: Multiaddr,
+        why: String,
+    },
     NotConnected(PeerId),
     /// A name does not refer to exactly one peer.
     PeerName(PeerNameError),

@@ -73,10 +73,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 
 pub(super) enum Question {
     /// Requests a body. With `has_hashes`, the asker has the hashes of the pieces already.
-    Get {
-        id: BodyId,
-        has_hashes: bool,
-    },
+    Get { id: BodyId, has_hashes: bool },
     /// Lists bodies, and asks for the peer's status for each.
     Offer(Vec<Offered>),
 }

@@ -65,6 +65,7 @@ const RELEASE: u8 = 9;
 const PLACES: u8 = 16;
 const OPEN_EXTRA: u8 = 17;
 
+/// Length of a frame's header.
 const HEADER_BYTES: usize = 9;
 
 /// The encoded hello, in the format that the module's documentation shows.

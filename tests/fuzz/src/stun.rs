@@ -2,16 +2,16 @@
 
 use std::{net::SocketAddr, time::Instant};
 
-use warren::{
-    limits,
-    nat::stun::{
-        Family,
-        client::{Client, Depth, Event, Target},
-        framed,
-        server::{Server, ServerSocket},
-        verdict::Evidence,
-    },
+use warren::nat::stun::{
+    Family,
+    client::{Client, Depth, Event, Target},
+    framed,
+    server::{Server, ServerSocket},
+    verdict::Evidence,
 };
+
+// The limits have different paths in the two crates that include this file.
+use super::limits;
 
 /// Gives a datagram to a client, as if from the server that it sent a request to, and to a server.
 ///

@@ -89,7 +89,6 @@ impl Router {
     }
 
     /// Returns the joined topic of this name, for tests.
-    #[cfg(any(test, feature = "fuzzing"))]
     #[doc(hidden)]
     pub fn find(&self, name: &str) -> Option<TopicId> {
         self.topics.find(name.as_bytes())

@@ -35,6 +35,7 @@ pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.roo
     .says("{@lines}|in no room")
     .chat("devices", "list members and leaves with their state");
 
+/// Number of columns in the table of devices.
 const COLUMNS: usize = 8;
 
 /// Maximum width to which a cell is padded, in characters. With `--peer`, another machine chooses the texts,

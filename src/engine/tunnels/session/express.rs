@@ -23,6 +23,7 @@ use crate::engine::tunnels::limits;
 /// Number of bytes that a channel may send in a burst and still overtake bulk data: a screen of text.
 const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
 
+/// Length of the header before each copy.
 const HEADER_BYTES: usize = 16;
 
 /// A channel is sparse while it sends less than one in this many of the tunnel's bytes.

@@ -4,4 +4,6 @@
 #[path = "../stun.rs"]
 mod stun;
 
+use warren::limits;
+
 libfuzzer_sys::fuzz_target!(|data: &[u8]| stun::datagram(data));

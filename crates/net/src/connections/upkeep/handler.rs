@@ -47,6 +47,7 @@ const UPKEEP_STREAMS: usize = 2;
 /// The ping protocol, which every libp2p peer answers.
 pub const PING: StreamProtocol = StreamProtocol::new(Kind::Ping.name());
 
+/// Length of a ping's payload, as libp2p's ping protocol specifies.
 const PING_BYTES: usize = 32;
 
 /// The protocol of a stream.

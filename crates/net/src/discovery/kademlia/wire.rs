@@ -39,12 +39,17 @@ pub(super) const GET_PROVIDERS: u8 = 3;
 pub(super) const FIND_NODE: u8 = 4;
 pub(super) const PING: u8 = 5;
 
-/// Field numbers of `Message` and `Peer`.
+/// The field number of `Message.type`.
 const TYPE: usize = 1;
+/// The field number of `Message.key`.
 const KEY: usize = 2;
+/// The field number of `Message.closerPeers`.
 const CLOSER: usize = 8;
+/// The field number of `Message.providerPeers`.
 const PROVIDERS: usize = 9;
+/// The field number of `Peer.id`.
 const ID: usize = 1;
+/// The field number of `Peer.addrs`.
 const ADDRESS: usize = 2;
 
 /// A request or an answer.

@@ -23,11 +23,7 @@ pub(super) enum Query<'a> {
     /// Asks for the value. With a sequence number, only a newer value is wanted.
     Get(Option<i64>),
     /// Stores a signed value at `slot`, its location in the DHT. `token` is from the node's answer to a get.
-    Put {
-        slot: &'a Slot,
-        item: Item<'a>,
-        token: &'a [u8],
-    },
+    Put { slot: &'a Slot, item: Item<'a>, token: &'a [u8] },
 }
 
 /// A response or an error. Nothing in it is verified.

@@ -25,6 +25,7 @@ use crate::{nat::limits, transport::limits::DATAGRAM_BYTES};
 /// The transaction ID, which a request and its response share.
 pub(super) type TransactionId = [u8; 12];
 
+/// Length of a STUN message's header: type, length, magic cookie and transaction ID.
 const HEADER_BYTES: usize = 20;
 const COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 

@@ -80,14 +80,9 @@ pub enum Allocation {
     /// There is one port, or none is known.
     Single,
     /// Successive ports: `step` is the most common difference, `spread` the largest port less the smallest.
-    Sequential {
-        step: i32,
-        spread: u16,
-    },
+    Sequential { step: i32, spread: u16 },
     /// Ports that are too far apart to be sequential. `spread` is the largest port less the smallest.
-    Random {
-        spread: u16,
-    },
+    Random { spread: u16 },
     /// Random ports from a *block*, the small set that some carriers give each customer. Only the module
     /// `survey` finds this.
     Block(Block),

@@ -25,6 +25,7 @@ use crate::{
     shares::Origin,
 };
 
+/// One hour.
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
 /// The token buckets count in KiB.

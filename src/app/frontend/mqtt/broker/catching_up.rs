@@ -245,8 +245,8 @@ impl Broker {
                 if publication.topic.starts_with(SYSTEM) {
                     continue;
                 }
-            // A measurement of a leaf (a small device that reaches the room through one member) is never
-            // stale.
+                // A measurement of a leaf (a small device that reaches the room through one member) is never
+                // stale.
                 let is_reading = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
                 let is_stale =
                     value.qos == 0 && !data.is_retained && !is_reading && *age >= limits::MQTT_STALE;

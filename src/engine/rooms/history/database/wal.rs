@@ -14,7 +14,9 @@ use std::{collections::HashMap, fs::File, os::unix::fs::FileExt};
 
 use super::limits;
 
+/// Length of the header at the start of SQLite's write-ahead log.
 const HEADER_BYTES: usize = 32;
+/// Length of the header before each page in that log.
 const FRAME_HEADER_BYTES: usize = 24;
 
 /// The magic numbers of logs whose checksums read the data as little-endian and as big-endian.

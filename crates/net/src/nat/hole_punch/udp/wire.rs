@@ -29,6 +29,7 @@ pub(super) struct PunchHello {
     pub(super) token: PunchToken,
 }
 
+/// Length of an encoded hello: the sum of its fields.
 const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
 
 impl Nat {

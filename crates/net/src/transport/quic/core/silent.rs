@@ -40,11 +40,7 @@ pub(super) enum Restraint {
     /// No packet at all, as after `OneDatagram` has been used up.
     Nothing,
     /// Only knocks, at growing intervals. The dial began at `since`, and the next knock is due at `due`.
-    Knocks {
-        knock_header: KnockHeader,
-        since: Instant,
-        due: Instant,
-    },
+    Knocks { knock_header: KnockHeader, since: Instant, due: Instant },
 }
 
 impl SilentAddresses {

@@ -23,6 +23,7 @@ use warren_base::{mutex::Mutex, task::wake};
 use super::ConnectionRef;
 use crate::transport::limits;
 
+/// Length of the header before the payload of each datagram.
 const HEADER_BYTES: usize = 8;
 
 /// The registry of a transport's connections, and of the tunnels that receive datagrams.

@@ -209,42 +209,45 @@ fn data_is_read_to_its_end_in_any_pieces() {
 }
 
 #[cfg(feature = "bulk")]
-#[test]
-fn a_bulk_stream_is_sent_last() {
-    let mut server = Server::new();
-    for stream in [1, 3] {
-        server.receive(Kind::Data, SYN, stream, &[]).expect("valid");
-    }
-    server.core.mark_bulk(1);
-    for stream in [1, 3] {
-        assert!(server.write(stream, &[0; 2 * limits::YAMUX_FRAME_BYTES]).is_ready());
-    }
-    assert_eq!(server.sent().iter().map(|header| header.stream).collect::<Vec<_>>(), [3, 3, 1, 1]);
-}
+mod bulk {
+    use super::*;
 
-#[cfg(feature = "bulk")]
-#[test]
-fn only_a_bulk_stream_gets_a_larger_window_and_only_within_the_budget() {
-    let usual = YAMUX_WINDOW as usize;
-    for (is_bulk, room, expected) in
-        [(false, 9 * usual, usual), (true, 0, usual), (true, 4 * usual, 4 * usual)]
-    {
-        let (mut server, mut window) = (Server::new(), usual);
-        server.core.bulk_room = room;
-        server.receive(Kind::Data, SYN, 1, &[]).expect("valid");
-        if is_bulk {
-            server.core.mark_bulk(1);
+    #[test]
+    fn a_bulk_stream_is_sent_last() {
+        let mut server = Server::new();
+        for stream in [1, 3] {
+            server.receive(Kind::Data, SYN, stream, &[]).expect("valid");
         }
-        for _ in 0..6 {
-            server.receive(Kind::Data, 0, 1, &vec![0; window]).expect("within the window");
-            assert!(server.read(1, &mut vec![0; window]).is_ready());
-            server.now += Duration::from_millis(50);
-            let sent = server.sent();
-            if sent.iter().any(|header| header.kind == Kind::Ping) {
-                server.receive(Kind::Ping, ACK, 0, &[]).expect("valid");
+        server.core.mark_bulk(1);
+        for stream in [1, 3] {
+            assert!(server.write(stream, &[0; 2 * limits::YAMUX_FRAME_BYTES]).is_ready());
+        }
+        assert_eq!(server.sent().iter().map(|header| header.stream).collect::<Vec<_>>(), [3, 3, 1, 1]);
+    }
+
+    #[test]
+    fn only_a_bulk_stream_gets_a_larger_window_and_only_within_the_budget() {
+        let usual = YAMUX_WINDOW as usize;
+        for (is_bulk, room, expected) in
+            [(false, 9 * usual, usual), (true, 0, usual), (true, 4 * usual, 4 * usual)]
+        {
+            let (mut server, mut window) = (Server::new(), usual);
+            server.core.bulk_room = room;
+            server.receive(Kind::Data, SYN, 1, &[]).expect("valid");
+            if is_bulk {
+                server.core.mark_bulk(1);
             }
-            window = sent.iter().map(|header| header.length as usize).sum();
+            for _ in 0..6 {
+                server.receive(Kind::Data, 0, 1, &vec![0; window]).expect("within the window");
+                assert!(server.read(1, &mut vec![0; window]).is_ready());
+                server.now += Duration::from_millis(50);
+                let sent = server.sent();
+                if sent.iter().any(|header| header.kind == Kind::Ping) {
+                    server.receive(Kind::Ping, ACK, 0, &[]).expect("valid");
+                }
+                window = sent.iter().map(|header| header.length as usize).sum();
+            }
+            assert_eq!(window, expected);
         }
-        assert_eq!(window, expected);
     }
 }

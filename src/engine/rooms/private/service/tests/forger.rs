@@ -46,7 +46,7 @@ enum Field {
     Fixed32,
     Fixed64,
     Signer,
-    UnsignedFrame,
+    Seal,
     Peer,
     Link,
     Lineage,
@@ -90,16 +90,12 @@ impl Part {
         use Field::*;
         match self {
             Part::Lineage => &[Signer, Link, Bytes, Link, Number],
-            Part::Link => &[Number, Signer, Signer, Number, UnsignedFrame, Bytes],
-            Part::Notice => &[Bytes, Number, Fixed64, Signer, UnsignedFrame, Bytes, Bytes, Bytes],
-            Part::State => {
-                &[Bytes, Bytes, Bytes, UnsignedFrame, UnsignedFrame, Bytes, Fixed64, UnsignedFrame, Lineage]
-            }
-            Part::Member => &[Peer, UnsignedFrame, Fixed32, Number, Fixed64, Number, Bytes, Fixed64, Number],
-            Part::Invitation => {
-                &[Signer, UnsignedFrame, Fixed32, Number, Fixed64, Number, Bytes, Number, Number]
-            }
-            Part::Admission => &[Fixed32, UnsignedFrame, Bytes],
+            Part::Link => &[Number, Signer, Signer, Number, Seal, Bytes],
+            Part::Notice => &[Bytes, Number, Fixed64, Signer, Seal, Bytes, Bytes, Bytes],
+            Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage],
+            Part::Member => &[Peer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Fixed64, Number],
+            Part::Invitation => &[Signer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Number, Number],
+            Part::Admission => &[Fixed32, Seal, Bytes],
         }
     }
 }
@@ -251,7 +247,7 @@ impl Forger {
             Field::Fixed32 => (5, fastrand::u32(1..).to_le_bytes().into()),
             Field::Fixed64 => (1, fastrand::u64(1..).to_le_bytes().into()),
             Field::Signer => (2, key_of(INTRUDER)),
-            Field::UnsignedFrame => (2, intruder().seal_key().into()),
+            Field::Seal => (2, intruder().seal_key().into()),
             Field::Peer => (2, intruder().signer.public().to_peer_id().to_bytes()),
             Field::Link => (2, self.link(fastrand::u8(1..4), self.any_secret())),
             Field::Lineage => (2, self.takeover(Fields::read(&self.past[0].0.lineage)).encode()),

@@ -9,17 +9,14 @@ use super::{
     forger::{Forger, Forgery, INTRUDER, Part, Sent, intruder},
     *,
 };
-use crate::{
-    base::random,
-    engine::rooms::{
-        private::{
-            boxes::BoxContent,
-            keys::{Derivation, PartyKeys},
-            notice::{Notice, State},
-            stored,
-        },
-        tests::seeds,
+use crate::engine::rooms::{
+    private::{
+        boxes::BoxContent,
+        keys::{Derivation, PartyKeys},
+        notice::{Notice, State},
+        stored,
     },
+    tests::seeds,
 };
 
 /// The nodes beside those of [`family`]. The last three have not reached the room yet.
@@ -78,7 +75,7 @@ impl Scene {
     /// One seed in three has no recovery, one has a recovery, and one has a recovery with a new code.
     fn new(seed: u64) -> Self {
         fastrand::seed(seed);
-        random::seed(seed);
+        crate::tests::seed_random(seed);
         let mut family = family();
         family.invite(PI, Role::Owner, None);
         family.settle();
