@@ -101,8 +101,8 @@ pub(crate) fn ssh_option_words(word: &str) -> usize {
     let Some(letters) = word.strip_prefix('-') else { return 0 };
     // These are the options of OpenSSH that take a value. The value is a separate word only if the letter is
     // last.
-    let with_value = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));
-    1 + usize::from(with_value.is_some_and(|at| at + 1 == letters.len()))
+    let value_letter_at = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));
+    1 + usize::from(value_letter_at.is_some_and(|at| at + 1 == letters.len()))
 }
 
 /// Parses one line of a configuration file as the options of a subcommand.

@@ -78,10 +78,10 @@ impl Config {
         let rooms_of_file = all.room.len();
         all.merge(&given);
         let mut options = all.clone();
-        let listed =
+        let room_file_rooms =
             options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
-        let given_rooms = given.room.len() + if given.room_file.is_some() { listed.len() } else { 0 };
-        options.room.extend(listed);
+        let given_rooms = given.room.len() + if given.room_file.is_some() { room_file_rooms.len() } else { 0 };
+        options.room.extend(room_file_rooms);
         if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
             match given_rooms {
                 0 => options.room.clear(),

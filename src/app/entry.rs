@@ -61,7 +61,7 @@ impl Process {
 
     /// Allows this command to start a node in another process, which several commands then share (see
     /// `program::shared`). Returns `given` unchanged.
-    fn sharing<'a>(&self, given: &'a Given) -> &'a Given {
+    fn allow_shared_node<'a>(&self, given: &'a Given) -> &'a Given {
         if features::HAS_TUNNELS {
             clients::SPAWN.get_or_init(|| self.spawn);
         }
@@ -88,7 +88,7 @@ const CTL: Grammar =
 
 /// The commands that come first in the man page and in each group of the help. The others follow in the order
 /// of their tables.
-const EVERYDAY: [&str; 12] =
+const COMMANDS_LISTED_FIRST: [&str; 12] =
     ["up", "down", "run", "invite", "join", "pair", "allow", "ssh", "send-file", "files", "msg", "status"];
 
 /// The subcommands that have their own implementation. All others are commands of `warren ctl`.
@@ -114,10 +114,10 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
         }
     }),
     (Ssh::GRAMMAR, |given, process| clients::ssh(Ssh::new(&given.own), process.ssh)),
-    (Forward::GRAMMAR, |given, process| clients::forward(Forward::new(&process.sharing(given).own))),
+    (Forward::GRAMMAR, |given, process| clients::forward(Forward::new(&process.allow_shared_node(given).own))),
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
-    (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.sharing(given).own))),
-    (CTL, |given, process| clients::ctl(process.sharing(given))),
+    (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.allow_shared_node(given).own))),
+    (CTL, |given, process| clients::ctl(process.allow_shared_node(given))),
     (Id::GRAMMAR, |given, _| clients::id(Id::new(&given.own))),
     (cli::Backup::GRAMMAR, |given, _| {
         if features::HAS_BACKUPS { program::backup::take(cli::Backup::new(&given.own)) } else { Ok(()) }
@@ -146,12 +146,12 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
         }
         _ => match WARREN.parse(&words).and_then(|given| cli::reader::check_bytes(WARREN, given)) {
             Ok(_) if words.first().is_some_and(is_version) => version(),
-            Ok(given) => return end(run(&given, &Process::new(trim, ssh, spawn))),
+            Ok(given) => return report_and_exit_code(run(&given, &Process::new(trim, ssh, spawn))),
             Err(Exit::Help(text)) => text,
             Err(Exit::Usage(message)) => return usage(&message),
         },
     };
-    end(print(&text).map_err(Fault::Stdio))
+    report_and_exit_code(print(&text).map_err(Fault::Stdio))
 }
 
 /// Reports an invalid command line, and returns exit code 2, as is the convention on Unix.
@@ -186,7 +186,7 @@ fn subcommands() -> Vec<Grammar> {
     for (grammar, _) in SUBCOMMANDS {
         all.push(*grammar);
     }
-    for name in EVERYDAY.iter().rev() {
+    for name in COMMANDS_LISTED_FIRST.iter().rev() {
         if let Some(at) = all.iter().position(|grammar| grammar.name == *name) {
             let grammar = all.remove(at);
             all.insert(0, grammar);
@@ -204,7 +204,7 @@ fn run(given: &Given, process: &Process) -> Result<(), Fault> {
     }
     match SUBCOMMANDS.iter().find(|(grammar, _)| given.path.first() == Some(&grammar.name)) {
         Some((_, run)) => run(given, process),
-        None => clients::ctl(process.sharing(given)),
+        None => clients::ctl(process.allow_shared_node(given)),
     }
 }
 
@@ -213,7 +213,7 @@ fn node(mode: Mode, given: &Given, process: &Process) -> Result<(), Fault> {
 }
 
 /// Prints the error, if any, and returns the exit code.
-fn end(result: Result<(), Fault>) -> ExitCode {
+fn report_and_exit_code(result: Result<(), Fault>) -> ExitCode {
     let code = match result {
         Ok(()) => 0,
         Err(failure) => {

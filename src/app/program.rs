@@ -236,7 +236,7 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     // Other commands talk to the running node, which may be a service with another key.
     if features::CONTROL.is_built
         && is_usual
-        && let Some(running) = ctl::of_running_node("peerId").filter(|running| *running != peer.to_base58())
+        && let Some(running) = ctl::running_node_status_field("peerId").filter(|running| *running != peer.to_base58())
     {
         print_error(&format!(
             "the node that runs here has another key than this one; its peer ID is {running}"

@@ -42,19 +42,19 @@ impl Completions {
 /// A line `:files` or `:directories` asks the shell to complete a path itself.
 pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
     let words = super::split(words);
-    let mut kept = Vec::new();
-    let mut accepted = 0;
+    let mut valid_words = Vec::new();
+    let mut accepted_count = 0;
     for word in &words {
-        kept.push(word.as_str());
-        match CommandLine::new(root).read(&kept) {
-            Ok(()) => accepted = kept.len(),
+        valid_words.push(word.as_str());
+        match CommandLine::new(root).read(&valid_words) {
+            Ok(()) => accepted_count = valid_words.len(),
             Err(Stop::NoValue(..)) => {}
             // Skip an invalid word. The command reports it when it is run.
-            Err(_) => kept.truncate(accepted),
+            Err(_) => valid_words.truncate(accepted_count),
         }
     }
     let mut line = CommandLine::new(root);
-    if let Err(Stop::NoValue(option, _)) = line.read(&kept) {
+    if let Err(Stop::NoValue(option, _)) = line.read(&valid_words) {
         return values(option, &line.grammar);
     }
     let mut lines = line.operand().map(|operand| values(operand, &line.grammar)).unwrap_or_default();

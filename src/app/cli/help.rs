@@ -16,7 +16,7 @@ use super::{
 use crate::base::features;
 
 /// The column at which descriptions begin.
-const INDENT: usize = 26;
+const DESCRIPTION_COLUMN: usize = 26;
 
 /// The column at which descriptions begin in the list of commands of a short help.
 const COMMAND_INDENT: usize = 13;
@@ -89,12 +89,12 @@ Examples:
 ///
 /// `name` is the command line up to the subcommand, such as `warren ctl send`.
 pub(super) fn text(name: &str, grammar: &Grammar, wants_all: bool) -> String {
-    let whole = page(name, grammar, true);
-    if wants_all || whole.lines().count() <= HEIGHT { whole } else { page(name, grammar, false) }
+    let full_help = page(name, grammar, true);
+    if wants_all || full_help.lines().count() <= HEIGHT { full_help } else { page(name, grammar, false) }
 }
 
-/// Renders one help text: the whole help if `is_whole`, and otherwise the short one.
-fn page(name: &str, grammar: &Grammar, is_whole: bool) -> String {
+/// Renders one help text: the whole help if `is_full_help`, and otherwise the short one.
+fn page(name: &str, grammar: &Grammar, is_full_help: bool) -> String {
     let commands = (grammar.commands)();
     let mut text = format!("Usage: {name} [options]");
     for operand in grammar.operands() {
@@ -113,12 +113,12 @@ fn page(name: &str, grammar: &Grammar, is_whole: bool) -> String {
         row(&mut text, &mut heading, term, operand.help);
     }
     let is_program = grammar.name.is_empty();
-    if is_program && !is_whole {
+    if is_program && !is_full_help {
         list_everyday_commands(&mut text, &commands);
         return text + MORE_HELP;
     }
-    list_options(&mut text, grammar, is_whole);
-    list_commands(&mut text, &commands, is_whole);
+    list_options(&mut text, grammar, is_full_help);
+    list_commands(&mut text, &commands, is_full_help);
     if is_program {
         if features::CONTROL.is_built {
             text += WAYS_TO_SEND;
@@ -140,35 +140,35 @@ fn list_everyday_commands(text: &mut String, commands: &[Grammar]) {
 
 /// Appends the options. The short help has only those that are marked as everyday options, or all options if
 /// none is marked.
-fn list_options(text: &mut String, grammar: &Grammar, is_whole: bool) {
-    let has_all = is_whole || grammar.specs.iter().all(|spec| !spec.is_everyday);
+fn list_options(text: &mut String, grammar: &Grammar, is_full_help: bool) {
+    let lists_all_options = is_full_help || grammar.specs.iter().all(|spec| !spec.is_everyday);
     let mut heading = "Options";
     for spec in grammar.specs.iter().chain(grammar.shared) {
-        if is_whole && !spec.heading.is_empty() {
+        if is_full_help && !spec.heading.is_empty() {
             heading = spec.heading;
         }
-        if (has_all || spec.is_everyday) && !spec.is_hidden && !spec.is_operand && spec.is_in(grammar.mode) {
+        if (lists_all_options || spec.is_everyday) && !spec.is_hidden && !spec.is_operand && spec.is_in(grammar.mode) {
             let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             let value = spec.value.map(|name| format!(" <{name}>")).unwrap_or_default();
-            let help = if is_whole { spec.help } else { brief(spec.help) };
+            let help = if is_full_help { spec.help } else { brief(spec.help) };
             row(text, &mut heading, &format!("{short}--{}{value}", spec.name()), help);
         }
     }
-    if !is_whole {
+    if !is_full_help {
         row(text, &mut heading, "--help-all", "show the whole help, with all options and details");
     }
 }
 
 /// Appends the subcommands by group. The whole help describes each one. The short help of `warren ctl` has one
 /// row for each group, with the names of the commands that this build has.
-fn list_commands(text: &mut String, commands: &[Grammar], is_whole: bool) {
-    if !is_whole && !commands.is_empty() {
+fn list_commands(text: &mut String, commands: &[Grammar], is_full_help: bool) {
+    if !is_full_help && !commands.is_empty() {
         *text += "\nCommands:\n";
     }
     for (group, mut title) in GROUPS {
         let mut names = Vec::new();
         for command in commands.iter().filter(|command| command.group == group) {
-            if is_whole {
+            if is_full_help {
                 row(text, &mut title, command.name, brief(command.about));
             } else if command.missing.is_none() {
                 names.push(command.name);
@@ -191,7 +191,7 @@ fn row(text: &mut String, heading: &mut &str, term: &str, description: &str) {
     if !heading.is_empty() {
         *text += &format!("\n{}:\n", std::mem::take(heading));
     }
-    wrap(text, &format!("  {term}"), description, INDENT);
+    wrap(text, &format!("  {term}"), description, DESCRIPTION_COLUMN);
 }
 
 /// Appends a term and its description, whose lines begin at column `indent`.

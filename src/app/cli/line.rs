@@ -34,8 +34,8 @@ impl<'a> Line<'a> {
         let name = line[..end].to_ascii_lowercase().replace('_', "-");
         let rest = line[end..].trim_start();
         // A value may begin with a colon, as `:8080` does.
-        let has_sign = rest.starts_with('=') || rest.starts_with(": ") || line[end..].starts_with(':');
-        let written = rest[usize::from(has_sign)..].trim_start();
+        let has_separator = rest.starts_with('=') || rest.starts_with(": ") || line[end..].starts_with(':');
+        let written = rest[usize::from(has_separator)..].trim_start();
         // For these options, a value that begins with `#` is text, as it was in 0.1. In place of a path or an
         // address it more likely means that the value is missing, which remains an error.
         let is_text = matches!(name.as_str(), "nick" | "publish" | "room") && rest.starts_with('#');
@@ -87,7 +87,7 @@ impl<'a> Line<'a> {
         all: &mut Values,
         check: Check<'_>,
     ) -> Result<(), String> {
-        let word = self.value.filter(|value| !value.starts_with('#')).map_or("yes", bare);
+        let word = self.value.filter(|value| !value.starts_with('#')).map_or("yes", without_trailers);
         let (row, times) = match word.to_ascii_lowercase().as_str() {
             "yes" | "true" | "on" | "1" => (rows[0], 1),
             "no" | "false" | "off" | "0" => (rows[1], 1),
@@ -123,19 +123,19 @@ impl<'a> Line<'a> {
         if self.is_quoted || self.name == "publish" {
             return add(value).map(|()| None);
         }
-        let bare = bare(value);
+        let without_trailers = without_trailers(value);
         let repeats = TABLE[at].times == Times::Many;
         let list =
-            if repeats { bare.strip_prefix('[').and_then(|list| list.strip_suffix(']')) } else { None };
+            if repeats { without_trailers.strip_prefix('[').and_then(|list| list.strip_suffix(']')) } else { None };
         // `check` cannot validate these two options without the other lines, but neither may contain blanks.
-        let is_word =
+        let has_forbidden_blank =
             matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
-        let is_list = list.is_some() || repeats && bare.contains(',') && !bare.contains("warren:");
-        if !is_word && add(value).is_ok() {
-            let is_ambiguous = is_list || bare != value && !bare.ends_with("room");
+        let is_list = list.is_some() || repeats && without_trailers.contains(',') && !without_trailers.contains("warren:");
+        if !has_forbidden_blank && add(value).is_ok() {
+            let is_ambiguous = is_list || without_trailers != value && !without_trailers.ends_with("room");
             return Ok(is_ambiguous.then_some(value));
         }
-        for item in list.unwrap_or(bare).split(|c| c == ',' && is_list).map(str::trim) {
+        for item in list.unwrap_or(without_trailers).split(|c| c == ',' && is_list).map(str::trim) {
             add(quoted(item).unwrap_or(item)).map_err(|why| {
                 if repeats && item.contains(' ') {
                     why + "; for several values, repeat the line"
@@ -176,7 +176,7 @@ fn before_comment(value: &str) -> Option<&str> {
 }
 
 /// Strips the trailers that other file formats allow after a value: a comment, a semicolon or a comma.
-fn bare(value: &str) -> &str {
+fn without_trailers(value: &str) -> &str {
     let mut value = without_comment(value);
     for mark in [" ;", "\t;", " // "] {
         value = value.split_once(mark).map_or(value, |(before, _)| before);

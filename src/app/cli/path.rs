@@ -10,20 +10,20 @@ use crate::base::{
 /// Version 0.2 used such a path literally, and so may have created a folder named `~` that holds a key. If that
 /// folder exists, the path is returned unchanged.
 pub(crate) fn path(text: &str) -> String {
-    let meant = expanded(text);
+    let expanded_path = expanded(text);
     let first = text.split('/').next().unwrap_or_default();
     // A file name such as `~notes.txt` does not refer to a home directory.
     let is_home = first == "~" || first.starts_with('~') && first != text;
     // The path is used as written if its `~` could not be expanded, or if a folder of that literal name
     // exists.
-    let is_kept = if meant == text { is_home } else { os_text::decode(first).exists() };
+    let is_used_literally = if expanded_path == text { is_home } else { os_text::decode(first).exists() };
     if first.contains('\\') {
         print_error(&format!("'{text}' is one name in the working directory; paths have / and ~ here"));
     }
-    if !is_kept {
-        return meant;
+    if !is_used_literally {
+        return expanded_path;
     }
-    let other = if meant == text { "the whole path" } else { &meant };
+    let other = if expanded_path == text { "the whole path" } else { &expanded_path };
     print_error(&format!(
         "'{text}' means '{first}' in the working directory; for a home directory, write {other}"
     ));

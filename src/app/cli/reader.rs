@@ -42,7 +42,7 @@ impl Grammar {
 
 /// The placeholder that argh gets for `-` (standard input), which it would mistake for an option. A real
 /// argument cannot contain a NUL.
-const DASH: &str = "\0-";
+const DASH_PLACEHOLDER: &str = "\0-";
 
 /// Why parsing a command line has stopped.
 pub(super) enum Stop {
@@ -80,7 +80,7 @@ impl CommandLine {
 
     /// Parses the words, and recurses for each nested subcommand.
     pub(super) fn read(&mut self, words: &[&str]) -> Result<(), Stop> {
-        let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH } else { word }).collect();
+        let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH_PLACEHOLDER } else { word }).collect();
         let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
         for (field, values) in &parsed.options {
             for value in values {
@@ -147,7 +147,7 @@ impl CommandLine {
             return Stop::NoValue(option, why.trim_end_matches('.').into());
         }
         let oversized = words.iter().filter(|word| word.len() > limits::OPTION_BYTES);
-        Stop::Invalid(oversized.fold(why.replace(DASH, "-"), |why, word| why.replace(word, &shortened(word))))
+        Stop::Invalid(oversized.fold(why.replace(DASH_PLACEHOLDER, "-"), |why, word| why.replace(word, &shortened(word))))
     }
 
     /// Records one occurrence of the option `field`, after checking that this subcommand accepts it.
@@ -168,8 +168,8 @@ impl CommandLine {
         if value.len() > limits::OPTION_BYTES && spec.value != Some("text") {
             let start = shortened(value);
             let bytes = value.len();
-            let most = limits::OPTION_BYTES;
-            return Err(format!("{option} '{start}' has {bytes} bytes; at most {most} fit in an option"));
+            let max_bytes = limits::OPTION_BYTES;
+            return Err(format!("{option} '{start}' has {bytes} bytes; at most {max_bytes} fit in an option"));
         }
         // The parser misses some duplicates: it sees one level of subcommands at a time, and lets an option
         // repeat if any of the commands that it serves allows that.
@@ -229,7 +229,7 @@ impl CommandLine {
             _ if features::CONTROL.is_built && is_number => {
                 "; put -- before a text that begins with a dash".into()
             }
-            Some(meant) => format!("; did you mean '{meant}'?"),
+            Some(suggestion) => format!("; did you mean '{suggestion}'?"),
             None => String::new(),
         };
         format!("Unrecognized argument: {word}{hint}")
@@ -247,7 +247,7 @@ impl CommandLine {
 }
 
 fn unmasked(word: &str) -> &str {
-    if word == DASH { "-" } else { word }
+    if word == DASH_PLACEHOLDER { "-" } else { word }
 }
 
 /// Rejects [bytes that are not UTF-8](os_text), except in paths, in rules about files, and in the arguments for

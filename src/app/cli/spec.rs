@@ -116,7 +116,7 @@ impl Spec {
     }
 
     /// Sets how often the argument may be given from the type of its field.
-    pub(super) const fn of<T: Counted>(self) -> Self {
+    pub(super) const fn of<T: Occurrences>(self) -> Self {
         self.times(T::TIMES)
     }
 
@@ -131,12 +131,12 @@ impl Spec {
     }
 
     /// Passes the value as a string in the field `key` of the JSON command.
-    pub(crate) const fn fills(self, key: &'static str) -> Self {
+    pub(crate) const fn json_field(self, key: &'static str) -> Self {
         Spec { key, ..self }
     }
 
     /// Passes the value as a number in the field `key` of the JSON command.
-    pub(crate) const fn counts(self, key: &'static str) -> Self {
+    pub(crate) const fn json_number_field(self, key: &'static str) -> Self {
         Spec { key, is_number: true, ..self }
     }
 
@@ -237,21 +237,21 @@ pub(super) trait Field {
 
 /// How often an argument of this type may be given. This is separate from [`Field`], because a trait object
 /// cannot have an associated constant.
-pub(super) trait Counted {
+pub(super) trait Occurrences {
     const TIMES: Times = Times::Many;
 }
 
-impl Counted for bool {}
+impl Occurrences for bool {}
 
-impl Counted for u8 {}
+impl Occurrences for u8 {}
 
-impl Counted for Vec<String> {}
+impl Occurrences for Vec<String> {}
 
-impl Counted for Option<String> {
+impl Occurrences for Option<String> {
     const TIMES: Times = Times::Optional;
 }
 
-impl Counted for String {
+impl Occurrences for String {
     const TIMES: Times = Times::Once;
 }
 

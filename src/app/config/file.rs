@@ -64,7 +64,7 @@ impl ConfigFile {
     /// option that the message names, unless the command line has that option too.
     pub(super) fn locate_error(&self, error: ConfigError, given: &NodeOptions) -> ConfigError {
         let why = error.to_string();
-        let is_named = |name: &str| {
+        let is_in_message = |name: &str| {
             let mut words = why.split([' ', ',', ';', ':']);
             words.any(|word| word.strip_prefix("--") == Some(name)) && !given.has(name)
         };
@@ -73,8 +73,8 @@ impl ConfigFile {
             .split_once(" '")
             .and_then(|(word, _)| word.strip_prefix("--"))
             .filter(|word| !word.contains(' '));
-        let is_meant = |name: &str| subject.is_none_or(|subject| subject == name) && is_named(name);
-        match entries(&self.text).filter(|(_, line)| is_meant(&Line::new(line).name)).last() {
+        let is_blamed = |name: &str| subject.is_none_or(|subject| subject == name) && is_in_message(name);
+        match entries(&self.text).filter(|(_, line)| is_blamed(&Line::new(line).name)).last() {
             Some((number, _)) => self.at(number, why),
             None => error,
         }
@@ -115,16 +115,16 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
         .map_err(error)?;
     let mut lines = Vec::new();
     // The number of the first line after an invitation that spans several lines.
-    let mut next = 0;
+    let mut first_unread_line = 0;
     for (number, line) in entries(&text) {
         let mut room = [without_comment(line).to_owned()];
         if features::PRIVATE.is_built {
-            if number < next {
+            if number < first_unread_line {
                 continue;
             }
             if let Some((whole, count)) = join_wrapped_invitation(&room[0], text.split('\n').skip(number)) {
                 room[0] = whole;
-                next = number + count + 1;
+                first_unread_line = number + count + 1;
             }
         }
         named_rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;

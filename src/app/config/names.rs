@@ -125,16 +125,16 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                     continue;
                 }
             };
-            let now = list.called(&name).map(|contact| contact.peer);
-            let once = list.once_called(&name);
-            if now.or(once).is_none() && error.is_none() {
-                let place = if word == value.trim() { String::new() } else { format!("'{value}': ") };
+            let current_peer = list.called(&name).map(|contact| contact.peer);
+            let former_peer = list.once_called(&name);
+            if current_peer.or(former_peer).is_none() && error.is_none() {
+                let error_prefix = if word == value.trim() { String::new() } else { format!("'{value}': ") };
                 let why = format!(
-                    "{place}'{name}' is not a peer ID or the name of a contact; 'warren contacts' lists those"
+                    "{error_prefix}'{name}' is not a peer ID or the name of a contact; 'warren contacts' lists those"
                 );
                 error = Some(ConfigError::Grant { option, why });
             }
-            let peer = now.or(once.filter(|peer| option == "deny" || list.get(peer).is_some()));
+            let peer = current_peer.or(former_peer.filter(|peer| option == "deny" || list.get(peer).is_some()));
             // Without any value, `--allow` would admit all peers, so an unresolved name becomes a random peer
             // ID.
             if let Some(peer) = peer.or((option == "allow").then(PeerId::random)) {

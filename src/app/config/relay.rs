@@ -69,7 +69,7 @@ fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
 
 fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
     // Parses one limit as a number from 1 to `most`, or returns `default` if the option is not set.
-    let given = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
+    let parse_limit = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
         let Some(value) = value else { return Ok(default) };
         // The option's name ends with its unit, but the value may be given in another unit.
         let (amount, unit) = match option.rsplit('-').next() {
@@ -80,42 +80,42 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
         let whole = amount.filter(|amount| amount % unit == 0).map(|amount| amount / unit);
         whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
     };
-    let most_peers = ports::most_served_peers();
-    let usual = RelayLimits::within(Machine::this().budget(0), most_peers);
-    let reservations = given(
+    let max_peers = ports::most_served_peers();
+    let usual = RelayLimits::within(Machine::this().budget(0), max_peers);
+    let reservations = parse_limit(
         "max-reservations",
         &options.max_reservations,
         usual.reservations as u64,
         limits::RELAY_RESERVATIONS_MOST,
     )?;
     let circuits =
-        given("max-circuits", &options.max_circuits, usual.circuits as u64, limits::RELAY_CIRCUITS_MOST)?;
-    let is_named = options.max_reservations.is_some() || options.max_circuits.is_some();
-    if is_named && reservations + circuits > most_peers as u64 {
+        parse_limit("max-circuits", &options.max_circuits, usual.circuits as u64, limits::RELAY_CIRCUITS_MOST)?;
+    let is_set_by_user = options.max_reservations.is_some() || options.max_circuits.is_some();
+    if is_set_by_user && reservations + circuits > max_peers as u64 {
         print_error(&format!(
-            "the limit of open files allows {most_peers} peers on TCP, fewer than {reservations} reservations and {circuits} \
+            "the limit of open files allows {max_peers} peers on TCP, fewer than {reservations} reservations and {circuits} \
              circuits; raise it with LimitNOFILE= or 'ulimit -n'"
         ));
     }
-    let per_peer = given(
+    let per_peer = parse_limit(
         "max-circuits-per-peer",
         &options.max_circuits_per_peer,
         limits::RELAY_CIRCUITS_PER_PEER,
         limits::RELAY_CIRCUITS_PER_PEER_MOST,
     )?;
-    let minutes = given(
+    let minutes = parse_limit(
         "circuit-minutes",
         &options.circuit_minutes,
         limits::RELAY_CIRCUIT_MINUTES,
         limits::RELAY_CIRCUIT_MINUTES_MOST,
     )?;
-    let mib = given(
+    let mib = parse_limit(
         "circuit-mib",
         &options.circuit_mib,
         limits::RELAY_CIRCUIT_MIB,
         limits::RELAY_CIRCUIT_MIB_MOST,
     )?;
-    let network_mib = given(
+    let network_mib = parse_limit(
         "network-mib",
         &options.network_mib,
         limits::RELAY_NETWORK_MIB,
@@ -150,8 +150,8 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/cross/debian/warren-relay.service");
         let unit = std::fs::read_to_string(path).expect("the unit");
         let files = unit.lines().find_map(|line| line.strip_prefix("LimitNOFILE=")?.parse().ok());
-        let most_peers = ports::served_peers_within(files.expect("a limit"));
-        assert_eq!(RelayLimits::within(usize::MAX, most_peers), RelayLimits::within(usize::MAX, usize::MAX));
+        let max_peers = ports::served_peers_within(files.expect("a limit"));
+        assert_eq!(RelayLimits::within(usize::MAX, max_peers), RelayLimits::within(usize::MAX, usize::MAX));
     }
 
     #[test]

@@ -138,7 +138,7 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
 }
 
 /// Looks up a row by the command's name in a shell.
-pub(crate) fn of_shell(name: &str) -> Option<&'static Row> {
+pub(crate) fn row_by_shell_name(name: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.shell == name)
 }
 
@@ -230,12 +230,12 @@ impl AnswerContext {
     }
 
     /// Copies the context, for a typed command that is sent again.
-    pub(super) fn again(&self) -> Self {
+    pub(super) fn copy_for_resend(&self) -> Self {
         AnswerContext { row: self.row, fields: Fields::typed(self.fields.value.clone()) }
     }
 
     /// Validates the fields, and builds the command.
-    pub(super) fn order(self) -> Result<UserCommand, BadLine> {
+    pub(super) fn into_user_command(self) -> Result<UserCommand, BadLine> {
         Ok(UserCommand { command: self.row.command(&self.fields)?, asked: self })
     }
 
@@ -244,13 +244,13 @@ impl AnswerContext {
     pub(super) fn in_shell(&self, answer: &JsonValue, is_terminal: bool) -> String {
         let is_private = is_terminal.then(|| answer.has("private"));
         View { asked: &self.fields.value, answer, is_terminal, is_private }
-            .fill(self.row.says, self.row.lines)
+            .fill(self.row.answer_template, self.row.lines)
     }
 
     /// Formats the answer for a chat. The result is empty if events already show the command's effect.
     pub(super) fn in_chat(&self, answer: Answer, node: &Handle, is_terminal: bool) -> String {
-        // `says` is the template for a shell, and `tells` replaces it in a chat.
-        let template = self.row.tells.unwrap_or(self.row.says);
+        // `answer_template` is the template for a shell, and `chat_answer_template` replaces it in a chat.
+        let template = self.row.chat_answer_template.unwrap_or(self.row.answer_template);
         if template.is_empty() {
             return String::new();
         }

@@ -59,7 +59,7 @@ pub struct Control {
     /// Device and inode of the socket file, to detect that it was removed or that another node replaced it.
     file: (u64, u64),
     /// Whether the socket is recreated if its file is removed.
-    is_renewed: bool,
+    recreates_socket: bool,
 }
 
 /// An error from creating the control socket.
@@ -112,13 +112,13 @@ impl Control {
         let file = fs::symlink_metadata(path).map(|file| (file.dev(), file.ino())).map_err(error)?;
         socket.listen(limits::CONTROL_BACKLOG).map_err(error)?;
         let listener = Async::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
-        Ok(Self { listener, path: path.into(), file, is_renewed: true })
+        Ok(Self { listener, path: path.into(), file, recreates_socket: true })
     }
 
     /// Disables recreating the socket. This is for a socket in a state directory: if that directory's disk
     /// disappears, no new directory must be created in its place.
     pub(crate) fn without_renewal(mut self) -> Self {
-        self.is_renewed = false;
+        self.recreates_socket = false;
         self
     }
 
@@ -129,7 +129,7 @@ impl Control {
         loop {
             let accepted = async { ServerEvent::Accepted(self.listener.read_with(accept).await) };
             let renewed = async {
-                if self.is_renewed {
+                if self.recreates_socket {
                     ServerEvent::Renewed((&mut renewal).await)
                 } else {
                     future::pending().await
@@ -147,8 +147,8 @@ impl Control {
                     if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
                 {
                     // Clients above the regular limit are served for a short time only.
-                    let is_brief = clients.lines.len() >= limits::CONTROL_CLIENTS;
-                    let time = is_brief.then_some(limits::CONTROL_VISIT);
+                    let is_over_limit = clients.lines.len() >= limits::CONTROL_CLIENTS;
+                    let time = is_over_limit.then_some(limits::CONTROL_VISIT);
                     clients.lines.push(Box::pin(serve_lines(stream, handle.clone(), time, Carrier::Socket)));
                 }
                 ServerEvent::Accepted(Ok(stream)) => refuse(&stream),
@@ -252,10 +252,10 @@ fn is_left_by_root(path: &Path) -> bool {
     };
     let sockets = String::from_utf8_lossy(&sockets);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let may_be_it = |line: &str| {
+    let may_be_this_socket = |line: &str| {
         line.find(" /").is_none_or(|at| is_at(line[at + 1..].as_ref(), (file.dev(), file.ino())))
     };
-    file.uid() == 0 && !sockets.lines().filter(|line| line.ends_with(&*name)).any(may_be_it)
+    file.uid() == 0 && !sockets.lines().filter(|line| line.ends_with(&*name)).any(may_be_this_socket)
 }
 
 /// Locks a directory, so that no other node examines its sockets meanwhile. Returns `None` if the lock is not

@@ -395,20 +395,20 @@ fn invitation(
     terms: Terms,
 ) -> Result<ReceivedLine, CtlError> {
     check_names(client, name)?;
-    let special = terms.is_leaf.then_some("leaf").or(terms.is_ephemeral.then_some("ephemeral"));
+    let leaf_or_ephemeral = terms.is_leaf.then_some("leaf").or(terms.is_ephemeral.then_some("ephemeral"));
     let call = Object::command("invite")
         .maybe("room", room.as_ref())
-        .maybe("role", special.or(role.map(Role::word)).as_ref());
+        .maybe("role", leaf_or_ephemeral.or(role.map(Role::word)).as_ref());
     let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
     let answer = client
         .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;
     let room = answer.value.text("room");
     let is_new = !answer.value.has("existing");
-    match special {
+    match leaf_or_ephemeral {
         // No person reads such an invitation, so a mistyped name would silently send all its holders to
         // another room.
         Some(_) if is_new => print_error(&format!("the private room '{room}' is new")),
-        None if !is_new && role != Some(Role::Keeper) => print_error(&display::not_new(room)),
+        None if !is_new && role != Some(Role::Keeper) => print_error(&display::existing_room_warning(room)),
         _ => {}
     }
     Ok(answer)
@@ -416,11 +416,11 @@ fn invitation(
 
 /// Returns the advice in the status of the local node, if one is running and this user may ask it.
 pub fn advice() -> Option<String> {
-    of_running_node("advice")
+    running_node_status_field("advice")
 }
 
 /// Returns a text field from the status of the local node, unless it is empty or the node is unavailable.
-pub(crate) fn of_running_node(field: &str) -> Option<String> {
+pub(crate) fn running_node_status_field(field: &str) -> Option<String> {
     let status = connect(None).ok()?.ask(&Object::command("status")).ok()?.value;
     Some(status.text(field).to_owned()).filter(|text| !text.is_empty())
 }

@@ -98,7 +98,7 @@ pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
 /// Formats a `gap` event, which reports missing messages.
 pub(super) fn gap(gap: &JsonValue) -> String {
     let author =
-        gap.has("peerId").then(|| if gap.has("device") { via(gap.text("device"), gap) } else { label(gap) });
+        gap.has("peerId").then(|| if gap.has("device") { label_via(gap.text("device"), gap) } else { label(gap) });
     text::gap(gap.text("room"), author, gap.number("count").unwrap_or_default() as u32)
 }
 
@@ -128,11 +128,11 @@ fn author(message: &JsonValue) -> String {
     if !may_show(features::LEAVES) || !message.has("takenMs") || !message.has("subject") {
         return label(message);
     }
-    via(if message.has("device") { message.text("device") } else { leaf::HUB }, message)
+    label_via(if message.has("device") { message.text("device") } else { leaf::HUB }, message)
 }
 
 /// Labels the far end of a leaf's link with the node that has signed an event for it.
-fn via(name: &str, event: &JsonValue) -> String {
+fn label_via(name: &str, event: &JsonValue) -> String {
     format!("{} (via {})", text::one_line(&text::name(name)), text::short(&event.text("peerId")))
 }
 
@@ -192,7 +192,7 @@ pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
         text = text + "\n! " + mainline::LOCAL_ONLY;
     }
     if may_show(features::PRIVATE) && view.answer.has("existing") {
-        text = text + "\n* " + &not_new(view.answer.text("room"));
+        text = text + "\n* " + &existing_room_warning(view.answer.text("room"));
     }
     vec![text]
 }
@@ -233,7 +233,7 @@ pub(super) fn terms(answer: &JsonValue) -> Vec<String> {
 }
 
 /// Returns the warning for a user who may have meant to create a room that exists already.
-pub(super) fn not_new(room: &str) -> String {
+pub(super) fn existing_room_warning(room: &str) -> String {
     format!(
         "'{room}' is not a new room: it exists already, and keeps its members; a new room needs another name"
     )

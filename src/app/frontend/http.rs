@@ -123,8 +123,8 @@ impl Connections {
         if self.0.len() >= limits::HTTP_CONNECTIONS {
             let eviction_order = |(at, connection): (usize, &Connection)| {
                 // Count by address, not by network: neighbouring addresses are different machines here.
-                let of_address = self.0.iter().filter(|other| other.from == connection.from).count();
-                (connection.is_responding.load(Ordering::Relaxed), Reverse(of_address), at)
+                let same_address_count = self.0.iter().filter(|other| other.from == connection.from).count();
+                (connection.is_responding.load(Ordering::Relaxed), Reverse(same_address_count), at)
             };
             if let Some((.., at)) = self.0.iter().enumerate().map(eviction_order).min() {
                 self.0.remove(at);
@@ -209,8 +209,8 @@ async fn next_request(
 /// stream.
 async fn read(stream: &mut tcp::Stream, buffer: &mut Vec<u8>) -> io::Result<usize> {
     let mut bytes = [0; 1024];
-    let room = limits::HTTP_HEAD_BYTES.saturating_sub(buffer.len()).clamp(1, bytes.len());
-    let length = stream.read(&mut bytes[..room]).await?;
+    let free_bytes = limits::HTTP_HEAD_BYTES.saturating_sub(buffer.len()).clamp(1, bytes.len());
+    let length = stream.read(&mut bytes[..free_bytes]).await?;
     buffer.extend_from_slice(&bytes[..length]);
     Ok(length)
 }

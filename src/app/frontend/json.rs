@@ -31,7 +31,7 @@ pub(super) mod value;
 use libp2p::{Multiaddr, PeerId};
 
 pub(super) use self::fields::{Fields, quote, value};
-pub(super) use self::lines::joined;
+pub(super) use self::lines::encode_with_joined_batches;
 pub(crate) use self::object::Object;
 pub(crate) use self::upgrade::upgrade_answer;
 use self::value::string;
@@ -113,7 +113,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             .array("addrs", addrs.iter().map(|addr| string(&addr.to_string())))
             .line(),
         Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
-            lines::of(event, None, false)
+            lines::encode_messages(event, None, false)
         }
         Event::Gap { room, peer, nick, count, is_of_leaf } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
@@ -122,7 +122,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             nicknamed(gap, nick.as_ref()).number("count", count).flag_if("unknown", *count == 0).line()
         }
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
-            lines::of(event, Some(end), false)
+            lines::encode_messages(event, Some(end), false)
         }
         Event::At(event, position) => {
             let line = Object::continued(event_line(event));
@@ -184,7 +184,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal, is_brief } => {
             let head = refusal.as_deref().map_or(ok, refused);
-            lines::sent(head.show("room", room), ids, *is_brief)
+            lines::add_sent_ids(head.show("room", room), ids, *is_brief)
         }
         Answer::Visiting { queue, no_leaf, hub_refusal } => {
             devices::no_leaf(self::queue(ok, *queue), no_leaf.as_ref()).maybe("warning", hub_refusal.as_ref())
@@ -305,7 +305,7 @@ pub fn hex(bytes: &[u8]) -> String {
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 fn message(object: Object, message: &Message) -> Object {
-    lines::body(lines::head(object, message), message)
+    lines::line_fields(lines::shared_fields(object, message), message)
 }
 
 /// Adds the fields for the content of a message: `kind` and `text` for chat, or `subject` and the payload for

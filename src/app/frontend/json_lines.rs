@@ -203,15 +203,15 @@ fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
         }
         Line::NotText => Err(BadLine::new("bad_json", format!("a line is {NOT_TEXT}"))),
     };
-    let is_small = is_short
+    let is_short_send = is_short
         && parsed.as_ref().is_ok_and(|parsed| matches!(parsed.command.without_mode(), Command::Send { .. }));
-    Some((parsed, is_small))
+    Some((parsed, is_short_send))
 }
 
 /// Passes a command to the node, and queues its answer. Returns `false` if the writer has stopped.
 async fn submit<'a>(
     handle: &Handle,
-    (parsed, is_small): (Result<Parsed, BadLine>, bool),
+    (parsed, is_short_send): (Result<Parsed, BadLine>, bool),
     parts: &mut Parts<'a>,
     (answers, space): (&Sender<QueuedAnswer>, &Receiver<()>),
     state: &'a ClientState,
@@ -219,7 +219,7 @@ async fn submit<'a>(
 ) -> bool {
     // Short messages and their answers take little memory, so more of them may wait. The node can then sign
     // and send several of them together.
-    while !is_small && answers.len() > carrier.answers() {
+    while !is_short_send && answers.len() > carrier.answers() {
         if space.recv().await.is_err() {
             break;
         }
@@ -266,14 +266,14 @@ async fn write(
     let mut lines = String::new();
     // An event with a position is held here until the given number of `follow` commands are answered, because
     // one of those answers has the cursor from which the event continues.
-    let mut held: Option<(Item, usize)> = None;
+    let mut held_event: Option<(Item, usize)> = None;
     loop {
         let event = async {
             // While events are paused, only the end of the node or an answer ends this wait.
             if features::HAS_LARGE && state.is_paused() {
                 handle.ended().await;
             }
-            if held.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
+            if held_event.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
         };
         let answer = async {
             match (answers.next().await, carrier) {
@@ -289,18 +289,18 @@ async fn write(
             match next {
                 Next::Event(item) => {
                     let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
-                    held = Some((item, if is_followed { state.follows.load(Ordering::Relaxed) } else { 0 }));
+                    held_event = Some((item, if is_followed { state.follows.load(Ordering::Relaxed) } else { 0 }));
                 }
                 Next::Answer(line) => push_line(&mut lines, &line),
             }
-            if let Some((item, _)) = held.take_if(|(_, follows)| *follows <= answers.follows) {
+            if let Some((item, _)) = held_event.take_if(|(_, follows)| *follows <= answers.follows) {
                 push(&mut lines, &item, handle, state.is_joined.load(Ordering::Relaxed));
             }
-            if lines.len() >= WRITE_TOGETHER {
+            if lines.len() >= FLUSH_BYTES {
                 break;
             }
             let event =
-                if held.is_some() || state.is_paused() { None } else { events.try_recv().map(Next::Event) };
+                if held_event.is_some() || state.is_paused() { None } else { events.try_recv().map(Next::Event) };
             let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
             next = ready;
         }
@@ -313,7 +313,7 @@ async fn write(
 }
 
 /// Number of collected bytes at which they are written, even if more lines are ready.
-const WRITE_TOGETHER: usize = 32 * 1024;
+const FLUSH_BYTES: usize = 32 * 1024;
 
 /// What to write next.
 enum Next {
@@ -397,7 +397,7 @@ fn push_line(lines: &mut String, line: &str) {
 fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
     let line = match item {
         Item::Event(event) => {
-            let joined = if is_joined { json::joined(event) } else { None };
+            let joined = if is_joined { json::encode_with_joined_batches(event) } else { None };
             privacy::of_event(joined.unwrap_or_else(|| json::event_line(event)), event, handle)
         }
         Item::Missed(missed) => json::lagged(*missed),

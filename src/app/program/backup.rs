@@ -86,7 +86,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
         print_error(&format!("{damage}; keep your earlier backups"));
     }
     if is_usual
-        && let Some(running) = ctl::of_running_node("peerId")
+        && let Some(running) = ctl::running_node_status_field("peerId")
         && running.parse().ok() != contents.peer
     {
         print_error(&format!(

@@ -37,10 +37,10 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     let mut call = Object::command(row.name);
     let mut room = room;
     let mut operands = operands(row).peekable();
-    let others;
+    let other_words;
     if features::PRIVATE.is_built {
-        (call, others) = take_options(row, call, rest)?;
-        rest = &others;
+        (call, other_words) = take_options(row, call, rest)?;
+        rest = &other_words;
     }
     rest = rest.trim();
     while let Some(operand) = operands.next() {
@@ -58,8 +58,8 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
             _ => call = super::add(call, operand, given)?,
         }
     }
-    // `order` validates the JSON fields, and builds the command for the node.
-    AnswerContext::new(row, &call.maybe("room", room.as_ref())).order()
+    // `into_user_command` validates the JSON fields, and builds the command for the node.
+    AnswerContext::new(row, &call.maybe("room", room.as_ref())).into_user_command()
 }
 
 /// Moves the options that a chat accepts, such as `--as NAME`, from `rest` into the JSON command. Returns that
@@ -70,16 +70,16 @@ fn take_options(row: &Row, mut call: Object, rest: &str) -> Result<(Object, Stri
         return Ok((call, rest.into()));
     }
     let mut words = rest.split_whitespace();
-    let mut others = Vec::new();
+    let mut other_words = Vec::new();
     while let Some(word) = words.next() {
         if let Some(option) = options().find(|option| word.strip_prefix("--") == Some(option.field)) {
             let value = if option.is_switch() { None } else { words.next() };
             call = super::add(call, option, value.unwrap_or_default())?;
         } else {
-            others.push(word);
+            other_words.push(word);
         }
     }
-    Ok((call, others.join(" ")))
+    Ok((call, other_words.join(" ")))
 }
 
 /// Lists the slash commands for tab completion. A name ends with a space if the command requires an operand.

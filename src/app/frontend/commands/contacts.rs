@@ -5,9 +5,9 @@
 //! members, or as a *leaf*, a device that takes part in a room only through this node.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use super::row::{Row, command, operand, switch, variant_of};
 use crate::{
@@ -27,30 +27,30 @@ use crate::{
 
 const PEER: Spec =
     operand("peer", "name of a contact, of a device in a roster or of a leaf, a peer ID, or 'room NAME' for the members of a private room")
-        .fills("peer")
+        .json_field("peer")
         .times(Times::Optional);
 const RIGHTS: Spec = operand(
     "right",
     "a port, as 22, 53/udp or 192.168.1.9:80; files, which then arrive without being accepted; or operator",
 )
-.fills("rights")
+.json_field("rights")
 .times(Times::Optional);
 
 pub(super) const CONTACTS: Row = command("contacts", contacts)
     .takes(&[
         operand("action", "rename or remove (default: list the contacts)")
-            .fills("action")
+            .json_field("action")
             .times(Times::Optional),
-        operand("name", "name of the contact").fills("peer").times(Times::Optional),
-        operand("new", "its new name").fills("name").times(Times::Optional),
+        operand("name", "name of the contact").json_field("peer").times(Times::Optional),
+        operand("new", "its new name").json_field("name").times(Times::Optional),
     ])
-    .lists(holders)
+    .answer_lines(permission_lines)
     .shell(
         Group::Machines,
         "contacts",
         "List, rename or remove contacts. These are the peers that 'warren pair' has named.",
     )
-    .says("{action}d {peer}\n{@lines}|{action}d {peer}|{@lines}|no contacts yet; 'warren pair' makes one")
+    .answer_template("{action}d {peer}\n{@lines}|{action}d {peer}|{@lines}|no contacts yet; 'warren pair' makes one")
     .chat("contacts", "list, rename or remove them");
 
 pub(super) const ALLOW: Row = command("allow", allow)
@@ -59,28 +59,28 @@ pub(super) const ALLOW: Row = command("allow", allow)
         PEER,
         RIGHTS.times(Times::Many),
     ])
-    .lists(holders)
+    .answer_lines(permission_lines)
     .shell(
         Group::Machines,
         "allow",
         "Grant permissions to a peer, or list them. 'warren allow laptop 22' opens a port at once, and after restarts.",
     )
-    .says(NO_RIGHTS);
+    .answer_template(RIGHTS_TEMPLATE);
 
 pub(super) const ALLOW_IN_CHAT: Row = variant_of("allow", allow)
     .takes(&[PEER, RIGHTS])
-    .lists(holders)
-    .says(NO_RIGHTS)
+    .answer_lines(permission_lines)
+    .answer_template(RIGHTS_TEMPLATE)
     .chat("allow", "list rights, or give a port, files or operator");
 
 pub(super) const DISALLOW: Row =
     command("disallow", |f| Ok(Command::Contact(ContactCommand::Disallow(peer(f)?, rights(f)?))))
         .takes(&[PEER.times(Times::Once), RIGHTS])
-        .lists(holders)
+        .answer_lines(permission_lines)
         .chat("disallow", "withdraw rights");
 
 /// The template of an answer with permissions. The text after `|` is used if there are none.
-const NO_RIGHTS: &str = "{@lines}|nobody has a right here; 'warren allow NAME 22' gives one";
+const RIGHTS_TEMPLATE: &str = "{@lines}|nobody has a right here; 'warren allow NAME 22' gives one";
 
 fn contacts(fields: &Fields) -> Result<Command, BadLine> {
     let bad = |why| BadLine::new("bad_value", why);
@@ -124,29 +124,29 @@ fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
 
 /// Formats one line for each peer or room with its permissions, such as
 /// `pi (…RzfL4S), connected: may use 22, files; by the configuration operator`.
-fn holders(view: &View<'_>) -> Vec<String> {
-    view.each("peers", &|one| {
+fn permission_lines(view: &View<'_>) -> Vec<String> {
+    view.each("peers", &|holder| {
         let name = ["name", "device", "leaf"]
             .into_iter()
-            .find(|field| one.has(field))
-            .map_or("", |field| one.text(field));
-        let mut line = match (name, one.text("room")) {
-            ("", "") => one.text("peerId").into(),
+            .find(|field| holder.has(field))
+            .map_or("", |field| holder.text(field));
+        let mut line = match (name, holder.text("room")) {
+            ("", "") => holder.text("peerId").into(),
             ("", room) => format!("room {room}"),
-            (name, _) => text::label(&one.text("peerId"), name, false),
+            (name, _) => text::label(&holder.text("peerId"), name, false),
         };
-        line += if one.has("connected") { ", connected" } else { "" };
-        let mut joint = ": ";
+        line += if holder.has("connected") { ", connected" } else { "" };
+        let mut separator = ": ";
         for (list, words) in [("rights", "may use "), ("configured", "by the configuration ")] {
-            let rights = one.texts(list).join(", ");
+            let rights = holder.texts(list).join(", ");
             if !rights.is_empty() {
-                line = line + std::mem::replace(&mut joint, "; ") + words + &rights;
+                line = line + std::mem::replace(&mut separator, "; ") + words + &rights;
             }
         }
-        line += if joint == ": " { ": no rights" } else { "" };
+        line += if separator == ": " { ": no rights" } else { "" };
         // `byName` has the permissions that depend on the peer's name in a roster.
         let (applied, paused): (Vec<_>, Vec<_>) =
-            one.texts("byName").into_iter().partition(|right| one.texts("rights").contains(right));
+            holder.texts("byName").into_iter().partition(|right| holder.texts("rights").contains(right));
         // Only a terminal gets this addition, because scripts rely on the line of an active permission.
         if view.is_terminal && !applied.is_empty() {
             line = line + "; only while it has its name in the roster: " + &applied.join(", ");

@@ -5,9 +5,9 @@
 //! that waited there at its last report. A leaf is *overdue* after more than 15 minutes offline.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 
@@ -25,14 +25,14 @@ use crate::{
 };
 
 pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.room()?)))
-    .takes(&[operand("room", "name of the room (default: all)").fills("room").times(Times::Optional)])
-    .lists(table)
+    .takes(&[operand("room", "name of the room (default: all)").json_field("room").times(Times::Optional)])
+    .answer_lines(table)
     .shell(
         Group::Rooms,
         "devices",
         "List members and leaves with their state. Each has one line: online or last seen, path, version, backlog and faults.",
     )
-    .says("{@lines}|in no room")
+    .answer_template("{@lines}|in no room")
     .chat("devices", "list members and leaves with their state");
 
 /// Number of columns in the table of devices.

@@ -6,9 +6,9 @@
 //! cannot read it.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use super::{
     roster,
@@ -35,27 +35,27 @@ use crate::{
     },
 };
 
-pub(super) const ONCE: Spec = switch("once", "").fills("once").in_chat();
-pub(super) const FOR: Spec = option("for", "time", "").fills("validFor").in_chat();
+pub(super) const ONCE_OPTION: Spec = switch("once", "").json_field("once").in_chat();
+pub(super) const VALID_FOR_OPTION: Spec = option("for", "time", "").json_field("validFor").in_chat();
 
 /// Revokes one invitation. This is a separate command, because an older node would ignore a new field of
 /// `revoke`, and revoke all invitations.
 pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     .takes(&[
-        option("room", "name", "name of the room (default: the one that has the invitation)").fills("room"),
-        operand("invitation", "its ID, as 'warren members' shows it, or its text").fills("invitation"),
+        option("room", "name", "name of the room (default: the one that has the invitation)").json_field("room"),
+        operand("invitation", "its ID, as 'warren members' shows it, or its text").json_field("invitation"),
     ])
     .shell(
         Group::Rooms,
         "revoke",
         "Revoke one invitation to a private room. Those who came by it stay members, unless it is ephemeral.",
     )
-    .says("revoked the invitation {invitationId} to {room}");
+    .answer_template("revoked the invitation {invitationId} to {room}");
 
-pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_typed)
-    .takes(&[operand("id", "").fills("invitation").times(Times::Optional)])
+pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_from_chat)
+    .takes(&[operand("id", "").json_field("invitation").times(Times::Optional)])
     .chat("revoke", "end one open invitation, or all")
-    .tells("revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now");
+    .chat_answer_template("revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now");
 
 /// Builds `invite` from JSON with a field `role`. The values `leaf` and `ephemeral` become terms instead of a
 /// [`Role`]: a leaf is not a member, and an ephemeral device is a kind of member.
@@ -79,23 +79,23 @@ pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
 
 /// Builds `invite` from its JSON fields. A `role` makes it an invitation to a private room.
 pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, BadLine> {
-    let mut chosen = Terms::default();
+    let mut chosen_terms = Terms::default();
     if features::PRIVATE.is_built {
         // A program written for 0.4 may have its own field `once`, so only a boolean counts.
         let is_once = fields.flag_if_any("once") == Some(true);
-        chosen = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
+        chosen_terms = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
             .map_err(|why| BadLine::new("bad_value", why))?;
     }
-    Ok(Command::Invite { room: fields.room()?, role, name: roster::roster_name(fields)?, terms: chosen })
+    Ok(Command::Invite { room: fields.room()?, role, name: roster::roster_name(fields)?, terms: chosen_terms })
 }
 
 /// Builds the terms of an invitation from `--once` and `--for`. The error is a message for the user.
 pub(in crate::app::frontend) fn terms(
     is_once: bool,
-    time: Option<&str>,
+    valid_for: Option<&str>,
     is_keeper: bool,
 ) -> Result<Terms, String> {
-    let terms = Terms { is_once, lifetime: time.map(str::parse).transpose()?, ..Terms::default() };
+    let terms = Terms { is_once, lifetime: valid_for.map(str::parse).transpose()?, ..Terms::default() };
     if is_keeper && terms.are_chosen() {
         return Err(
             "a keeper needs its invitation for as long as it keeps the room; leave --once and --for out"
@@ -106,11 +106,11 @@ pub(in crate::app::frontend) fn terms(
 }
 
 /// Builds `/revoke`. `/revoke all` and `/revoke ROOM` revoke all invitations, but a mistyped ID must not.
-fn revoke_typed(fields: &Fields) -> Result<Command, BadLine> {
+fn revoke_from_chat(fields: &Fields) -> Result<Command, BadLine> {
     let word = fields.value.text("invitation");
-    let means_one =
+    let names_one_invitation =
         word.contains(|c: char| c.is_ascii_digit() || c == ':') || InvitationId::parse(word).is_some();
-    if features::PRIVATE.is_built && means_one && word != fields.value.text("room") {
+    if features::PRIVATE.is_built && names_one_invitation && word != fields.value.text("room") {
         return revoke_one(fields);
     }
     Ok(Command::Revoke { room: fields.room()?, keepers: false })
@@ -119,8 +119,8 @@ fn revoke_typed(fields: &Fields) -> Result<Command, BadLine> {
 /// Builds the command that revokes one invitation, which is given by its ID or by its whole text.
 fn revoke_one(fields: &Fields) -> Result<Command, BadLine> {
     let text = fields.text("invitation")?.trim();
-    let of_text = || invitation_id(&text.parse::<Invitation>().ok()?.secret?).ok();
-    let id = InvitationId::parse(text).or_else(of_text).ok_or_else(|| {
+    let id_from_invitation_text = || invitation_id(&text.parse::<Invitation>().ok()?.secret?).ok();
+    let id = InvitationId::parse(text).or_else(id_from_invitation_text).ok_or_else(|| {
         let text = quote(&Invitation::hide_secrets(text));
         let why = format!("'{text}' is no invitation to a private room; give its whole text, or its ID from 'warren members'");
         BadLine::new("bad_value", why)

@@ -14,7 +14,7 @@ use crate::{
 
 /// Builds `send_large`, which begins the upload of a payload of `size` bytes.
 pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
-    let size = fields.whole("size")?.try_into().unwrap_or(usize::MAX);
+    let size = fields.required_number("size")?.try_into().unwrap_or(usize::MAX);
     let media_type = fields.optional("mediaType")?;
     let name = fields.optional("name")?;
     let is_retained = fields.flag("retain")?;
@@ -61,7 +61,7 @@ pub(super) fn save(fields: &Fields) -> Result<Command, BadLine> {
 
 /// Builds `download`, which reads the file that a peer has sent in the transfer with this number.
 pub(super) fn download(fields: &Fields) -> Result<Command, BadLine> {
-    let transfer = fields.whole("transfer")?;
+    let transfer = fields.required_number("transfer")?;
     let offset = fields.number("offset")?.unwrap_or(0);
     Ok(Command::ClientTask(ClientTask::Download { transfer, offset }))
 }

@@ -5,9 +5,9 @@
 //! `all/config`.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 
@@ -30,15 +30,15 @@ use crate::{
 };
 
 pub(super) const KEEP_INVITATION: Spec =
-    switch("keep_invitation", "leave the invitation of a leaf open").fills("keepInvitation");
+    switch("keep_invitation", "leave the invitation of a leaf open").json_field("keepInvitation");
 
 pub(super) const APPROVE: Row = command("approve", approve)
     .takes(&[
-        option("room", "name", "name of the room (default: the one in which it waits)").fills("room"),
-        switch("force", "replace a leaf of the same name although it is online").fills("force"),
-        operand("peer", "name or peer ID of the device").fills("nick"),
+        option("room", "name", "name of the room (default: the one in which it waits)").json_field("room"),
+        switch("force", "replace a leaf of the same name although it is online").json_field("force"),
+        operand("peer", "name or peer ID of the device").json_field("nick"),
     ])
-    .lists(change_of_leaves)
+    .answer_lines(change_of_leaves)
     .shell(
         Group::Rooms,
         "approve",
@@ -47,10 +47,10 @@ pub(super) const APPROVE: Row = command("approve", approve)
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
     .takes(&[
-        option("room", "name", "name of the room; the value is then the subject alone").fills("room"),
-        operand("value", "room and subject, as plant/all/config").fills("value"),
+        option("room", "name", "name of the room; the value is then the subject alone").json_field("room"),
+        operand("value", "room and subject, as plant/all/config").json_field("value"),
     ])
-    .lists(holders)
+    .answer_lines(rollout_lines)
     .shell(Group::Scripts, "rollout", "List which leaves have a retained message. Ask their hub.");
 
 /// Builds `remove` with `--keep-invitation`, which removes a leaf but leaves its invitation open.
@@ -83,13 +83,13 @@ fn rollout(fields: &Fields) -> Result<Command, BadLine> {
 }
 
 /// Lists the leaves that have the retained message, and then the leaves that lack it.
-fn holders(view: &View<'_>) -> Vec<String> {
+fn rollout_lines(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for (has_it, words) in [(true, "have it"), (false, "lack it")] {
-        let is_meant = |device: &&JsonValue| {
+        let is_in_group = |device: &&JsonValue| {
             json::value::field(device, "hasValue").and_then(JsonValue::get) == Some(&has_it)
         };
-        let leaves = view.answer.list("devices").iter().filter(is_meant);
+        let leaves = view.answer.list("devices").iter().filter(is_in_group);
         lines.push(format!("leaves that {words}: {}", leaves.clone().count()));
         lines.extend(leaves.map(entry));
     }

@@ -2,9 +2,9 @@
 //! until another member of the room has them.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 
@@ -21,11 +21,11 @@ use crate::{
 };
 
 pub(super) const OUTBOX: Row = command("outbox", |_| Ok(Command::Outbox))
-    .lists(|view| view.each("lines", &line))
+    .answer_lines(|view| view.each("lines", &line))
     .shell(Group::Messages, "outbox", "List the typed lines that no other member has yet.")
-    .says("{@lines}|no line waits")
+    .answer_template("{@lines}|no line waits")
     .chat("outbox", "list your lines that wait")
-    .tells("in the outbox:\n{@lines}|no line waits");
+    .chat_answer_template("in the outbox:\n{@lines}|no line waits");
 
 pub(super) const UNSEND: Row = command("unsend", |f| {
     let bad = |id| {

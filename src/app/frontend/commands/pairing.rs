@@ -92,8 +92,9 @@ pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), B
         .maybe("room", args.room.as_ref())
         .maybe("as", args.r#as.as_ref())
         .maybe_number("wait", wait.map(f64::from));
-    // `named` finds the entry of `pair` in the table of commands, and `order` validates the JSON by it.
-    let command = AnswerContext::new(named("pair")?, &call).order()?.command;
+    // `named` finds the entry of `pair` in the table of commands, and `into_user_command` validates the JSON
+    // by it.
+    let command = AnswerContext::new(named("pair")?, &call).into_user_command()?.command;
     Ok((call, command))
 }
 
@@ -123,8 +124,8 @@ pub(in crate::app::frontend) fn command_line<'a>(
 }
 
 fn bad_wait(word: &str) -> BadLine {
-    let most = limits::PAIRING_CODE_AGE.as_secs();
-    bad(format!("a pairing cannot wait '{}' seconds; give 1 to {most}", quote(word)))
+    let max_seconds = limits::PAIRING_CODE_AGE.as_secs();
+    bad(format!("a pairing cannot wait '{}' seconds; give 1 to {max_seconds}", quote(word)))
 }
 
 fn bad(why: String) -> BadLine {

@@ -4,9 +4,10 @@
 //! default is the latest message.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax. The `TYPED_` rows are the forms for a chat.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax. The
+//! `TYPED_` rows are the forms for a chat.
 
 use super::{
     row::{Row, command, operand, option, variant_of},
@@ -31,54 +32,54 @@ use crate::{
     },
 };
 
-const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
-const LINE: Spec = operand(
+const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");
+const MESSAGE_OPERAND: Spec = operand(
     "message",
     "a word of the message, or its ID; the latest one with the whole word, or else with that part",
 )
-.fills("match");
-const TEXT: Spec = operand("text", "the new text").fills("text").times(Times::Many);
-const TYPED: Spec = operand("[^word] text", "").fills("text").times(Times::Many);
+.json_field("match");
+const TEXT: Spec = operand("text", "the new text").json_field("text").times(Times::Many);
+const CHAT_TEXT_OPERAND: Spec = operand("[^word] text", "").json_field("text").times(Times::Many);
 
 pub(super) const REPLY: Row = command("reply", |f| {
     revise_command(f, selected_message(f)?, ReviseAction::Reply(f.text("text")?.into()))
 })
-.takes(&[IN_ROOM, LINE, TEXT])
+.takes(&[ROOM_OPTION, MESSAGE_OPERAND, TEXT])
 .shell(Group::Messages, "reply", "Answer a message of a room.")
-.lists(original)
-.says("replied in {@room} to {@lines}|replied in {@room}")
+.answer_lines(quoted_original)
+.answer_template("replied in {@room} to {@lines}|replied in {@room}")
 .only_with(HISTORY);
 
 pub(super) const EDIT: Row =
     command("edit", |f| revise_command(f, selected_message(f)?, ReviseAction::Edit(f.text("text")?.into())))
-        .takes(&[IN_ROOM, LINE, TEXT])
+        .takes(&[ROOM_OPTION, MESSAGE_OPERAND, TEXT])
         .shell(Group::Messages, "edit", "Change the text of one of this node's messages.")
-        .lists(original)
-        .says("edited in {@room}; it was {@lines}|edited in {@room}")
+        .answer_lines(quoted_original)
+        .answer_template("edited in {@room}; it was {@lines}|edited in {@room}")
         .only_with(HISTORY);
 
 pub(super) const DELETE: Row =
     command("delete", |f| revise_command(f, selected_message(f)?, ReviseAction::Delete))
-        .takes(&[IN_ROOM, LINE])
+        .takes(&[ROOM_OPTION, MESSAGE_OPERAND])
         .shell(
             Group::Messages,
             "delete",
             "Delete one of this node's messages or attachments, also at the other members.",
         )
-        .lists(original)
-        .says("deleted in {@room}: {@lines}|deleted in {@room}")
+        .answer_lines(quoted_original)
+        .answer_template("deleted in {@room}: {@lines}|deleted in {@room}")
         .only_with(HISTORY);
 
-pub(super) const TYPED_REPLY: Row = variant_of("reply", |f| typed(f, ReviseAction::Reply))
-    .takes(&[TYPED])
+pub(super) const TYPED_REPLY: Row = variant_of("reply", |f| revise_from_chat(f, ReviseAction::Reply))
+    .takes(&[CHAT_TEXT_OPERAND])
     .chat("reply", "answer the last line [with WORD]")
     .only_with(HISTORY);
 
-pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, ReviseAction::Edit))
-    .takes(&[TYPED])
+pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| revise_from_chat(f, ReviseAction::Edit))
+    .takes(&[CHAT_TEXT_OPERAND])
     .chat("edit", "change your last line [with WORD]")
-    .lists(original)
-    .tells("edited in {@room}; it was {@lines}; /edit ^WORD TEXT chooses a line|edited")
+    .answer_lines(quoted_original)
+    .chat_answer_template("edited in {@room}; it was {@lines}; /edit ^WORD TEXT chooses a line|edited")
     .only_with(HISTORY);
 
 pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
@@ -88,27 +89,27 @@ pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
         ReviseAction::Delete,
     )
 })
-.takes(&[operand("^word", "").fills("match").times(Times::Optional)])
+.takes(&[operand("^word", "").json_field("match").times(Times::Optional)])
 .chat("delete", "delete your last line [with WORD]")
-.lists(original)
-.tells("deleted in {@room}: {@lines}|deleted")
+.answer_lines(quoted_original)
+.chat_answer_template("deleted in {@room}: {@lines}|deleted")
 .only_with(HISTORY);
 
 /// Returns the options of `send`, including the message that it replies to. A program written for 0.3 may
 /// have its own field `replyTo`, so only a valid message ID counts.
 pub(super) fn send_mode(fields: &Fields) -> SendMode {
     let id = if features::HAS_EDITING { parse_id(fields.value.text("replyTo")) } else { None };
-    let reply = id.map(|id| LineRef { id, time_ms: fields.whole("replyTimeMs").unwrap_or(0) });
+    let reply = id.map(|id| LineRef { id, time_ms: fields.required_number("replyTimeMs").unwrap_or(0) });
     SendMode { reply, ..fields.mode() }
 }
 
 /// Quotes the text of the selected message, but only at a terminal.
-fn original(view: &View<'_>) -> Vec<String> {
+fn quoted_original(view: &View<'_>) -> Vec<String> {
     let text = view.answer.text(if view.answer.text("state") == "dropped" { "text" } else { "original" });
     if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }
 
-/// Builds the command that does `deed` to the message that `name` selects.
+/// Builds the command that replies to, edits or deletes the message that `name` selects.
 fn revise_command(fields: &Fields, name: MessageSelector, deed: ReviseAction) -> Result<Command, BadLine> {
     Ok(fields.mode().apply(Command::Revise(Box::new(ReviseRequest {
         room: fields.room()?,
@@ -137,12 +138,12 @@ fn selected_message(fields: &Fields) -> Result<MessageSelector, BadLine> {
 }
 
 /// Builds `/reply` or `/edit` from a text that may begin with `^WORD`.
-fn typed(fields: &Fields, deed: fn(String) -> ReviseAction) -> Result<Command, BadLine> {
+fn revise_from_chat(fields: &Fields, make_action: fn(String) -> ReviseAction) -> Result<Command, BadLine> {
     let text = fields.text("text")?;
     let (first, rest) = first_word(text);
     // Emoticons such as `^^` and `^_^` are text.
     match first.strip_prefix('^').filter(|word| !word.is_empty() && !word.ends_with('^')) {
-        Some(word) => revise_command(fields, MessageSelector::of(word), deed(rest.trim_start().into())),
-        None => revise_command(fields, MessageSelector::Latest, deed(text.into())),
+        Some(word) => revise_command(fields, MessageSelector::of(word), make_action(rest.trim_start().into())),
+        None => revise_command(fields, MessageSelector::Latest, make_action(text.into())),
     }
 }

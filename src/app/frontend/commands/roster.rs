@@ -6,9 +6,9 @@
 //! through one member, its *hub*.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 
@@ -32,18 +32,18 @@ use crate::{
     },
 };
 
-pub(super) const AS: Spec = option("as", "name", "").fills("as").in_chat();
+pub(super) const ROSTER_NAME_OPTION: Spec = option("as", "name", "").json_field("as").in_chat();
 pub(super) const FORCE: Spec =
-    switch("force", "act although members with warren 0.2 or 0.3 cannot follow").fills("force").in_chat();
+    switch("force", "act although members with warren 0.2 or 0.3 cannot follow").json_field("force").in_chat();
 pub(super) const MEMBER: Spec =
-    operand("peer", "name in the room, contact, nickname or peer ID").fills("nick");
+    operand("peer", "name in the room, contact, nickname or peer ID").json_field("nick");
 
-const WHICH_ROOM: &str = "name of the room (default: the node's first private one)";
-const ANY_ROOM: Spec = operand("room", WHICH_ROOM).fills("room").times(Times::Optional);
+const ROOM_HELP: &str = "name of the room (default: the node's first private one)";
+const OPTIONAL_ROOM: Spec = operand("room", ROOM_HELP).json_field("room").times(Times::Optional);
 
 pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand::List))
-    .takes(&[ANY_ROOM])
-    .lists(members)
+    .takes(&[OPTIONAL_ROOM])
+    .answer_lines(members)
     .shell(
         Group::Rooms,
         "members",
@@ -54,12 +54,12 @@ pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand:
 pub(super) const RENAME: Row =
     command("rename", |f| in_room(f, RosterCommand::Rename(f.peer()?, f.parsed("name")?)))
         .takes(&[
-            option("room", "name", WHICH_ROOM).fills("room"),
+            option("room", "name", ROOM_HELP).json_field("room"),
             MEMBER,
             operand("name", "a person, as ada, a device, as ada/phone, or a leaf's NAME or GROUP/NAME")
-                .fills("name"),
+                .json_field("name"),
         ])
-        .lists(|view| if view.answer.has("renamed") { change_of_leaves(view) } else { members(view) })
+        .answer_lines(|view| if view.answer.has("renamed") { change_of_leaves(view) } else { members(view) })
         .shell(
             Group::Rooms,
             "rename",
@@ -68,8 +68,8 @@ pub(super) const RENAME: Row =
         .chat("rename", "name a member of a private room, or a leaf");
 
 pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| in_room(f, RosterCommand::MakeCode))
-    .takes(&[ANY_ROOM])
-    .lists(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
+    .takes(&[OPTIONAL_ROOM])
+    .answer_lines(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
     .shell(Group::Rooms, "recovery-code", "Make the recovery code of a private room. It is shown only once.")
     .chat("recovery-code", "make the code that regains it");
 
@@ -77,13 +77,13 @@ pub(super) const RECOVER: Row = command("recover", recover)
     .takes(&[
         option("remove", "name", "a device or a person to remove; may be repeated").times(Times::Many),
         option("keep", "name", "a removed one to bring back; may be repeated").times(Times::Many),
-        switch("new_code", "replace the recovery code").fills("newCode"),
+        switch("new_code", "replace the recovery code").json_field("newCode"),
         FORCE,
         switch("yes", "act without asking"),
         option("wait", "seconds", "how long to wait for a member (default: 120 s)"),
-        operand("room", "name of the room").fills("room"),
+        operand("room", "name of the room").json_field("room"),
     ])
-    .lists(members)
+    .answer_lines(members)
     .shell(
         Group::Rooms,
         "recover",
@@ -131,8 +131,8 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     {
         return Vec::new();
     }
-    let place = if view.is_terminal { [" from ", answer.text("room")].concat() } else { String::new() };
-    let mut lines = vec![format!("removed {}{place}; the room has a new key", labels(removed, &|_| true))];
+    let room_suffix = if view.is_terminal { [" from ", answer.text("room")].concat() } else { String::new() };
+    let mut lines = vec![format!("removed {}{room_suffix}; the room has a new key", labels(removed, &|_| true))];
     for (words, list) in [
         ("still members by the same invitation", labels(answer.list("companions"), &|_| true)),
         ("the owners now", owners),
@@ -150,13 +150,13 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     lines
 }
 
-/// Joins the labels of the devices that `is_meant` selects with commas.
+/// Joins the labels of the devices that `is_selected` selects with commas.
 pub(in crate::app::frontend) fn labels(
     devices: &[JsonValue],
-    is_meant: &dyn Fn(&JsonValue) -> bool,
+    is_selected: &dyn Fn(&JsonValue) -> bool,
 ) -> String {
     let mut labels = Vec::new();
-    for device in devices.iter().filter(|device| is_meant(device)) {
+    for device in devices.iter().filter(|device| is_selected(device)) {
         labels.push(label(device));
     }
     labels.join(", ")

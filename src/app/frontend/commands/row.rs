@@ -49,9 +49,9 @@ pub(crate) struct Row {
     /// Formats the lines that replace `{@lines}` in the templates.
     pub(super) lines: fn(&View<'_>) -> Vec<String>,
     /// The template of the answer in a shell. See [`View::fill`].
-    pub(super) says: &'static str,
-    /// The template of the answer in a chat, if it differs from `says`.
-    pub(super) tells: Option<&'static str>,
+    pub(super) answer_template: &'static str,
+    /// The template of the answer in a chat, if it differs from `answer_template`.
+    pub(super) chat_answer_template: Option<&'static str>,
     /// The name of the feature that the command needs, if this build lacks that feature.
     pub(in crate::app::frontend) missing: Option<&'static str>,
 }
@@ -71,8 +71,8 @@ pub(super) const fn command(name: &'static str, build: Build) -> Row {
         brief: "",
         is_room_implied: false,
         lines: |_| Vec::new(),
-        says: "",
-        tells: None,
+        answer_template: "",
+        chat_answer_template: None,
         missing: None,
     }
 }
@@ -121,18 +121,18 @@ impl Row {
     }
 
     /// Sets the function that formats `{@lines}`, and resets the template to just these lines.
-    pub(super) const fn lists(self, lines: fn(&View<'_>) -> Vec<String>) -> Self {
-        Row { lines, says: "{@lines}", ..self }
+    pub(super) const fn answer_lines(self, lines: fn(&View<'_>) -> Vec<String>) -> Self {
+        Row { lines, answer_template: "{@lines}", ..self }
     }
 
     /// Sets the template of the answer.
-    pub(super) const fn says(self, says: &'static str) -> Self {
-        Row { says, ..self }
+    pub(super) const fn answer_template(self, answer_template: &'static str) -> Self {
+        Row { answer_template, ..self }
     }
 
     /// Sets a separate template for chats.
-    pub(super) const fn tells(self, tells: &'static str) -> Self {
-        Row { tells: Some(tells), says: if CONTROL.is_built { self.says } else { "" }, ..self }
+    pub(super) const fn chat_answer_template(self, chat_answer_template: &'static str) -> Self {
+        Row { chat_answer_template: Some(chat_answer_template), answer_template: if CONTROL.is_built { self.answer_template } else { "" }, ..self }
     }
 
     /// Makes a build without the feature reject the command with `not_built`. Call this last, because it

@@ -1,9 +1,9 @@
 //! Defines the commands `search` and `export`. Both read the history of a room.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.fills` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.lists` and by the templates of `.says` and, in a
-//! chat, `.tells`; `View::fill` defines their syntax.
+//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
+//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
+//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use super::row::{Row, command, operand, option, variant_of};
 use crate::{
@@ -21,30 +21,30 @@ use crate::{
     },
 };
 
-const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
+const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");
 
 pub(super) const SEARCH: Row = command("search", build)
     .takes(&[
-        IN_ROOM,
+        ROOM_OPTION,
         option("count", "n", "how many messages, the latest ones (default: 50; at most 1000)")
-            .counts("limit"),
+            .json_number_field("limit"),
         operand("words", "what a message or the name of a file has to contain")
-            .fills("words")
+            .json_field("words")
             .times(Times::Many),
     ])
-    .lists(hits)
+    .answer_lines(hits)
     .shell(
         Group::Messages,
         "search",
         "Find messages in the history of a room. They contain all the words, in any case.",
     )
     .chat("search", "find messages in this room")
-    .tells("found in {@room}:\n{@lines}|nothing was found in {@room}")
+    .chat_answer_template("found in {@room}:\n{@lines}|nothing was found in {@room}")
     .only_with(features::HISTORY);
 
 /// `warren export`, which `ctl/export.rs` runs as a series of searches.
 pub(super) const EXPORT: Row = variant_of("search", build)
-    .takes(&[IN_ROOM, operand("folder", "where to write; it must be new or empty")])
+    .takes(&[ROOM_OPTION, operand("folder", "where to write; it must be new or empty")])
     .shell(
         Group::Messages,
         "export",
@@ -57,9 +57,9 @@ pub(super) const EXPORT: Row = variant_of("search", build)
 fn build(fields: &Fields) -> Result<Command, BadLine> {
     let bad = |why| BadLine::new("bad_value", why);
     let typed = fields.optional("words")?.unwrap_or_default();
-    let most = limits::SEARCH_WORD_BYTES;
-    if typed.len() > most {
-        return Err(bad(format!("'{}' has more than {most} bytes; search for fewer words", quote(typed))));
+    let max_bytes = limits::SEARCH_WORD_BYTES;
+    if typed.len() > max_bytes {
+        return Err(bad(format!("'{}' has more than {max_bytes} bytes; search for fewer words", quote(typed))));
     }
     let words = Words::new(typed);
     if words.is_empty() && !fields.flag("all")? {

@@ -5,12 +5,13 @@
 //!
 //! `command` starts the row of a JSON command, whose function gets the JSON fields as `f`. `variant_of` gives
 //! such a command another form. `.shell` and `.chat` add the subcommand and the slash command. `.takes` lists
-//! the arguments, and `.fills` or `.counts` names the JSON field of each. `.needs` and `.only_with` tie a row
-//! to a feature of the build.
+//! the arguments, and `.json_field` or `.json_number_field` names the JSON field of each. `.needs` and
+//! `.only_with` tie a row to a feature of the build.
 //!
-//! `.says` is the template of the answer, and `.tells` replaces it in a chat. In a template, `{field}`
-//! inserts a field of the answer, and `{@lines}` inserts what the function of `.lists` returns. `|` separates
-//! alternatives, of which the first with a value for every placeholder is used (see `View::fill`).
+//! `.answer_template` is the template of the answer, and `.chat_answer_template` replaces it in a chat. In a
+//! template, `{field}` inserts a field of the answer, and `{@lines}` inserts what the function of
+//! `.answer_lines` returns. `|` separates alternatives, of which the first with a value for every placeholder
+//! is used (see `View::fill`).
 //!
 //! `docs/start/glossary.md` explains the words of the help texts.
 
@@ -35,34 +36,34 @@ use crate::{
     engine::api::{ClientTask, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
 };
 
-const PEER: Spec = operand("peer", "contact, nickname or peer ID").fills("nick");
-const TEXT: Spec = operand("text", "the message").fills("text").times(Times::Many);
-const ROOM: Spec = operand("room", "name of the room").fills("room");
-const ANY_ROOM: Spec =
-    operand("room", "name of the room (default: the node's first one)").fills("room").times(Times::Optional);
-const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
-const TRANSFER: Spec = operand("number", "").counts("transfer");
+const PEER: Spec = operand("peer", "contact, nickname or peer ID").json_field("nick");
+const TEXT: Spec = operand("text", "the message").json_field("text").times(Times::Many);
+const ROOM: Spec = operand("room", "name of the room").json_field("room");
+const OPTIONAL_ROOM: Spec =
+    operand("room", "name of the room (default: the node's first one)").json_field("room").times(Times::Optional);
+const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");
+const TRANSFER: Spec = operand("number", "").json_number_field("transfer");
 
 /// Sends a message to a room. A line that is typed in a chat without a slash is this command, too.
 pub(super) const SEND: Row = command("send", |f| {
     Ok(revising::send_mode(f).apply(Command::Send { room: f.room()?, content: f.content()? }))
 })
-.takes(&[IN_ROOM, TEXT])
+.takes(&[ROOM_OPTION, TEXT])
 .shell(
     Group::Messages,
     "send",
     "Send a message to a room: the given words, or else each line of standard input that is not empty.",
 )
-.says("sent to {@room}")
-.tells("");
+.answer_template("sent to {@room}")
+.chat_answer_template("");
 
 /// Joins a room. An invitation that is pasted into a chat is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
-    .takes(&[operand("room", "name of the room, or an invitation").fills("room")])
+    .takes(&[operand("room", "name of the room, or an invitation").json_field("room")])
     .shell(Group::Rooms, "join", "Join a room, by its name or by an invitation.")
-    .says("in {@room} now")
+    .answer_template("in {@room} now")
     .chat("join", "join a room and send to it")
-    .tells(
+    .chat_answer_template(
         "you are in the {@kind} room {room} now; what you type goes there|\
         you are in {room} now; what you type goes there",
     );
@@ -75,64 +76,64 @@ pub(super) const HISTORY: Row = command("history", |f| {
     let wanted = f.earlier()?;
     // A retained message is the current value of its subject. A list of those is limited only by its size,
     // and not by their number.
-    let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
-    Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted, page: f.paging() })
+    let max_messages = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
+    Ok(Command::History { room, limit: limit.min(max_messages as u64) as usize, before, wanted, page: f.paging() })
 })
 .takes(&[
-    option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit").in_chat(),
+    option("count", "n", "how many messages, the latest ones (default: 50)").json_number_field("limit").in_chat(),
     option("subject", "pattern", "list the values of these subjects instead, as cellar/#")
-        .fills("subject")
+        .json_field("subject")
         .in_chat(),
-    ANY_ROOM,
+    OPTIONAL_ROOM,
 ])
-.lists(display::history)
+.answer_lines(display::history)
 .shell(Group::Messages, "history", "List what was said in a room lately, also while this node was away.")
 .chat("history", "list what was said [--count N]")
-.tells("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
+.chat_answer_template("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
 
 /// All commands, in the order of the help.
 pub(super) static TABLE: &[Row] = &[
     variant_of("status", |_| Ok(Command::Status))
         .shell(Group::Node, "overview", "Show all that status, rooms, peers and nat show, in this order."),
     command("status", |_| Ok(Command::Status))
-        .lists(display::status)
+        .answer_lines(display::status)
         .shell(Group::Node, "status", "Show what works, and what to do. It has the node's peer ID, addresses, rooms and counters.")
         .chat("status", "what works, and what to do"),
     command("whoami", |_| Ok(Command::WhoAmI))
-        .lists(display::addresses)
+        .answer_lines(display::addresses)
         .chat("whoami", "show your peer ID and addresses")
-        .tells("you are {nick} ({peerId})\n  {@lines}|you are {nick} ({peerId})"),
+        .chat_answer_template("you are {nick} ({peerId})\n  {@lines}|you are {nick} ({peerId})"),
     command("whois", |f| Ok(Command::WhoIs(f.peer()?)))
         .takes(&[PEER])
         .shell(Group::Machines, "whois", "Show the peer ID and the nickname of a peer, also of a known one that is away.")
-        .says("{@peer}")
+        .answer_template("{@peer}")
         .chat("whois", "show the whole peer ID of a name"),
     command("stats", |_| Ok(Command::Stats)),
     command("peers", |_| Ok(Command::Peers))
-        .lists(display::peers)
+        .answer_lines(display::peers)
         .shell(Group::Node, "peers", "List the connected peers.")
-        .says("{@lines}|nobody is connected")
+        .answer_template("{@lines}|nobody is connected")
         .chat("peers", "list connected peers")
-        .tells("{@count} connected:\n  {@lines}|nobody is connected; /connect ADDR dials a peer"),
+        .chat_answer_template("{@count} connected:\n  {@lines}|nobody is connected; /connect ADDR dials a peer"),
     command("rooms", |_| Ok(Command::Rooms))
-        .lists(display::rooms)
+        .answer_lines(display::rooms)
         .shell(Group::Rooms, "rooms", "List the rooms and their members.")
-        .says("{@lines}|in no room")
+        .answer_template("{@lines}|in no room")
         .chat("rooms", "list rooms and members")
-        .tells("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
+        .chat_answer_template("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
     variant_of("rooms", |_| Ok(Command::Rooms))
-        .lists(display::current_room)
+        .answer_lines(display::current_room)
         .chat("names", "list who is in the current room")
-        .tells("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
+        .chat_answer_template("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
     JOIN,
     command("leave", |f| Ok(Command::Leave(f.parsed("room")?)))
         .takes(&[ROOM])
         .or_current_room()
         .shell(Group::Rooms, "leave", "Leave a room.")
-        .lists(|view| view.answer.number("dropped").map(|count| only_copies(count as u64)).into_iter().collect())
-        .says("left {room}, and deleted {@lines}|left {room}")
+        .answer_lines(|view| view.answer.number("dropped").map(|count| only_copies(count as u64)).into_iter().collect())
+        .answer_template("left {room}, and deleted {@lines}|left {room}")
         .chat("leave", "leave a room")
-        .tells("you left {room}, and deleted {@lines}|you left {room}"),
+        .chat_answer_template("you left {room}, and deleted {@lines}|you left {room}"),
     // `visit` enters a room only for as long as the client is connected.
     command("visit", |f| {
         // A program written for 0.2 may have its own field `inviter`, so an invalid value is ignored.
@@ -158,21 +159,21 @@ pub(super) static TABLE: &[Row] = &[
     command("append", super::large::append).only_with(features::HISTORY),
     command("read", super::large::read).only_with(features::HISTORY),
     command("attach", |f| Ok(Command::ClientTask(ClientTask::Attach { room: f.room()?, path: f.path()? })))
-        .takes(&[IN_ROOM, operand("file", "path of the file").fills("path")])
+        .takes(&[ROOM_OPTION, operand("file", "path of the file").json_field("path")])
         .shell(Group::Messages, "attach", "Send a file to all members of a room, as it is.")
-        .says("attached in {@room}")
+        .answer_template("attached in {@room}")
         .chat("attach", "send a file to the room")
         .only_with(features::HISTORY),
     command("save", super::large::save)
         .takes(&[
-            IN_ROOM,
-            option("dir", "path", "where to save it (default: the current directory)").fills("path"),
+            ROOM_OPTION,
+            option("dir", "path", "where to save it (default: the current directory)").json_field("path"),
             operand("name", "its name, or the six digits that the history shows (default: the latest)")
-                .fills("name")
+                .json_field("name")
                 .times(Times::Optional),
         ])
         .shell(Group::Messages, "save", "Save an attachment of a room. A name that is taken gets a number.")
-        .says("saved as {path}")
+        .answer_template("saved as {path}")
         .chat("save", "save an attachment")
         .only_with(features::HISTORY),
     command("download", super::large::download).needs(TRANSFERS).only_with(features::HISTORY),
@@ -219,19 +220,19 @@ pub(super) static TABLE: &[Row] = &[
         Ok(Command::Confirm { room: f.room()?, lines })
     }),
     command("invite", inviting::invite_in_role)
-        .takes(const { if PRIVATE.is_built { &[roster::AS, inviting::ONCE, inviting::FOR, ANY_ROOM] } else { &[ANY_ROOM] } })
-        .lists(display::invitation)
+        .takes(const { if PRIVATE.is_built { &[roster::ROSTER_NAME_OPTION, inviting::ONCE_OPTION, inviting::VALID_FOR_OPTION, OPTIONAL_ROOM] } else { &[OPTIONAL_ROOM] } })
+        .answer_lines(display::invitation)
         .chat("invite", const { if PRIVATE.is_built { "let others in; --as NAME, --once, --for TIME" } else { "print a line that lets others in" } })
-        .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
+        .chat_answer_template("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
     variant_of("invite", |f| inviting::invite(f, Some(Role::Member)))
-        .takes(const { if PRIVATE.is_built { &[roster::AS, inviting::ONCE, inviting::FOR, ROOM] } else { &[ROOM] } })
-        .lists(display::invitation)
+        .takes(const { if PRIVATE.is_built { &[roster::ROSTER_NAME_OPTION, inviting::ONCE_OPTION, inviting::VALID_FOR_OPTION, ROOM] } else { &[ROOM] } })
+        .answer_lines(display::invitation)
         .chat("private", "make a private room, or invite to it")
-        .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
+        .chat_answer_template("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
     command("pair", super::pairing::command).only_with(PAIRING),
     variant_of("pair", super::pairing::typed)
-        .takes(&[operand("code", "").fills("words").times(Times::Optional)])
-        .lists(super::pairing::lines)
+        .takes(&[operand("code", "").json_field("words").times(Times::Optional)])
+        .answer_lines(super::pairing::lines)
         .chat("pair", "make a contact; --name, --allow, --room, --as")
         .only_with(PAIRING),
     command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? })),
@@ -251,15 +252,15 @@ pub(super) static TABLE: &[Row] = &[
         let is_forced = PRIVATE.is_built && f.flag_if_any("force") == Some(true);
         Ok(Command::Remove { room: f.room()?, peer: f.peer()?, is_forced })
     })
-        .takes(const { if PRIVATE.is_built { &[IN_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[IN_ROOM, PEER] } })
-        .lists(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
+        .takes(const { if PRIVATE.is_built { &[ROOM_OPTION, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
+        .answer_lines(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
         .shell(Group::Rooms, "remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
-        .says(
+        .answer_template(
             "{@lines}|removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",
         )
         .chat("remove", "remove a member of a private room")
-        .tells(
+        .chat_answer_template(
             "{@lines}|removed {peerId}; the room has a new key. Still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",
         ),
@@ -274,14 +275,14 @@ pub(super) static TABLE: &[Row] = &[
         .needs(MAIL),
     command("typing", typing).needs(MAIL),
     command("inbox", |f| Ok(Command::Mail(MailCommand::Inbox { peer: f.peer_if_any()?, peek: f.flag("peek")? })))
-        .takes(&[operand("peer", "peer ID or nickname of the peer (default: all)").fills("nick").times(Times::Optional)])
-        .lists(display::inbox)
+        .takes(&[operand("peer", "peer ID or nickname of the peer (default: all)").json_field("nick").times(Times::Optional)])
+        .answer_lines(display::inbox)
         .shell(Group::Messages, "inbox", "List the messages from and to single peers. They count as read afterwards.")
-        .says("direct messages:\n{@lines}|direct messages: none")
+        .answer_template("direct messages:\n{@lines}|direct messages: none")
         .chat("inbox", "list direct messages")
         .needs(MAIL),
     command("send_file", send_file)
-        .takes(&[PEER, operand("file", "").fills("path")])
+        .takes(&[PEER, operand("file", "").json_field("path")])
         .chat("send", "offer a file or folder to one peer")
         .needs(TRANSFERS),
     variant_of("send_file", send_file)
@@ -301,36 +302,36 @@ pub(super) static TABLE: &[Row] = &[
         .needs(TRANSFERS),
     command("send_copy", |f| {
         let details = f.upload_details()?;
-        let size = if details.has_more { u64::MAX } else { f.whole("size")? };
+        let size = if details.has_more { u64::MAX } else { f.required_number("size")? };
         let peer = f.peer()?;
         Ok(Command::File(FileCommand::SendCopy { size, peer, name: f.text("name")?.into() }, details))
     })
     .needs(TRANSFERS),
     command("upload", |f| {
-        Ok(Command::File(FileCommand::Upload(f.whole("transfer")?, f.bytes()?), f.upload_details()?))
+        Ok(Command::File(FileCommand::Upload(f.required_number("transfer")?, f.bytes()?), f.upload_details()?))
     })
     .needs(TRANSFERS),
     command("files", |_| file(FileCommand::List))
         .takes(&[
-            option("accept", "n", "accept the file with this number").counts("transfer"),
-            option("cancel", "n", "decline the file with this number, or end its transfer").counts("transfer"),
+            option("accept", "n", "accept the file with this number").json_number_field("transfer"),
+            option("cancel", "n", "decline the file with this number, or end its transfer").json_number_field("transfer"),
         ])
-        .lists(display::transfers)
+        .answer_lines(display::transfers)
         .shell(Group::Machines, "files", "List or accept files. The list has those that are offered, sent and received.")
-        .says("{@lines}|no file was sent or offered lately")
+        .answer_template("{@lines}|no file was sent or offered lately")
         .chat("files", "list files with their numbers")
         .needs(TRANSFERS),
-    command("accept_file", |f| file(FileCommand::Accept(f.whole("transfer")?)))
+    command("accept_file", |f| file(FileCommand::Accept(f.required_number("transfer")?)))
         .takes(&[TRANSFER])
-        .lists(display::transfers)
+        .answer_lines(display::transfers)
         .chat("accept", "accept a file")
-        .tells("")
+        .chat_answer_template("")
         .needs(TRANSFERS),
-    command("cancel_file", |f| file(FileCommand::Cancel(f.whole("transfer")?)))
+    command("cancel_file", |f| file(FileCommand::Cancel(f.required_number("transfer")?)))
         .takes(&[TRANSFER])
-        .lists(display::transfers)
+        .answer_lines(display::transfers)
         .chat("cancel", "decline a file, or end its transfer")
-        .tells("")
+        .chat_answer_template("")
         .needs(TRANSFERS),
     super::contacts::CONTACTS.only_with(PAIRING),
     super::contacts::ALLOW.only_with(PAIRING),
@@ -343,65 +344,65 @@ pub(super) static TABLE: &[Row] = &[
             "mute",
             "Do not show the messages of a peer any more, also after a restart; without a peer, list those that are muted.",
         )
-        .says("muted {@peer}"),
+        .answer_template("muted {@peer}"),
     variant_of("mute", |f| Ok(Command::Mute(f.peer()?)))
         .takes(&[PEER])
         .chat("mute", "hide what a peer says")
-        .tells("{@label} is muted: you do not see what it says; /unmute ends that"),
+        .chat_answer_template("{@label} is muted: you do not see what it says; /unmute ends that"),
     command("unmute", |f| Ok(Command::Unmute(f.peer()?)))
         .takes(&[PEER])
-        .says("no longer muted: {@peer}")
+        .answer_template("no longer muted: {@peer}")
         .chat("unmute", "show it again")
-        .tells("{@label} is not muted any more; /history has what it said"),
+        .chat_answer_template("{@label} is not muted any more; /history has what it said"),
     command("muted", |_| Ok(Command::Muted))
-        .lists(display::muted)
-        .says("{@lines}|nobody is muted")
+        .answer_lines(display::muted)
+        .answer_template("{@lines}|nobody is muted")
         .chat("muted", "list the muted peers")
-        .tells("muted:\n  {@lines}|nobody is muted; /mute PEER hides what a peer says"),
+        .chat_answer_template("muted:\n  {@lines}|nobody is muted; /mute PEER hides what a peer says"),
     command("connect", |f| Ok(Command::Connect(f.parsed("addr")?)))
-        .takes(&[operand("addr", "multiaddr of a peer").fills("addr")])
+        .takes(&[operand("addr", "multiaddr of a peer").json_field("addr")])
         .shell(Group::Node, "connect", "Dial an address once.")
-        .says("dialling {addr}")
+        .answer_template("dialling {addr}")
         .chat("connect", "dial a peer"),
     command("disconnect", disconnect)
-        .takes(&[operand("peer", "contact, nickname or peer ID").fills("peerId")])
+        .takes(&[operand("peer", "contact, nickname or peer ID").json_field("peerId")])
         .shell(Group::Node, "disconnect", "Close all connections to a peer.")
-        .says("disconnected from {peerId}"),
+        .answer_template("disconnected from {peerId}"),
     command("nick", |f| Ok(Command::Nick(f.parsed("nick")?)))
-        .takes(&[operand("name", "the new nickname").fills("nick")])
+        .takes(&[operand("name", "the new nickname").json_field("nick")])
         .shell(Group::Node, "nick", "Change the nickname.")
-        .says("called {nick} now")
+        .answer_template("called {nick} now")
         .chat("nick", "change your nickname")
-        .tells("you are {nick} now"),
+        .chat_answer_template("you are {nick} now"),
     command("nat", |_| Ok(Command::Nat))
-        .lists(display::nat)
+        .answer_lines(display::nat)
         .shell(Group::Node, "nat", "Show the type of the node's NAT, and whether peers can dial the node."),
     command("mainline", |f| f.mainline())
-        .takes(&[operand("state", "on or off (default: show which it is)").fills("state").times(Times::Optional)])
+        .takes(&[operand("state", "on or off (default: show which it is)").json_field("state").times(Times::Optional)])
         .shell(
             Group::Node,
             "mainline",
             "Turn BitTorrent's DHT on or off, in which nodes find each other without a server. The node remembers that.",
         )
-        .says("the mainline DHT is {state}")
+        .answer_template("the mainline DHT is {state}")
         .chat("mainline", "turn BitTorrent's DHT on or off")
         .needs(MAINLINE),
     command("reload", |_| Ok(Command::Reload))
         .shell(Group::Node, "reload", "Read the configuration file again, as SIGHUP does.")
-        .says(
+        .answer_template(
             "changed: {changed}\nonly a restart changes: {restart}|changed: {changed}|\
             nothing has changed\nonly a restart changes: {restart}|nothing has changed",
         ),
     // `/help` sends the harmless `whoami`, so that its output takes the same path as all other answers.
     variant_of("whoami", |_| Ok(Command::WhoAmI))
-        .lists(help)
+        .answer_lines(help)
         .chat("help h ?", "show this list")
-        .tells("commands:\n  {@lines}"),
+        .chat_answer_template("commands:\n  {@lines}"),
     command("quit", |_| Ok(Command::Quit))
         .shell(Group::Node, "quit", "Stop the node.")
-        .says("the node ends")
+        .answer_template("the node ends")
         .chat("quit q exit", "end the chat, as Ctrl-D does")
-        .tells(""),
+        .chat_answer_template(""),
 ];
 
 /// Builds `disconnect`. If `peerId` is given, then `nick` is one of the program's own fields, and is ignored.
@@ -429,11 +430,11 @@ fn file(command: FileCommand) -> Result<Command, BadLine> {
 }
 
 /// The column at which descriptions begin in `/help`.
-const COLUMNS: usize = 17;
+const HELP_DESCRIPTION_COLUMN: usize = 17;
 
 /// Returns the lines of `/help`.
 pub(super) fn help(_: &View<'_>) -> Vec<String> {
-    let line = |usage: &str, brief: &str| format!("{usage:<0$} {brief}", COLUMNS - 1);
+    let line = |usage: &str, brief: &str| format!("{usage:<0$} {brief}", HELP_DESCRIPTION_COLUMN - 1);
     let mut lines: Vec<String> = offered().map(|row| line(&usage(row, false), row.brief)).collect();
     lines.push(line("//text", "send text that begins with /"));
     lines

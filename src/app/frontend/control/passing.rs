@@ -16,7 +16,7 @@ use rustix::net::{
 use socket2::Socket;
 
 /// Size of the ancillary buffer. A forwarded port on loopback has two sockets.
-const SPACE: usize = rustix::cmsg_space!(ScmRights(2));
+const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(2));
 
 /// Sends one or two sockets, together with a few bytes, over a Unix socket.
 pub(in crate::app::frontend) fn pass(
@@ -25,7 +25,7 @@ pub(in crate::app::frontend) fn pass(
     sockets: &[Socket],
 ) -> io::Result<()> {
     let sockets: Vec<BorrowedFd<'_>> = sockets.iter().map(AsFd::as_fd).collect();
-    let mut space = [MaybeUninit::uninit(); SPACE];
+    let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&sockets));
     rustix::net::sendmsg(over, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)?;
@@ -39,7 +39,7 @@ pub(in crate::app::frontend) fn take(
     bytes: &mut [u8],
     sockets: &mut Vec<Socket>,
 ) -> io::Result<usize> {
-    let mut space = [MaybeUninit::uninit(); SPACE];
+    let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let received =
         rustix::net::recvmsg(from, &mut [IoSliceMut::new(bytes)], &mut control, RecvFlags::CMSG_CLOEXEC)?;

@@ -152,15 +152,15 @@ impl UpgradedClient {
         let mut client = self.watch()?;
         self.handle.serve_streams(StreamService { service, from, namings, calls: Arc::new(calls) }).await?;
         self.answer(&Ok(Answer::Done));
-        let mut wanted = 0_usize;
+        let mut requested_calls = 0_usize;
         loop {
             let call = async {
-                if wanted > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
+                if requested_calls > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
             };
             match future::or(call, async { read(&mut client, &mut Vec::new()).await.map(|()| None) }).await {
                 // If passing fails, the caller sees its channel close.
-                Some(Some(call)) => wanted -= usize::from(self.pass(call)),
-                Some(None) => wanted = wanted.saturating_add(1),
+                Some(Some(call)) => requested_calls -= usize::from(self.pass(call)),
+                Some(None) => requested_calls = requested_calls.saturating_add(1),
                 None => break,
             }
         }

@@ -40,19 +40,19 @@ use crate::{
 };
 
 /// Minimum time that a running node gets for its first answer, since a busy router may need a few seconds.
-const FIRST_ANSWER_LEAST: Duration = Duration::from_secs(3);
+const MIN_FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout for a probe of the local node, after a request to a peer has timed out.
-const PROBE_PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time limit for the first answer of a running node. It is global, since a process runs only one command.
-static FIRST_ANSWER: OnceLock<Duration> = OnceLock::new();
+static FIRST_ANSWER_TIMEOUT: OnceLock<Duration> = OnceLock::new();
 
 /// Applies a command's `--wait` or `--timeout` to the node's first answer, in case the node hangs. Zero means
 /// "do not wait for peers", and sets no limit for the node.
 pub(super) fn limit_first_answer(time: Option<Duration>) {
     if let Some(time) = time.filter(|time| !time.is_zero()) {
-        FIRST_ANSWER.get_or_init(|| time.max(FIRST_ANSWER_LEAST));
+        FIRST_ANSWER_TIMEOUT.get_or_init(|| time.max(MIN_FIRST_ANSWER_TIMEOUT));
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn limit_first_answer(time: Option<Duration>) {
 pub(super) struct ControlClient {
     stream: BufReader<UnixStream>,
     /// The number of commands sent so far, which is also the ID of the latest one.
-    pub(super) asked: u32,
+    pub(super) sent_commands: u32,
     /// The node's socket. It is `None` for a node in this process, and after the first exchange.
     path: Option<PathBuf>,
     /// Whether the socket's path is one that the packages for Debian and OpenWrt use.
@@ -68,7 +68,7 @@ pub(super) struct ControlClient {
     /// The room that this client has joined, in quotes. The node's warnings about it go to standard error.
     room: Option<String>,
     /// Time limit for an answer.
-    pub(super) patience: Duration,
+    pub(super) answer_timeout: Duration,
     /// The remote peer that answers, after [`Self::open`] has connected this client to it.
     remote: Option<String>,
     /// Maximum length of a received line.
@@ -122,14 +122,14 @@ impl ControlClient {
         let stream = BufReader::with_capacity(TUNNEL_READ_BYTES, stream);
         ControlClient {
             stream,
-            asked: 0,
+            sent_commands: 0,
             is_service: path
                 .as_ref()
                 .and_then(|path| path.to_str())
                 .is_some_and(|path| path.contains("/run/warren")),
             path,
             room: None,
-            patience: limits::CONTROL_TIMEOUT,
+            answer_timeout: limits::CONTROL_TIMEOUT,
             remote: None,
             line_bytes: limits::CONTROL_LINE_BYTES,
             signals: None,
@@ -152,7 +152,7 @@ impl ControlClient {
     }
 
     /// Enables warnings about a room that the client is about to enter, and warns if its name looks mistyped.
-    pub(super) fn warn_of(&mut self, room: &Room) {
+    pub(super) fn enable_room_warnings(&mut self, room: &Room) {
         self.room = Some(format!("'{room}'"));
         // A node in this process logs this warning itself.
         if self.path.is_some()
@@ -182,19 +182,19 @@ impl ControlClient {
         command: Object,
         on_event: &mut dyn FnMut(ReceivedLine),
     ) -> Result<ReceivedLine, CtlError> {
-        self.asked += 1;
-        self.tell(command.number("id", self.asked))?;
-        self.answer_observing(self.asked, Instant::now(), on_event)
+        self.sent_commands += 1;
+        self.send_without_waiting(command.number("id", self.sent_commands))?;
+        self.answer_observing(self.sent_commands, Instant::now(), on_event)
     }
 
     /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer
     /// to the first.
     pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
         let mut lines = String::new();
-        let first = self.asked + 1;
+        let first = self.sent_commands + 1;
         for command in commands {
-            self.asked += 1;
-            lines += &command.clone().number("id", self.asked).line();
+            self.sent_commands += 1;
+            lines += &command.clone().number("id", self.sent_commands).line();
             lines.push('\n');
         }
         self.exchange(&lines, first)
@@ -203,15 +203,15 @@ impl ControlClient {
     /// Waits for the answer to a further command of [`Self::ask_together`]. `after` is the number of commands
     /// that were sent after it.
     pub(super) fn answer_before(&mut self, after: u32) -> Result<ReceivedLine, CtlError> {
-        self.answer(self.asked - after, Instant::now())
+        self.answer(self.sent_commands - after, Instant::now())
     }
 
     /// Sends a command without waiting for its answer.
-    pub(super) fn tell(&mut self, command: Object) -> Result<(), CtlError> {
+    pub(super) fn send_without_waiting(&mut self, command: Object) -> Result<(), CtlError> {
         self.stream
             .get_mut()
             .write_all((command.line() + "\n").as_bytes())
-            .map_err(|e| broken(e, self.patience))
+            .map_err(|e| connection_error(e, self.answer_timeout))
     }
 
     /// Waits for the next answer to a command that was [sent](Self::tell) with the ID 0.
@@ -227,7 +227,7 @@ impl ControlClient {
     /// Returns the nodes of the fleet, which are the nodes that `--all` addresses. With `or_members`, the
     /// members of all rooms are listed if no fleet is configured.
     pub(super) fn fleet(mut self, or_members: bool) -> Result<JsonValue, CtlError> {
-        self.patience = FIRST_ANSWER.get().map_or(self.patience, |limit| self.patience.min(*limit));
+        self.answer_timeout = FIRST_ANSWER_TIMEOUT.get().map_or(self.answer_timeout, |limit| self.answer_timeout.min(*limit));
         Ok(self.upgrade(&Upgrade::Fleet { or_members })?.value)
     }
 
@@ -237,7 +237,7 @@ impl ControlClient {
         let name = peer.to_string();
         let socket =
             self.stream.get_ref().peer_addr().ok().and_then(|addr| addr.as_pathname().map(PathBuf::from));
-        self.patience = time;
+        self.answer_timeout = time;
         match self.upgrade(&Upgrade::Open(peer, service)) {
             Err(CtlError::Broken(e))
                 if e.kind() == io::ErrorKind::TimedOut && socket.is_none_or(is_answering) =>
@@ -268,7 +268,7 @@ impl ControlClient {
             self.exchange(&(upgrade.object().flag_if("sockets", !sockets.is_empty()).line() + "\n"), 0)?;
         if answer.value.has("sockets") {
             passing::pass(self.stream.get_ref().as_fd(), b"\n", sockets)
-                .map_err(|e| broken(e, self.patience))?;
+                .map_err(|e| connection_error(e, self.answer_timeout))?;
             if let Upgrade::Open(..) = upgrade {
                 self.next_upgrade_answer()?;
             }
@@ -301,19 +301,19 @@ impl ControlClient {
     /// bursts and soon free their slots.
     fn exchange(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let path = self.path.take();
-        let patience = self.patience;
+        let answer_timeout = self.answer_timeout;
         // Upgrades are exempt from the limit, since their answer may have to wait for a peer.
-        if let Some(limit) = FIRST_ANSWER.get()
+        if let Some(limit) = FIRST_ANSWER_TIMEOUT.get()
             && path.is_some()
             && id != 0
         {
-            self.patience = patience.min(*limit);
+            self.answer_timeout = answer_timeout.min(*limit);
         }
         let answer = self.exchange_at(path, line, id);
-        self.patience = patience;
+        self.answer_timeout = answer_timeout;
         match (answer, &self.remote) {
             (Err(CtlError::Broken(e)), Some(peer)) if e.kind() == io::ErrorKind::TimedOut => {
-                Err(PeerSilent { peer: peer.clone(), time: patience }.into_error())
+                Err(PeerSilent { peer: peer.clone(), time: answer_timeout }.into_error())
             }
             (answer, _) => answer,
         }
@@ -337,7 +337,7 @@ impl ControlClient {
     fn exchange_once(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let began = Instant::now();
         if let Err(e) = self.stream.get_mut().write_all(line.as_bytes()) {
-            return Err(self.read_refusal().unwrap_or_else(|| broken(e, self.patience)));
+            return Err(self.read_refusal().unwrap_or_else(|| connection_error(e, self.answer_timeout)));
         }
         self.answer(id, began)
     }
@@ -435,18 +435,18 @@ impl ControlClient {
     /// at the end of the stream.
     fn read(&mut self, began: Instant) -> Result<Option<ReceivedLine>, CtlError> {
         let mut line = Vec::new();
-        let patience = self.patience;
+        let answer_timeout = self.answer_timeout;
         loop {
             if self.stream.buffer().is_empty() {
                 // Setting a timeout of zero fails, which means that the time is up.
                 let rest =
-                    self.stream.get_ref().set_read_timeout(Some(patience.saturating_sub(began.elapsed())));
-                rest.map_err(|_| broken(io::ErrorKind::TimedOut.into(), patience))?;
+                    self.stream.get_ref().set_read_timeout(Some(answer_timeout.saturating_sub(began.elapsed())));
+                rest.map_err(|_| connection_error(io::ErrorKind::TimedOut.into(), answer_timeout))?;
             }
             let length = match self.stream.fill_buf().and_then(|mut bytes| bytes.read_until(b'\n', &mut line))
             {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
-                length => length.map_err(|e| broken(e, patience))?,
+                length => length.map_err(|e| connection_error(e, answer_timeout))?,
             };
             self.stream.consume(length);
             if line.is_empty() {
@@ -477,16 +477,16 @@ impl ControlClient {
 /// Whether the node at a socket answers at all, even with a refusal.
 fn is_answering(socket: PathBuf) -> bool {
     ControlClient::connect(socket).is_ok_and(|mut client| {
-        client.patience = PROBE_PATIENCE;
+        client.answer_timeout = PROBE_TIMEOUT;
         !matches!(client.exchange_once("{\"cmd\":\"whoami\",\"id\":1}\n", 1), Err(CtlError::Broken(_)))
     })
 }
 
-/// Converts an I/O error of the control connection. `patience` is the time limit to report for a timeout.
-fn broken(e: io::Error, patience: Duration) -> CtlError {
+/// Converts an I/O error of the control connection. The error for a timeout quotes `answer_timeout`.
+fn connection_error(e: io::Error, answer_timeout: Duration) -> CtlError {
     match e.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-            let why = format!("no answer for {} s", patience.as_secs());
+            let why = format!("no answer for {} s", answer_timeout.as_secs());
             CtlError::Broken(io::Error::new(io::ErrorKind::TimedOut, why))
         }
         io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => CtlError::Gone,

@@ -51,9 +51,9 @@ pub(in crate::app::frontend) struct CursorFile {
     /// The open file, which holds the lock.
     file: File,
     /// The first line, including its newline.
-    head: String,
+    header: String,
     /// The remaining lines: the cursor and the appended positions.
-    words: String,
+    cursor_lines: String,
 }
 
 impl CursorFile {
@@ -73,7 +73,7 @@ impl CursorFile {
         // Resolve symbolic links: the file is replaced from time to time, and a link to it must stay a link.
         let path = fs::canonicalize(&path).unwrap_or(path);
         let mut this =
-            CursorFile { path, file, head: format!("warren cursor 1 {room}\n"), words: String::new() };
+            CursorFile { path, file, header: format!("warren cursor 1 {room}\n"), cursor_lines: String::new() };
         let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
         if was_there && cursor.is_none() {
             print_error(&format!(
@@ -86,17 +86,17 @@ impl CursorFile {
 
     /// Replaces the content with the cursor from the node's answer.
     pub(super) fn begin(&mut self, cursor: &str) -> Result<(), CtlError> {
-        self.words = cursor.into();
+        self.cursor_lines = cursor.into();
         self.rewrite().map_err(|e| failure(&self.path, &e))
     }
 
     /// Records that the event at `position` has been printed or skipped.
     pub(super) fn advance(&mut self, position: &str) -> Result<(), CtlError> {
-        let end = self.words.len();
-        self.words += position;
-        self.words.push('\n');
-        let written = if self.words.len() < CURSOR_FILE_BYTES {
-            self.file.write_all(&self.words.as_bytes()[end..])
+        let end = self.cursor_lines.len();
+        self.cursor_lines += position;
+        self.cursor_lines.push('\n');
+        let written = if self.cursor_lines.len() < CURSOR_FILE_BYTES {
+            self.file.write_all(&self.cursor_lines.as_bytes()[end..])
         } else {
             self.rewrite()
         };
@@ -105,22 +105,22 @@ impl CursorFile {
 
     fn read(&mut self) -> io::Result<Option<Cursor>> {
         let mut bytes = Vec::new();
-        let most = 2 * CURSOR_FILE_BYTES;
-        self.file.try_clone()?.take(most as u64).read_to_end(&mut bytes)?;
+        let max_bytes = 2 * CURSOR_FILE_BYTES;
+        self.file.try_clone()?.take(max_bytes as u64).read_to_end(&mut bytes)?;
         let text = crate::base::text_input::decode(&bytes);
-        match text.strip_prefix(self.head.as_str()) {
+        match text.strip_prefix(self.header.as_str()) {
             _ if bytes.is_empty() => Ok(None),
-            Some(_) if bytes.len() == most => {
-                Err(io::Error::other(format!("it has more than {} bytes", most - 1)))
+            Some(_) if bytes.len() == max_bytes => {
+                Err(io::Error::other(format!("it has more than {} bytes", max_bytes - 1)))
             }
             // Ignore a last line without a newline as incomplete, unless it is the cursor, which is never
             // appended.
-            Some(words) => parse(words.rsplit_once('\n').map_or(words, |(whole, _)| whole)).map(Some),
+            Some(cursor_lines) => parse(cursor_lines.rsplit_once('\n').map_or(cursor_lines, |(whole, _)| whole)).map(Some),
             None => {
                 let first: String = text.chars().take_while(|c| *c != '\n').take(CURSOR_WORD_CHARS).collect();
-                let head = self.head.trim_end();
+                let header = self.header.trim_end();
                 Err(io::Error::other(format!(
-                    "it begins with '{first}', not with '{head}'; name another file"
+                    "it begins with '{first}', not with '{header}'; name another file"
                 )))
             }
         }
@@ -129,13 +129,13 @@ impl CursorFile {
     /// Merges the positions into the cursor, and replaces the file. The new file is locked before it is
     /// renamed, so that no other process can take it in between.
     fn rewrite(&mut self) -> io::Result<()> {
-        self.words = format!("{}\n", parse(&self.words)?);
+        self.cursor_lines = format!("{}\n", parse(&self.cursor_lines)?);
         let temporary = store::with_suffix(&self.path, ".warren-new");
         // A process that was killed may have left a temporary file.
         let _ = fs::remove_file(&temporary);
         let mut file = open_locked(&temporary)?;
         owner::succeed(&temporary, self.file.metadata().ok());
-        file.write_all(format!("{}{}", self.head, self.words).as_bytes())?;
+        file.write_all(format!("{}{}", self.header, self.cursor_lines).as_bytes())?;
         durable::sync(&file)?;
         durable::rename(&temporary, &self.path)?;
         self.file = file;
@@ -151,8 +151,8 @@ impl Drop for CursorFile {
     }
 }
 
-fn parse(words: &str) -> io::Result<Cursor> {
-    words.parse::<Cursor>().map_err(|e| io::Error::other(e.to_string()))
+fn parse(cursor_lines: &str) -> io::Result<Cursor> {
+    cursor_lines.parse::<Cursor>().map_err(|e| io::Error::other(e.to_string()))
 }
 
 /// Fails if the file is missing because its disk is not mounted. A new cursor would skip the messages that

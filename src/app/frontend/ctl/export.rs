@@ -64,14 +64,14 @@ struct Export {
 }
 
 pub(super) fn search(job: &Job<'_>) -> Result<(), CtlError> {
-    // `call` is the JSON command, and `order.asked` is the context for formatting its answer.
-    let (order, call) = job.order("search")?;
+    // `call` is the JSON command, and `user_command.asked` is the context for formatting its answer.
+    let (user_command, call) = job.build_command("search")?;
     let answer = ask(&mut job.node.connect()?, &call);
-    if !job.is_json && answer.as_ref().is_ok_and(|answer| in_order(&answer.value).is_empty()) {
+    if !job.is_json && answer.as_ref().is_ok_and(|answer| messages_oldest_first(&answer.value).is_empty()) {
         print_error("nothing was found");
         return Ok(());
     }
-    job.show(&order.asked, answer)
+    job.show(&user_command.asked, answer)
 }
 
 pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
@@ -82,14 +82,14 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
         return Err(CtlError::Usage(format!("'{given}' is not a new or empty folder; name another one")));
     }
     let mut client = job.node.connect()?;
-    let first = ask(&mut client, &listing().maybe("room", room.as_ref()))?.value;
+    let first = ask(&mut client, &page_request().maybe("room", room.as_ref()))?.value;
     let is_alone = client.ask(&Object::command("rooms"))?.value.list("rooms").iter().any(|room| {
         room.text("room") == first.text("room")
             && room.list("members").is_empty()
             && room.number("mesh") == Some(0.0)
     });
     // Extend the timeout for answers, since the node may have to fetch an attachment from a peer.
-    client.patience += BODY_PATIENCE_MOST;
+    client.answer_timeout += BODY_PATIENCE_MOST;
     let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0 };
     export.write(first)?;
     let Export { messages, saved, missing, .. } = export;
@@ -118,16 +118,16 @@ impl Export {
         let mut lengths = Vec::new();
         loop {
             let mut lines = String::new();
-            for message in in_order(&page) {
+            for message in messages_oldest_first(&page) {
                 lines += &self.line(message)?.line();
                 lines.push('\n');
             }
             pages.write_all(lines.as_bytes()).map_err(failed)?;
             lengths.push(lines.len());
             if !page.has("cursor") {
-                return reverse(&pages, &lengths, &path).map_err(failed);
+                return write_pages_reversed(&pages, &lengths, &path).map_err(failed);
             }
-            let next = listing().text("room", page.text("room")).text("cursor", page.text("cursor"));
+            let next = page_request().text("room", page.text("room")).text("cursor", page.text("cursor"));
             page = ask(&mut self.client, &next)?.value;
         }
     }
@@ -191,7 +191,7 @@ impl Export {
 }
 
 /// Returns the command that lists one page of messages.
-fn listing() -> Object {
+fn page_request() -> Object {
     Object::command("search").flag("all", true).number("limit", EXPORT_MESSAGES)
 }
 
@@ -206,7 +206,7 @@ fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlE
 }
 
 /// Returns the messages and attachments of an answer, oldest first.
-fn in_order(page: &JsonValue) -> Vec<&JsonValue> {
+fn messages_oldest_first(page: &JsonValue) -> Vec<&JsonValue> {
     let mut all: Vec<&JsonValue> = page.list("messages").iter().collect();
     // Attachments are listed apart, each with its position among the messages.
     for large in page.list("large") {
@@ -216,7 +216,7 @@ fn in_order(page: &JsonValue) -> Vec<&JsonValue> {
 }
 
 /// Copies the pages, which have these lengths, in reverse order. The copy is renamed to `path` once complete.
-fn reverse(pages: &File, lengths: &[usize], path: &Path) -> io::Result<()> {
+fn write_pages_reversed(pages: &File, lengths: &[usize], path: &Path) -> io::Result<()> {
     let partial = path.with_file_name([MESSAGES, ".part"].concat());
     let mut file = create(&partial)?;
     let mut offset = lengths.iter().map(|length| *length as u64).sum::<u64>();

@@ -17,7 +17,7 @@ use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine, limit_first_answer},
     connect, contacts, is_node_absent, limits, print_progress,
-    pubsub::patience,
+    pubsub::parse_timeout,
 };
 use crate::{
     app::{
@@ -77,8 +77,7 @@ impl Addressee {
         if !features::FLEET.is_built && (args.all || args.peer.is_some()) {
             return Err(CtlError::Usage(format!("this warren was built without {}", features::FLEET.noun)));
         }
-        // `patience` parses the timeout.
-        let time = args.timeout.is_some().then(|| patience(args.timeout.clone(), 0)).transpose()?;
+        let time = args.timeout.is_some().then(|| parse_timeout(args.timeout.clone(), 0)).transpose()?;
         if args.all {
             limit_first_answer(time);
         }
@@ -117,7 +116,7 @@ impl Addressee {
             Need::Files => true,
             Need::Contact(name) => name.parse().ok().and_then(|name| contacts::stored(&name)).is_some(),
         };
-        let (mut client, is_own) = match connect(self.control.clone()) {
+        let (mut client, is_temporary) = match connect(self.control.clone()) {
             Err(e) if is_node_absent(&e, &self.control) && is_enough() => {
                 let stream = (self.start)(matches!(need, Need::Files)).map_err(CtlError::Start)?;
                 (ControlClient::new(stream), true)
@@ -130,8 +129,8 @@ impl Addressee {
             client.open(peer.parse()?, Service::Control, self.time.unwrap_or(limits::TUNNEL_ANSWER))?;
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
-        client.patience = self.time.unwrap_or(limits::CONTROL_TIMEOUT);
-        Ok((client, is_own && self.peer.is_none()))
+        client.answer_timeout = self.time.unwrap_or(limits::CONTROL_TIMEOUT);
+        Ok((client, is_temporary && self.peer.is_none()))
     }
 
     /// Asks all nodes of the fleet, prints their answers, and fails with the names of those that gave none.

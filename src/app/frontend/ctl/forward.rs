@@ -67,7 +67,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     let peer: PeerName = name.parse()?;
     let ([mut listen, port], is_localhost) = Port::ends(local, port).map_err(CtlError::Usage)?;
     let find = |start| node(args.control.clone(), &args.bootstrap, start);
-    let (mut client, is_own) = find(start)?;
+    let (mut client, is_temporary) = find(start)?;
     if args.stdio {
         return join_stdio(client, &Upgrade::Open(peer, Service::Port(port)));
     }
@@ -77,7 +77,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     let upgrade = Upgrade::Forward(peer, Service::Port(port), listen);
     let answer = match client.upgrade_with(&upgrade, &sockets) {
         // A node of 0.2 binds the port itself.
-        Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_own => {
+        Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_temporary => {
             sockets.clear();
             client = find(start)?.0;
             client.upgrade(&upgrade)
@@ -94,7 +94,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
         match client.next_event(io::stderr().as_fd(), None) {
             Ok(Some(error)) => print_error(&error.value.text("message").replace(id, name)),
             Ok(None) => return Ok(()),
-            Err(e) if is_own => return Err(e),
+            Err(e) if is_temporary => return Err(e),
             Err(_) => {
                 // Start no temporary node, which would lock the key of the node that is restarting.
                 let mut attempt = || {
@@ -113,7 +113,7 @@ pub(super) fn reconnect(
     is_stopped: &dyn Fn() -> bool,
 ) -> Option<ControlClient> {
     print_error("the node has ended; waiting for it to start again");
-    let mut said = String::new();
+    let mut last_refusal = String::new();
     while !is_stopped() {
         thread::sleep(limits::NODE_RETRY);
         match attempt() {
@@ -121,9 +121,9 @@ pub(super) fn reconnect(
                 print_error("the node is back");
                 return Some(client);
             }
-            Err(CtlError::Refused(refusal)) if refusal.why != said => {
-                said = refusal.why;
-                print_error(&said);
+            Err(CtlError::Refused(refusal)) if refusal.why != last_refusal => {
+                last_refusal = refusal.why;
+                print_error(&last_refusal);
             }
             Err(_) => {}
         }
@@ -202,25 +202,25 @@ pub(super) fn node(
     for word in words {
         own.bootstrap.push(address(word.clone())?);
     }
-    let (mut client, is_own) = open(control, own, start)?;
+    let (mut client, is_temporary) = open(control, own, start)?;
     // Temporary nodes can be shared between commands. Another command may have started this one, with other
     // bootstrap addresses.
-    if is_own {
+    if is_temporary {
         for word in words {
             // The node may be dialling this address already.
             let _ = client.ask(&Object::command("connect").text("addr", word));
         }
     }
-    Ok((client, is_own))
+    Ok((client, is_temporary))
 }
 
 /// Opens a channel, and copies between it and standard input and output until both directions have closed.
 fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError> {
     let (ours, theirs) = UnixStream::pair().map_err(CtlError::Broken)?;
-    client.patience = limits::TUNNEL_ANSWER;
-    let is_taken = client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
+    client.answer_timeout = limits::TUNNEL_ANSWER;
+    let node_took_socket = client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
     // A node of 0.2 uses the control connection as the channel, and cannot report how the channel ended.
-    let (mut channel, client) = if is_taken {
+    let (mut channel, client) = if node_took_socket {
         (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client))
     } else {
         (client.into_stream()?, None)
@@ -234,7 +234,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     let uploaded = on_thread::begin(upload).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node reports the reason below.
-        Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
+        Err(e) if e.kind() == io::ErrorKind::ConnectionReset && node_took_socket => {}
         copied => copied.map_err(CtlError::Stdio)?,
     }
     // Close the output so that its reader sees the end, while the peer may still be reading. poll(2) returns
@@ -245,7 +245,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     {}
     if let Some(mut client) = client {
         // A slow peer may need long for the last of the input.
-        client.patience = TUNNEL_PATIENCE * 2;
+        client.answer_timeout = TUNNEL_PATIENCE * 2;
         client.next_upgrade_answer().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
     match smol::future::block_on(timeout(GOODBYE, uploaded)) {

@@ -99,15 +99,15 @@ impl InputLines {
         (lines, true)
     }
 
-    /// Finds the next line, and returns whether there is one. `patience` is the timeout of each read, if any.
-    fn look_ahead(&mut self, patience: Option<&Timespec>) -> bool {
+    /// Finds the next line, and returns whether there is one. `read_timeout` applies to each read.
+    fn look_ahead(&mut self, read_timeout: Option<&Timespec>) -> bool {
         while self.ahead.is_none() {
             if let Some(line) = self.splitter.next() {
                 self.number += 1;
                 self.ahead = (!line.as_ref().is_ok_and(Range::is_empty)).then_some(Ok(line.ok()));
                 continue;
             }
-            match self.read(patience) {
+            match self.read(read_timeout) {
                 Ok(true) => {}
                 Ok(false) => return false,
                 Err(e) => self.ahead = Some(Err(e)),
@@ -117,9 +117,9 @@ impl InputLines {
     }
 
     /// Reads more input. Returns `false` at the end of the input or on a timeout.
-    fn read(&mut self, patience: Option<&Timespec>) -> io::Result<bool> {
+    fn read(&mut self, read_timeout: Option<&Timespec>) -> io::Result<bool> {
         let mut fds = [PollFd::new(&self.input, PollFlags::IN)];
-        if self.splitter.has_ended() || rustix::event::poll(&mut fds, patience) == Ok(0) {
+        if self.splitter.has_ended() || rustix::event::poll(&mut fds, read_timeout) == Ok(0) {
             return Ok(false);
         }
         self.splitter.read(self.input.as_fd(), LINES_READ_BYTES).map(|_| true)

@@ -36,10 +36,10 @@ impl Job<'_> {
 
     /// Validates the arguments as those of the node's command `name`. Returns the parsed command and its
     /// JSON.
-    pub(super) fn order(&self, name: &str) -> Result<(UserCommand, Object), CtlError> {
+    pub(super) fn build_command(&self, name: &str) -> Result<(UserCommand, Object), CtlError> {
         let call = self.row.call(name, self.values).map_err(usage)?;
-        let order = commands::named(name).and_then(|row| AnswerContext::new(row, &call).order());
-        Ok((order.map_err(usage)?, call))
+        let user_command = commands::named(name).and_then(|row| AnswerContext::new(row, &call).into_user_command());
+        Ok((user_command.map_err(usage)?, call))
     }
 
     /// Prints the node's answer, as JSON or as text. `asked` has the command's template for the text.

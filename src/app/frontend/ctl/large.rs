@@ -48,7 +48,7 @@ pub(super) fn send(
     }
     // Extend the timeout. The node may wait until it has space for the payload, and later for a member to
     // fetch it.
-    client.patience = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
+    client.answer_timeout = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     for part in data.bytes.chunks(PART_BYTES) {
         answer?;
         answer = client.ask(&Object::command("append").text("bytes", &base64::encode(part)));
@@ -70,7 +70,7 @@ pub(super) fn for_node(
             return Err(CtlError::Usage("the command has no path".into()));
         }
     };
-    client.patience = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
+    client.answer_timeout = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     let whole =
         std::path::absolute(os_text::decode(path)).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
     Ok(call.maybe("room", room.as_ref()).text("path", &os_text::encode(whole)))
@@ -118,7 +118,7 @@ impl Backlog {
         let read = read.text("reference", event.text("reference"));
         let mut bytes = Vec::new();
         loop {
-            client.tell(read.clone().number("offset", bytes.len()))?;
+            client.send_without_waiting(read.clone().number("offset", bytes.len()))?;
             let deadline = deadline.map(|deadline| deadline.max(Instant::now() + PART_GRACE));
             let answer = loop {
                 let Some(ReceivedLine { line, value }) = client.next_event(stdout(), deadline)? else {

@@ -31,10 +31,10 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let show = |received: &ReceivedLine| {
         print_progress(if json { &received.line } else { received.value.text("state") })
     };
-    // If no node is running and the peer is a contact, a temporary node is started, and `is_own` is set.
-    let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
+    // If no node is running and the peer is a contact, a temporary node is started.
+    let (mut client, is_temporary) = job.node.connect_for(Need::Contact(&peer))?;
     // A temporary node stops with this command, so always wait for the delivery in that case.
-    let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK));
+    let wait = wait.or(is_temporary.then_some(limits::TUNNEL_SEEK));
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
         answer => answer?,
@@ -49,8 +49,8 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     while let Some(next) = client.next_event(never_closed.as_fd(), deadline)? {
         // A message to a person has a copy for each device, and counts as received when one of them is.
         let mut all = sent.value.list("copies").iter().chain([&sent.value]);
-        let is_it = all.any(|one| one.text("messageId") == next.value.text("messageId"));
-        if is_it && matches!(next.value.text("state"), "held" | "delivered") {
+        let is_about_sent_message = all.any(|one| one.text("messageId") == next.value.text("messageId"));
+        if is_about_sent_message && matches!(next.value.text("state"), "held" | "delivered") {
             return show(&next);
         }
     }

@@ -4,7 +4,7 @@
 //! handles those, and implements or dispatches the few that need more.
 //!
 //! A `Job` is the parsed command line, with the command's *row* (its entry in that table) and the node to
-//! ask. `Job::order` validates the arguments, and returns the command together with its JSON.
+//! ask. `Job::build_command` validates the arguments, and returns the command together with its JSON.
 
 use std::{
     io::{self, IsTerminal},
@@ -56,7 +56,7 @@ const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
 pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNode) -> Result<(), CtlError> {
     let row =
-        commands::of_shell(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
+        commands::row_by_shell_name(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
     let values = match &values[..] {
         // The JSON command accepts only a peer ID, so resolve a name first.
         [(at, peer)] if name == "disconnect" => {
@@ -66,8 +66,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     };
     let job = Job { row, values, node: Addressee::new(options, start)?, is_json: options.json };
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
-    // `other` is the name of the JSON command to send, which an option such as `--undo` can change.
-    let other = match (name, job.has("peer")) {
+    // An option such as `--undo` can change which JSON command is sent.
+    let json_command = match (name, job.has("peer")) {
         ("overview", _) => return overview(&job),
         ("send", _) => return send(&job),
         ("listen", _) => return listen(&job),
@@ -93,7 +93,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
             (false, false) => row.name,
         },
     };
-    let (UserCommand { command, asked }, mut call) = job.order(other)?;
+    let (UserCommand { command, asked }, mut call) = job.build_command(json_command)?;
     if let Command::History { .. } = command {
         call = call.flag("exact", true);
     }
@@ -102,7 +102,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         return job.node.ask_all(&command, &call, &asked, job.is_json);
     }
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
-    let (mut client, is_own) = job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
+    let (mut client, is_temporary) = job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
     if let Command::Leave(room) = &command
         && !job.is_json
     {
@@ -112,22 +112,22 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     let wait = waiting(&"the node's answer");
     let answer = client.ask(&call);
     drop(wait);
-    if is_own && other == "allow" && job.has("right") && answer.is_ok() {
+    if is_temporary && json_command == "allow" && job.has("right") && answer.is_ok() {
         print_error(
             "no node runs here now; the permission is stored for the next one, as 'warren run --no-stdin &'",
         );
     }
     let answer = match command {
-        Command::Join(_) => answer.and_then(|joined| check_open(&mut client, joined, false)),
-        Command::Accept(_) => answer.and_then(|joined| check_open(&mut client, joined, true)),
+        Command::Join(_) => answer.and_then(|join_answer| check_open(&mut client, join_answer, false)),
+        Command::Accept(_) => answer.and_then(|join_answer| check_open(&mut client, join_answer, true)),
         _ => answer,
     };
     if matches!(command, Command::Join(_) | Command::Accept(_))
         && job.node.is_local()
-        && let Ok(joined) = &answer
-        && !joined.value.has("private")
+        && let Ok(join_answer) = &answer
+        && !join_answer.value.has("private")
     {
-        client.warn_of_restart(joined.value.text("room"));
+        client.warn_of_restart(join_answer.value.text("room"));
     }
     job.show(&asked, answer)?;
     // An invitation has a *mark* if its inviter can be found in BitTorrent's mainline DHT.
@@ -168,7 +168,7 @@ fn prepare(
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
     match command {
-        Command::Join(room) => client.warn_of(room),
+        Command::Join(room) => client.enable_room_warnings(room),
         Command::Devices(_) => client.line_bytes = client.line_bytes.max(DEVICES_LINE_BYTES),
         Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
         // Send the invitation in canonical form: a node of 0.2 cannot parse one that a mail program has
@@ -189,15 +189,15 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
     let mut count = 0;
     // Count the queued messages of the history, and then the lines in the outbox. A node without an outbox
     // refuses the second command. Lines that have an ID are skipped, since the history has counted them
-    // already. `each` is the count for an item without the field `queued`.
-    for (command, list, each) in [("status", "histories", 0), ("outbox", "lines", 1)] {
+    // already. `default_count` is the count for an item without the field `queued`.
+    for (command, list, default_count) in [("status", "histories", 0), ("outbox", "lines", 1)] {
         let Ok(listed) = client.ask(&Object::command(command)) else { continue };
         let items = listed
             .value
             .list(list)
             .iter()
             .filter(|item| item.text("room") == room.as_str() && !item.has("messageId"));
-        count += items.map(|item| item.number("queued").map_or(each, |lines| lines as u64)).sum::<u64>();
+        count += items.map(|item| item.number("queued").map_or(default_count, |lines| lines as u64)).sum::<u64>();
     }
     if count == 0 {
         return Ok(());
@@ -227,19 +227,19 @@ fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlEr
 /// status also prints any warning about the room, which arrives after the answer to the join.
 fn check_open(
     client: &mut ControlClient,
-    joined: ReceivedLine,
+    join_answer: ReceivedLine,
     is_invited: bool,
 ) -> Result<ReceivedLine, CtlError> {
-    let id = client.asked.to_string();
+    let id = client.sent_commands.to_string();
     let give_up = Instant::now() + if is_invited { ADMISSION_WAIT } else { Duration::ZERO };
     let why = loop {
         let status = client.ask(&Object::command("status"))?.value;
         let closed = status.list("faults").iter().find(|fault| {
             fault.text("kind") == Kind::RoomClosed.word()
-                && fault.text("subject") == joined.value.text("room")
+                && fault.text("subject") == join_answer.value.text("room")
         });
         match closed {
-            None => return Ok(joined),
+            None => return Ok(join_answer),
             Some(fault) if Instant::now() >= give_up => break fault.text("message").to_owned(),
             Some(_) => thread::sleep(limits::NODE_RETRY),
         }
@@ -256,8 +256,8 @@ fn overview(job: &Job<'_>) -> Result<(), CtlError> {
         if !job.is_json && name != "status" {
             print("")?;
         }
-        let (order, call) = job.order(name)?;
-        job.show(&order.asked, client.ask(&call))?;
+        let (user_command, call) = job.build_command(name)?;
+        job.show(&user_command.asked, client.ask(&call))?;
     }
     Ok(())
 }
@@ -302,8 +302,8 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
     let mut client = job.node.connect()?;
     client.ask(&Object::command("listen"))?;
     let status = client.ask(&Object::command("whoami"))?.value;
-    let joined = status.texts("rooms");
-    if let Some(room) = rooms.iter().find(|room| !joined.contains(&room.as_str())) {
+    let joined_rooms = status.texts("rooms");
+    if let Some(room) = rooms.iter().find(|room| !joined_rooms.contains(&room.as_str())) {
         let why = format!("not in room '{room}'; join it first");
         return Err(CtlError::Refused(RefusedCommand { why, line: None }));
     }

@@ -33,7 +33,7 @@ pub(super) fn open(
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     if own.identity.is_none() {
-        let is_named = control.is_some();
+        let is_socket_explicit = control.is_some();
         for path in existing_sockets(control)? {
             match ControlClient::connect(path) {
                 Ok(mut client) => {
@@ -42,7 +42,7 @@ pub(super) fn open(
                     }
                     return Ok((client, false));
                 }
-                Err(e) if is_named => return Err(e),
+                Err(e) if is_socket_explicit => return Err(e),
                 // A dead node left this socket behind.
                 Err(_) => {}
             }

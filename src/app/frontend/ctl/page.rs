@@ -37,10 +37,10 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
         );
     }
     let nat = client.ask(&Object::command("nat"))?.value;
-    let is_proven = ["reachable", "partly"].contains(&nat.text("verdict"));
+    let is_confirmed_reachable = ["reachable", "partly"].contains(&nat.text("verdict"));
     let peer = status.text("peerId");
     let listening = status.texts("listening");
-    if !addrs.iter().any(|addr| is_reachable_from_outside(addr, peer, &listening, is_proven)) {
+    if !addrs.iter().any(|addr| is_reachable_from_outside(addr, peer, &listening, is_confirmed_reachable)) {
         print_error(LOCAL_ONLY);
     }
     let role = args.private.then_some(Role::Member);
@@ -55,15 +55,15 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
 /// Whether a browser in another network can reach the node `peer` through the address `text`.
 ///
 /// A UDP port that only STUN has seen is behind a NAT, and home routers block incoming IPv6 connections. Such
-/// addresses count only if AutoNAT has confirmed that the node is reachable (`is_proven`).
-fn is_reachable_from_outside(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool {
+/// addresses count only if AutoNAT has confirmed that the node is reachable (`is_confirmed_reachable`).
+fn is_reachable_from_outside(text: &str, peer: &str, listening: &[&str], is_confirmed_reachable: bool) -> bool {
     let Ok(addr) = text.parse::<Multiaddr>() else { return false };
     let is_own_or_mapped = text
         .split_once("/webtransport")
         .is_none_or(|(quic, _)| listening.iter().any(|listener| listener.starts_with(quic)));
     let is_relay = !text.ends_with(peer);
     scope::ip_of(&addr)
-        .is_none_or(|ip| scope::is_public(ip) && (is_proven || is_relay || ip.is_ipv4() && is_own_or_mapped))
+        .is_none_or(|ip| scope::is_public(ip) && (is_confirmed_reachable || is_relay || ip.is_ipv4() && is_own_or_mapped))
 }
 
 #[cfg(test)]
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn only_some_addresses_serve_a_friend_elsewhere() {
         let [own, relay] = [(); 2].map(|()| PeerId::random().to_string());
-        for (host, peer, is_proven, wanted) in [
+        for (host, peer, is_confirmed_reachable, wanted) in [
             ("ip4/192.168.1.2", &own, true, false),
             ("ip4/192.168.1.3", &relay, false, false),
             ("ip4/203.0.113.1", &own, false, true),
@@ -87,7 +87,7 @@ mod tests {
         ] {
             let addr = format!("/{host}/udp/1/quic-v1/webtransport/p2p/{peer}");
             assert_eq!(
-                is_reachable_from_outside(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_proven),
+                is_reachable_from_outside(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_confirmed_reachable),
                 wanted,
                 "{addr}"
             );

@@ -78,8 +78,8 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
     let ReceivedLine { line, value: opened } = client.ask(&call(args)?)?;
-    let founded = if opened.has("founded") && io::stderr().is_terminal() { args.room.as_ref() } else { None };
-    if let Some(room) = founded {
+    let new_room = if opened.has("founded") && io::stderr().is_terminal() { args.room.as_ref() } else { None };
+    if let Some(room) = new_room {
         print_error(&format!(
             "the room is new, and its recovery code follows after the pairing; if you interrupt that, run \
             'warren recovery-code {room}'"
@@ -87,13 +87,13 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     }
     let is_outcome = |event: &ReceivedLine| event.value.number("pairing") == opened.number("pairing");
     let mut early_outcome = None;
-    // `notice` is when to tell the user that the search for the other machine is still going on.
-    let mut notice = None;
+    // `search_notice_at` is when to tell the user that the search for the other machine is still going on.
+    let mut search_notice_at = None;
     match opened.text("code") {
         _ if args.json => print(&line)?,
-        "" => notice = Some(Instant::now() + limits::SILENT_WAIT),
+        "" => search_notice_at = Some(Instant::now() + limits::SILENT_WAIT),
         code => {
-            let of_node = if json::value::field(&opened, "options").is_some() {
+            let node_options = if json::value::field(&opened, "options").is_some() {
                 opened.texts("options").into_iter().map(String::from).collect()
             } else {
                 // The pairing may end before the node has answered.
@@ -103,17 +103,17 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
                     }
                 })?
             };
-            show_code(code, &options(args, of_node), opened.number("wait").unwrap_or_default())?;
+            show_code(code, &options(args, node_options), opened.number("wait").unwrap_or_default())?;
         }
     }
     let ReceivedLine { line, value: outcome } = loop {
         if let Some(event) = early_outcome.take() {
             break event;
         }
-        match client.next_event(io::stdout().as_fd(), notice)? {
+        match client.next_event(io::stdout().as_fd(), search_notice_at)? {
             Some(event) if is_outcome(&event) => break event,
             Some(_) => {}
-            None if notice.take().is_some() => print_error(&format!(
+            None if search_notice_at.take().is_some() => print_error(&format!(
                 "looking for the other end in this network{}, for up to {} s",
                 if has_mainline { ", at relays and in the DHT" } else { " and at relays" },
                 opened.number("wait").unwrap_or_default()
@@ -122,7 +122,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         }
     };
     // Show the recovery code only now, or the user might read it out instead of the pairing code.
-    if let Some(room) = founded {
+    if let Some(room) = new_room {
         super::recovery::show_first_code(&mut client, room)?;
     }
     if args.json {
@@ -136,11 +136,11 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         return Err(CtlError::Failed(message.replace('\n', "; ")));
     }
     let has_chat = outcome.has("room") && super::is_terminal();
-    let stays = is_own && (has_chat || !args.allow.is_empty() || args.room.is_some());
+    let keeps_running = is_own && (has_chat || !args.allow.is_empty() || args.room.is_some());
     if args.json {
-        return Ok(stays);
+        return Ok(keeps_running);
     }
-    if !stays {
+    if !keeps_running {
         return message.split('\n').try_for_each(|line| print(&one_line(line))).map(|()| false);
     }
     // The terminal of the node shows the outcome.
@@ -172,10 +172,10 @@ fn show_code(code: &str, options: &[String], seconds: f64) -> Result<(), CtlErro
 
 /// Returns the options that the other machine needs: this command's `--bootstrap` addresses, which a running
 /// node dials without listing them, and then the options that the node reports.
-fn options(args: &Pair, of_node: Vec<String>) -> Vec<String> {
+fn options(args: &Pair, node_options: Vec<String>) -> Vec<String> {
     let given = args.bootstrap.iter().filter_map(|word| bootstrap_option(&address(word.clone()).ok()?));
     let mut options = Vec::new();
-    for option in given.chain(of_node) {
+    for option in given.chain(node_options) {
         if !options.contains(&option) {
             options.push(option);
         }

@@ -7,7 +7,7 @@
 //! A *subject* is a label such as `kitchen/temp`, which makes a message data for programs instead of chat. A
 //! *retained* message is kept as the current value of its subject. The client *visits* the room, which means
 //! that the node is in it for as long as the client is connected. A *neighbour* is a member to which the node
-//! has a connection. `ControlClient::patience` is the timeout for an answer.
+//! has a connection.
 
 use std::{
     collections::VecDeque,
@@ -82,7 +82,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
     limit_first_answer(Some(wait));
     let start: Start<'_> = if args.queue { &|_| Err(String::new()) } else { start };
-    let (mut client, is_own) = match room_guard::open(&room, room_kind, args.control, own, start) {
+    let (mut client, is_temporary) = match room_guard::open(&room, room_kind, args.control, own, start) {
         Err(CtlError::Start(_)) if args.queue => {
             return Err(not_queued(
                 "a temporary node would take the messages along; use one that 'warren run' has started",
@@ -90,7 +90,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         }
         opened => opened?,
     };
-    client.warn_of(&room);
+    client.enable_room_warnings(&room);
     let visit = client.ask(&visit.flag("sendOnly", true).maybe("subject", subject.as_ref()))?.value;
     if visit.has("warning") {
         print_error(&one_line(visit.text("warning")));
@@ -109,7 +109,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         sent: 0,
         has_large: false,
         is_legacy_node: false,
-        was_closed: false,
+        room_wait_timed_out: false,
         is_queued: args.queue,
         can_chain: visit.has("queue") || visit.has("noQueue"),
         should_explain_wait: visit.has("noLeaf") && !visit.has("warning"),
@@ -133,7 +133,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         }
         failed => failed,
     };
-    if is_own {
+    if is_temporary {
         end(publisher.client);
     }
     match result {
@@ -186,7 +186,7 @@ struct Publisher {
     is_legacy_node: bool,
     /// Whether the private room was still waiting to reach a member when the time for the previous line ran
     /// out. With `--keep-going`, the next line then does not wait again.
-    was_closed: bool,
+    room_wait_timed_out: bool,
     /// Whether `--queue` was given, so that the node accepts messages even without a receiver.
     is_queued: bool,
     /// Whether the node preserves the order of several commands in flight. A node of 0.3 does not.
@@ -257,10 +257,10 @@ impl Publisher {
     fn send_batch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
         let subject = self.subject.as_ref().map_or("", Subject::as_str);
         let mut texts = Vec::new();
-        let mut filled = 0;
+        let mut envelope_bytes = 0;
         let mut json_bytes = 0;
         // The number of lines that fill whole envelopes. An envelope is one signed message on the network.
-        let mut whole = 0;
+        let mut full_envelope_lines = 0;
         let lines_in_flight = self.in_flight.iter().sum();
         for (_, line) in
             ready.iter().skip(lines_in_flight).take(BATCH_LINES).map_while(|line| line.as_ref().ok())
@@ -268,15 +268,15 @@ impl Publisher {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
             // A plain line needs no escaping in JSON. Any other may grow to six times its size.
             let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
-            if series::BATCH.len() + filled + size >= limits::TEXT_BYTES {
-                whole = texts.len();
-                filled = 0;
+            if series::BATCH.len() + envelope_bytes + size >= limits::TEXT_BYTES {
+                full_envelope_lines = texts.len();
+                envelope_bytes = 0;
             }
-            filled += size;
+            envelope_bytes += size;
             json_bytes += if is_plain { size } else { 6 * size };
             match str::from_utf8(line) {
                 Ok(text)
-                    if filled <= limits::TEXT_BYTES
+                    if envelope_bytes <= limits::TEXT_BYTES
                         && json_bytes <= 6 * limits::TEXT_BYTES
                         && (is_plain || !text.contains('\n')) =>
                 {
@@ -286,10 +286,10 @@ impl Publisher {
             }
         }
         // Hold back the lines of a partly filled envelope, which the next lines of the input may fill.
-        if whole > 0 {
-            texts.truncate(whole);
+        if full_envelope_lines > 0 {
+            texts.truncate(full_envelope_lines);
         }
-        let can_grow = lines_in_flight > 0 && whole == 0 && texts.len() < BATCH_LINES;
+        let can_grow = lines_in_flight > 0 && full_envelope_lines == 0 && texts.len() < BATCH_LINES;
         if texts.len() < 2 || can_grow || self.is_retained || self.is_legacy_node {
             return Ok(false);
         }
@@ -299,7 +299,7 @@ impl Publisher {
         // If the node refuses for lack of a receiver, `send` does the waiting.
         let command = command.flag_if("impatient", self.wait < PUBLISH_PATIENCE);
         let command = command.flag_if("brief", self.can_chain && !self.is_json);
-        self.client.tell(command.text("text", &texts.join("\n")).number("id", 0))?;
+        self.client.send_without_waiting(command.text("text", &texts.join("\n")).number("id", 0))?;
         self.in_flight.push_back(texts.len());
         Ok(true)
     }
@@ -312,7 +312,7 @@ impl Publisher {
         let Some(count) = self.in_flight.pop_front() else { return Ok(false) };
         let began = Instant::now();
         let expected = self.sent + count;
-        self.client.asked += 1;
+        self.client.sent_commands += 1;
         let (answer, refusal) = match self.client.next_answer() {
             Ok(answer) => (answer.value, None),
             Err(CtlError::Refused(refusal)) => {
@@ -327,11 +327,11 @@ impl Publisher {
             if self.is_json {
                 let ok = Object::event("ok")
                     .text("cmd", "send")
-                    .number("id", self.client.asked)
+                    .number("id", self.client.sent_commands)
                     .show("room", &self.room);
                 printed +=
                     &(ok.text("messageId", id).flag_if("private", answer.has("private")).line() + "\n");
-                self.client.asked += 1;
+                self.client.sent_commands += 1;
             }
             sent += 1;
         }
@@ -357,7 +357,7 @@ impl Publisher {
             return Ok(false);
         }
         refusal.line =
-            Some(json::error(Some("send"), Some(&self.client.asked.to_string()), code, &refusal.why));
+            Some(json::error(Some("send"), Some(&self.client.sent_commands.to_string()), code, &refusal.why));
         let refused = CtlError::Refused(refusal);
         if self.is_json { print_json(Err(refused)).map(|()| false) } else { Err(refused) }
     }
@@ -371,9 +371,9 @@ impl Publisher {
         }
         let _waiting = (!self.is_queued).then(|| waiting(&"the members to confirm that they have all"));
         // The node handles the command only after the last line has left its queue.
-        self.client.patience += PUBLISH_PATIENCE + CONFIRM_PATIENCE_MOST;
+        self.client.answer_timeout += PUBLISH_PATIENCE + CONFIRM_PATIENCE_MOST;
         if self.has_large {
-            self.client.patience += BODY_PATIENCE_MOST;
+            self.client.answer_timeout += BODY_PATIENCE_MOST;
         }
         let command = if self.is_queued {
             Object::command("confirm_queued")
@@ -395,7 +395,7 @@ impl Publisher {
             None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
         };
         let give_up = Instant::now() + self.wait;
-        let mut alone = None;
+        let mut waiting_notice = None;
         loop {
             let began = Instant::now();
             let is_impatient = give_up < began + PUBLISH_PATIENCE;
@@ -418,10 +418,10 @@ impl Publisher {
                     "leaves get only subjects under all/ and to/NAME/, so this message needs another member or a 'warren sub'",
                 );
             }
-            if (is_alone || is_opening && !self.was_closed) && Instant::now() < give_up {
+            if (is_alone || is_opening && !self.room_wait_timed_out) && Instant::now() < give_up {
                 let room = &self.room;
                 let seconds = self.wait.as_secs();
-                alone.get_or_insert_with(|| {
+                waiting_notice.get_or_insert_with(|| {
                     waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
                 });
                 // Pause longer after a slow attempt, since each attempt with a large payload keeps the node
@@ -438,7 +438,7 @@ impl Publisher {
                     has_more: false,
                 });
             }
-            self.was_closed = is_opening;
+            self.room_wait_timed_out = is_opening;
             self.sent += usize::from(answer.is_ok());
             return if self.is_json { print_json(answer) } else { answer.map(drop) };
         }
@@ -499,14 +499,14 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
     let file =
         if path == "-" { input::standard() } else { File::open(crate::base::files::os_text::decode(&path)) };
     // A text in UTF-16 has up to twice as many bytes, and a byte order mark.
-    let stored = if is_data { most } else { 2 * most + 2 };
+    let max_file_bytes = if is_data { most } else { 2 * most + 2 };
     let result = file.and_then(|file| {
         // Reserve the maximum: growing by doubling would take 32 MB for 16 MB, and untouched pages cost no
         // memory.
-        bytes.reserve_exact(stored + 1);
-        file.take(stored as u64 + 1).read_to_end(&mut bytes)
+        bytes.reserve_exact(max_file_bytes + 1);
+        file.take(max_file_bytes as u64 + 1).read_to_end(&mut bytes)
     });
-    if !is_data && bytes.len() <= stored {
+    if !is_data && bytes.len() <= max_file_bytes {
         bytes = text_input::to_utf8(&bytes);
     }
     let why = match result {
@@ -541,7 +541,7 @@ pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Optio
 }
 
 /// Parses `--timeout`, which must be positive and at most a day. `default` is in seconds.
-pub(super) fn patience(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
+pub(super) fn parse_timeout(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
     let Some(value) = value else { return Ok(Duration::from_secs(default as u64)) };
     let time = seconds("timeout", Some(&value))?;
     time.filter(|time| !time.is_zero() && time.as_secs() <= 86_400)

@@ -47,17 +47,17 @@ pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<
     match client.ask(&Object::command("recovery_code").text("room", room)) {
         // The node is older than 0.4.
         Err(CtlError::Refused(_)) => Ok(()),
-        answer => say(&(roster::code(&answer?.value) + "\n")),
+        answer => write_unredacted(&(roster::code(&answer?.value) + "\n")),
     }
 }
 
 /// Implements `warren recovery-code`.
 pub(super) fn make_code(job: &Job<'_>) -> Result<(), CtlError> {
-    // `call` is the JSON command, and `order.asked` is the context for formatting its answer.
-    let (order, call) = job.order(job.row.name)?;
+    // `call` is the JSON command, and `user_command.asked` is the context for formatting its answer.
+    let (user_command, call) = job.build_command(job.row.name)?;
     let answer = job.node.connect()?.ask(&call);
     let stored = answer.as_ref().map_or(Ok(()), check_stored);
-    job.show(&order.asked, answer).and(stored)
+    job.show(&user_command.asked, answer).and(stored)
 }
 
 /// Implements `warren recover`: reads the code, shows a preview, and recovers the room after confirmation.
@@ -90,14 +90,14 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     let owners = roster::labels(plan.value.list("devices"), &|device| device.text("role") == "owner");
     let is_old_code = plan.value.has("oldCode");
     job.show(&asked, Ok(plan))?;
-    say(&format!("the owners will be: {owners}\n"))?;
+    write_unredacted(&format!("the owners will be: {owners}\n"))?;
     if is_old_code {
-        say(
+        write_unredacted(
             "this code is of warren 0.4, and cannot prove to a new machine that the roster is genuine; check that you \
              know each member above, since all of them stay\n",
         )?;
         if !job.has("new_code") {
-            say("give --new-code to get a new code that can prove it\n")?;
+            write_unredacted("give --new-code to get a new code that can prove it\n")?;
         }
     }
     if !(job.has("yes")
@@ -175,12 +175,12 @@ fn read_code() -> Result<RecoveryCode, CtlError> {
 
 fn ask(prompt: &str) -> Result<String, CtlError> {
     let mut line = String::new();
-    say(prompt)?;
+    write_unredacted(prompt)?;
     io::stdin().read_line(&mut line).map_err(CtlError::Stdio)?;
     Ok(line)
 }
 
 /// Writes to standard error verbatim. `print_error` would redact a code.
-fn say(text: &str) -> Result<(), CtlError> {
+fn write_unredacted(text: &str) -> Result<(), CtlError> {
     io::stderr().write_all(text.as_bytes()).map_err(CtlError::Stdio)
 }

@@ -38,7 +38,7 @@ use super::{
     limits,
     own_node::Start,
     print_progress,
-    pubsub::{number, patience},
+    pubsub::{number, parse_timeout},
 };
 use crate::{
     app::{
@@ -83,8 +83,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
         }
     };
     let service = Service::named(name).map_err(CtlError::Usage)?;
-    // `patience` parses the timeout.
-    let time = patience(args.timeout, 2 * limits::REQUEST_SECONDS)?;
+    let time = parse_timeout(args.timeout, 2 * limits::REQUEST_SECONDS)?;
     limit_first_answer(Some(time));
     let mut request = Vec::new();
     if !io::stdin().is_terminal() {
@@ -149,7 +148,7 @@ fn exchange(
     time: Duration,
 ) -> Result<Vec<u8>, CtlError> {
     let deadline = Deadline { at: Instant::now() + time, watched: None };
-    let place = format!("'{service}' at {peer}");
+    let service_label = format!("'{service}' at {peer}");
     client.open(peer, service, time).map_err(|e| match e {
         // Use exit code 1, as for a late response, since the local node works.
         CtlError::Broken(e) if PeerSilent::is(&e) => CtlError::Failed(e.to_string()),
@@ -161,7 +160,7 @@ fn exchange(
     let _ = deadline.write(socket, &message(request));
     deadline
         .read_message(socket, channel.buffer().to_vec())
-        .map_err(|e| CtlError::Failed(format!("{place}: {e}")))
+        .map_err(|e| CtlError::Failed(format!("{service_label}: {e}")))
 }
 
 /// The peers of `--from`. Names are resolved only once, so that a device which takes a name later gets no
@@ -233,8 +232,8 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         )));
     }
     let callers = Callers::resolve(&args)?;
-    let jobs = positive("jobs", args.jobs.clone(), limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
-    let time = patience(args.timeout.clone(), limits::REQUEST_SECONDS)?;
+    let jobs = parse_positive("jobs", args.jobs.clone(), limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
+    let time = parse_timeout(args.timeout.clone(), limits::REQUEST_SECONDS)?;
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
         let upgrade = Upgrade::Serve(service.clone(), callers.present(&args)?);
@@ -440,7 +439,7 @@ fn check_length(length: usize) -> io::Result<usize> {
 }
 
 /// Parses an option's value as a number from 1 to `most`.
-fn positive(
+fn parse_positive(
     option: &'static str,
     value: Option<String>,
     default: usize,

@@ -74,7 +74,7 @@ struct Findings<'a> {
     /// A file that lists the room as private.
     private: Option<PathBuf>,
     /// Why a file that might list the room as private cannot be read.
-    doubt: Option<String>,
+    read_failure: Option<String>,
 }
 
 /// Like [`open`](crate::app::frontend::ctl::own_node::open), but fails if the client would end up in a public
@@ -89,13 +89,13 @@ pub(super) fn open(
     // Only a bare name can have been meant for a service that does not run.
     let services =
         if room_kind == RoomKind::Either && own.identity.is_none() { &SERVICE_FILES[..] } else { &[] };
-    let (mut client, is_own) = match room_kind {
+    let (mut client, is_temporary) = match room_kind {
         RoomKind::Public => own_node::open(control, own, start)?,
         _ => open_by_name(room, control, own, start)?,
     };
     if room_kind == RoomKind::Private {
         visit_private(&mut client, room)?;
-    } else if is_own {
+    } else if is_temporary {
         let users = settings::user_file();
         let sudo_users = if services.is_empty() { None } else { other_node::sudo_users_dirs() };
         let sudo_users = sudo_users.map(|dirs| os_text::encode(dirs.config_file()));
@@ -108,19 +108,19 @@ pub(super) fn open(
             })?;
         }
     }
-    Ok((client, is_own))
+    Ok((client, is_temporary))
 }
 
 /// Asks the node to enter a room, and fails unless the room is private.
 fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError> {
-    let asked = client.asked;
+    let sent_commands = client.sent_commands;
     client
         .ask(&Object::command("visit").show("room", room).flag("sendOnly", true).flag("privateOnly", true))?;
     // A node up to 0.4 ignores `privateOnly`.
     if !client.ask(&Object::command("whoami"))?.value.texts("privateRooms").contains(&room.as_str()) {
         return Err(CtlError::Failed(Refusal::NoPublicRooms(room.clone()).to_string()));
     }
-    client.asked = asked;
+    client.sent_commands = sent_commands;
     Ok(())
 }
 
@@ -150,9 +150,9 @@ fn open_by_name(
     own: OwnNode,
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
-    let mut findings = Findings { room, private: None, doubt: None };
+    let mut findings = Findings { room, private: None, read_failure: None };
     // A socket that the user has set explicitly selects that node, so other nodes' files do not matter.
-    let control = control.or_else(sockets::of_environment);
+    let control = control.or_else(sockets::socket_from_environment);
     match own.identity.as_deref().map(os_text::decode).as_deref() {
         Some(key)
             if key.ends_with("identity.key")
@@ -170,17 +170,17 @@ fn open_by_name(
         Err(CtlError::Start(_)) => return Err(refusal),
         opened => opened?.0,
     };
-    let asked = client.asked;
+    let sent_commands = client.sent_commands;
     // The answering node may not be the one that has the private room.
     if findings.private.is_some() && is_private_at(&mut client, room)?.is_none() {
-        client.warn_of(room);
+        client.enable_room_warnings(room);
         client.ask(&Object::command("visit").show("room", room))?;
         if is_private_at(&mut client, room)? != Some(true) {
             return Err(refusal);
         }
     }
     // Restore the counter, since --json prints the IDs of the command's own requests.
-    client.asked = asked;
+    client.sent_commands = sent_commands;
     Ok((client, false))
 }
 
@@ -206,7 +206,7 @@ impl Findings<'_> {
             self.read_state(&dir.join("private-rooms"));
         }
         // Ignore errors so far: a temporary node reads the user's keys itself, and can judge damage better.
-        self.doubt = None;
+        self.read_failure = None;
         for note in NameNotes::dir().into_iter().flat_map(fs::read_dir).flatten().flatten() {
             // A file with an extension is an unfinished write.
             if note.path().extension().is_none() {
@@ -221,14 +221,14 @@ impl Findings<'_> {
             self.read_invitations(&dirs.config_file());
         }
         let has_note = |socket: &Path| store::exists(&NameNotes::beside(socket));
-        let doubt = self.doubt.clone();
+        let read_failure = self.read_failure.clone();
         for dir in SERVICE_STATE_DIRS {
             self.read_state(&Path::new(dir).join("private-rooms"));
         }
         if let Some(socket) = SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
             // The list of room names beside the service's socket stands in for a state directory that this
             // user cannot read.
-            self.doubt = doubt;
+            self.read_failure = read_failure;
             self.read_names(&NameNotes::beside(socket));
         }
         for socket in existing_sockets(None)?.into_iter().filter(|socket| !has_note(socket)) {
@@ -274,7 +274,7 @@ impl Findings<'_> {
     }
 
     /// Searches a file for an invitation to the room, and returns its text. Errors are ignored: if this user
-    /// cannot read the file, the state of its node is unreadable too, and that sets `doubt`.
+    /// cannot read the file, the state of its node is unreadable too, and that sets `read_failure`.
     fn read_invitations(&mut self, path: &Path) -> String {
         let text = read(path);
         if text_input::entries(&text)
@@ -285,10 +285,10 @@ impl Findings<'_> {
         text
     }
 
-    /// Records an error as a doubt, unless it only means that the file does not exist.
+    /// Records that a file could not be read, unless the error only means that the file does not exist.
     fn on_error(&mut self, path: &Path, error: &io::Error) {
         if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
-            self.doubt = Some(format!("'{}': {error}", path.display()));
+            self.read_failure = Some(format!("'{}': {error}", path.display()));
         }
     }
 
@@ -296,7 +296,7 @@ impl Findings<'_> {
     fn refusal(&self) -> Option<CtlError> {
         let (verb, source) = match &self.private {
             Some(path) => ("is", format!("see '{}'", path.display())),
-            None => ("may be", self.doubt.clone()?),
+            None => ("may be", self.read_failure.clone()?),
         };
         Some(CtlError::Failed(format!(
             "'{}' {verb} a private room of a node that this command does not reach ({source}); start that node, {} sudo, or \

@@ -200,7 +200,7 @@ impl Service {
         let user = geteuid().as_raw().to_string();
         match self.run(&["loginctl", "--no-ask-password", "enable-linger", &user], io::stderr().as_fd()) {
             Ok(()) => {
-                _ = until(limits::UP_START, &mut || fs::metadata(runtime_dir() + "/systemd/private").is_ok())
+                _ = poll_until(limits::UP_START, &mut || fs::metadata(runtime_dir() + "/systemd/private").is_ok())
             }
             Err(_) => print_error(&format!(
                 "the node runs only while you are logged in; 'sudo loginctl enable-linger {user}' changes that"
@@ -301,11 +301,11 @@ fn runtime_dir() -> String {
     format!("/run/user/{}", geteuid().as_raw())
 }
 
-/// Polls until a condition holds. Returns `false` if it still does not after `most`.
-pub(super) fn until(most: Duration, condition: &mut dyn FnMut() -> bool) -> bool {
+/// Polls until a condition holds. Returns `false` if it still does not after `timeout`.
+pub(super) fn poll_until(timeout: Duration, condition: &mut dyn FnMut() -> bool) -> bool {
     let began = Instant::now();
     while !condition() {
-        if began.elapsed() > most {
+        if began.elapsed() > timeout {
             return false;
         }
         thread::sleep(limits::NODE_RETRY);

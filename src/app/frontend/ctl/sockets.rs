@@ -32,7 +32,7 @@ pub(crate) fn state_dir() -> Option<String> {
 }
 
 /// Returns `$WARREN_CONTROL`, unless it is empty or `--state-dir` was given.
-pub(super) fn of_environment() -> Option<String> {
+pub(super) fn socket_from_environment() -> Option<String> {
     env::var_os("WARREN_CONTROL")
         .filter(|path| !path.is_empty() && STATE_DIR.get().is_none())
         .map(os_text::encode)
@@ -55,17 +55,17 @@ pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
 /// never the case if the user set a socket explicitly (in `word`, the value of `--control`, or in
 /// `$WARREN_CONTROL`), since that selects one particular node.
 pub(super) fn is_node_absent(error: &CtlError, word: &Option<String>) -> bool {
-    let is_named = word.is_some() || of_environment().is_some();
-    features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
+    let is_socket_explicit = word.is_some() || socket_from_environment().is_some();
+    features::PAIRING.is_built && !is_socket_explicit && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
 }
 
 /// Returns the sockets to try: the one that the user selected, or else all default sockets that exist.
 pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
-    if let Some(path) = word.or_else(of_environment) {
+    if let Some(path) = word.or_else(socket_from_environment) {
         return Ok(vec![os_text::decode(path)]);
     }
     if let Some(dir) = STATE_DIR.get() {
-        return Ok(vec![of_state(os_text::decode(dir))?]);
+        return Ok(vec![socket_for_state_dir(os_text::decode(dir))?]);
     }
     let mut found = Vec::new();
     for dir in settings::control_dirs() {
@@ -107,7 +107,7 @@ fn has_key(socket: &Path, key: &Path) -> bool {
 
 /// Returns the socket for a state directory: a default socket whose node uses that directory's key, or else
 /// the socket inside the directory.
-pub(super) fn of_state(dir: PathBuf) -> Result<PathBuf, CtlError> {
+pub(super) fn socket_for_state_dir(dir: PathBuf) -> Result<PathBuf, CtlError> {
     if let Err(why) = fs::read_dir(&dir) {
         return Err(CtlError::Failed(format!(
             "--state-dir '{}' cannot be read: {why}; correct it, or use sudo",

@@ -79,12 +79,12 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         args.since.map(|value| spelling::time(&value, 0).ok_or(CtlError::Since(value))).transpose()?;
     let (file, cursor) = args.cursor.map(|path| CursorFile::open(path, &room)).transpose()?.unzip();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (start, has_last) = match (cursor.flatten(), since) {
+    let (start, starts_with_retained) = match (cursor.flatten(), since) {
         (Some(cursor), _) => (Start::Cursor(cursor), false),
         (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
         (None, None) => (Start::Now, args.last),
     };
-    let (client, is_own) = super::room_guard::open(&room, room_kind, args.control, own, start_node)?;
+    let (client, is_temporary) = super::room_guard::open(&room, room_kind, args.control, own, start_node)?;
     let is_terminal = super::is_terminal();
     let mut subscriber = Subscriber {
         client,
@@ -102,8 +102,8 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         is_escaped: args.escape,
         printed: 0,
     };
-    let result = subscriber.run(visit, start.with_late_if(args.late), has_last);
-    match (is_own, result) {
+    let result = subscriber.run(visit, start.with_late_if(args.late), starts_with_retained);
+    match (is_temporary, result) {
         // The temporary node was stopped by a signal, and has said goodbye to its peers.
         (true, Err(CtlError::Gone)) => Ok(()),
         (true, result) => {
@@ -142,16 +142,17 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    /// Subscribes and prints messages. With `has_last`, it begins with the retained messages, however old.
-    fn run(&mut self, visit: Object, start: Start, has_last: bool) -> Result<(), CtlError> {
+    /// Subscribes and prints messages. With `starts_with_retained`, it begins with the retained messages,
+    /// however old.
+    fn run(&mut self, visit: Object, start: Start, starts_with_retained: bool) -> Result<(), CtlError> {
         let is_plain = matches!(start, Start::Now) && self.file.is_none();
-        self.client.warn_of(&self.room);
+        self.client.enable_room_warnings(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
         // Let the node join a batch into one event, unless the format needs an event per message. A cursor
         // does, since it advances after each one.
-        let is_joined = !self.is_json && !self.is_terminal && self.file.is_none();
-        let follow = in_room("follow").flag("last", has_last).flag_if("joined", is_joined);
+        let joins_batches = !self.is_json && !self.is_terminal && self.file.is_none();
+        let follow = in_room("follow").flag("last", starts_with_retained).flag_if("joined", joins_batches);
         let wants_late = matches!(start, Start::WithLate(_));
         commands.push(with_start(follow, &start));
         // Send `listen` last, since a publisher on this node may be waiting for a listener.
@@ -179,24 +180,24 @@ impl Subscriber {
             (answer, _) => answer.map(|_| true)?,
         };
         // With `follow`, retained messages arrive as events. A node of 0.2 has few enough for one answer.
-        let mut last = JsonValue::Null;
-        if has_last
+        let mut retained = JsonValue::Null;
+        if starts_with_retained
             && !is_following
             && let Some(pattern) = &self.pattern
         {
             let history = Object::command("history").show("room", &self.room).show("subject", pattern);
             let history = history.number("limit", HISTORY_SHOWN_MOST).flag("retained", true);
-            last = self.client.ask(&history)?.value;
+            retained = self.client.ask(&history)?.value;
         }
-        let last = last.list("messages");
+        let retained = retained.list("messages");
         let mut should_continue = true;
-        for message in last {
+        for message in retained {
             should_continue = should_continue
                 && self.wants_more()
                 && self.print(message, &message.stringify().unwrap_or_default())?;
         }
         // The deadline does not apply until all retained messages have arrived.
-        let mut awaits_retained = has_last && is_following;
+        let mut awaits_retained = starts_with_retained && is_following;
         while should_continue && self.wants_more() {
             let deadline = if awaits_retained { None } else { self.deadline };
             should_continue = match self.backlog.next(&mut self.client, deadline)? {
@@ -204,7 +205,7 @@ impl Subscriber {
                     if matches!(event.value.text("event"), "retained_end" | "lagged") {
                         awaits_retained = false;
                     }
-                    self.on_event(&event, is_following, last)?
+                    self.on_event(&event, is_following, retained)?
                 }
                 None => false,
             };
@@ -222,12 +223,12 @@ impl Subscriber {
     }
 
     /// Handles an event from the node, and passes a selected message to [`Self::print`]. Returns whether to
-    /// continue. `last` holds the retained messages that were printed at the start.
+    /// continue. `retained` holds the retained messages that were printed at the start.
     fn on_event(
         &mut self,
         event: &ReceivedLine,
         is_following: bool,
-        last: &[JsonValue],
+        retained: &[JsonValue],
     ) -> Result<bool, CtlError> {
         let ReceivedLine { line, value } = event;
         let position = value.text("position");
@@ -241,7 +242,7 @@ impl Subscriber {
             Some(pattern) => value.has("subject") && pattern.matches(value.text("subject")),
         };
         let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
-        let is_printed = || value.has("retain") && last.iter().any(is_same);
+        let is_printed = || value.has("retain") && retained.iter().any(is_same);
         let should_continue = match value.text("event") {
             // `said` is a message that another client of this node has sent. `large` only refers to its
             // payload.
@@ -281,11 +282,11 @@ impl Subscriber {
         }
         let binary = message.has("bytes").then(|| base64::decode(message.text("bytes")).unwrap_or_default());
         // Each line of a joined event is a message.
-        let most = message.number("lines").map_or(1, |lines| lines as usize);
-        let wanted = self.count.map_or(most, |count| count - self.printed);
+        let lines_in_event = message.number("lines").map_or(1, |lines| lines as usize);
+        let wanted = self.count.map_or(lines_in_event, |count| count - self.printed);
         let mut bytes = Vec::new();
         let mut count = 0;
-        for words in display::words(message).splitn(most, '\n').take(wanted) {
+        for words in display::words(message).splitn(lines_in_event, '\n').take(wanted) {
             let payload = binary.as_deref().unwrap_or(words.as_bytes());
             bytes.extend_from_slice(heading.as_bytes());
             if self.is_raw {
@@ -348,18 +349,18 @@ impl Subscriber {
         if self.file.is_none() {
             return write(bytes).map(|()| true).map_err(CtlError::Stdio);
         }
-        let mut is_begun = false;
+        let mut is_partly_written = false;
         let mut give_up = None;
         for piece in bytes.chunks(OUTPUT_PIECE_BYTES) {
-            let deadline = if is_begun { None } else { self.deadline };
+            let deadline = if is_partly_written { None } else { self.deadline };
             if !self.client.wait(Awaited::Output, stdout(), deadline)? {
                 let give_up = *give_up.get_or_insert(Instant::now() + OUTPUT_GRACE);
-                if !is_begun || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
+                if !is_partly_written || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
                     return Ok(false);
                 }
             }
             write(piece).map_err(CtlError::Stdio)?;
-            is_begun = true;
+            is_partly_written = true;
         }
         Ok(true)
     }

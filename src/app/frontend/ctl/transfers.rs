@@ -4,8 +4,8 @@
 //! path, a copy that is uploaded over the control socket. It then polls the node's list of transfers to show
 //! the progress.
 //!
-//! A *bundle* is many small files that are packed into one transfer. `ControlClient::patience` is the timeout
-//! for an answer of the node, and `obstacle` has the texts by which the node explains why a transfer fails.
+//! A *bundle* is many small files that are packed into one transfer. The module
+//! `obstacle` has the texts by which the node explains why a transfer fails.
 
 use std::{
     fs::{self, File},
@@ -103,7 +103,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
             client,
             open: Vec::new(),
             failure,
-            changed: Instant::now(),
+            last_offer_at: Instant::now(),
             has_explained: false,
         };
         if small.len() > TRANSFERS_PER_PEER && sender.send_bundle(small)? {
@@ -139,7 +139,7 @@ struct Sender<'a> {
     /// The latest failure. Earlier ones have been printed.
     failure: Option<CtlError>,
     /// When a transfer last began.
-    changed: Instant,
+    last_offer_at: Instant,
     /// Whether a long wait has been reported. That happens once, and only if standard error is not a
     /// terminal.
     has_explained: bool,
@@ -149,8 +149,8 @@ impl Sender<'_> {
     /// Sends many small files as one transfer. Returns `false` if they have to go one by one.
     fn send_bundle(&mut self, paths: Vec<String>) -> Result<bool, CtlError> {
         let name = format!("{} files", paths.len());
-        let traits = FileMetadata { kind: Kind::Bundle, modified: None };
-        match self.upload(&name, &name, traits, None, &mut Packer::bundle(paths)) {
+        let metadata = FileMetadata { kind: Kind::Bundle, modified: None };
+        match self.upload(&name, &name, metadata, None, &mut Packer::bundle(paths)) {
             Err(CtlError::Refused(_) | CtlError::File { .. }) => return Ok(false),
             result => result?,
         }
@@ -171,18 +171,18 @@ impl Sender<'_> {
     /// Starts the transfer of one file or folder, by its path if possible, and otherwise by uploading a copy.
     fn offer(&mut self, given: &str) -> Result<(), CtlError> {
         let failed = |e: io::Error| failed(given, &e);
-        let (traits, size) = examine(given).map_err(failed)?;
+        let (metadata, size) = examine(given).map_err(failed)?;
         let job = self.job;
-        let is_folder = traits.kind == Kind::Folder;
+        let is_folder = metadata.kind == Kind::Folder;
         // Paths of open descriptors mean something else to the node.
-        let is_own = given.starts_with("/dev/fd/") || given.starts_with("/proc/");
-        if (is_folder || size.is_some()) && !(is_own || job.has("copy") || job.has("name")) {
+        let is_descriptor_path = given.starts_with("/dev/fd/") || given.starts_with("/proc/");
+        if (is_folder || size.is_some()) && !(is_descriptor_path || job.has("copy") || job.has("name")) {
             let path = std::env::current_dir().unwrap_or_default().join(os_text::decode(given));
             let command = Object::command("send_file").text("path", &os_text::encode(path));
-            let patience = self.client.patience;
-            self.client.patience = if is_folder { FOLDER_SCAN_TIMEOUT } else { patience };
+            let answer_timeout = self.client.answer_timeout;
+            self.client.answer_timeout = if is_folder { FOLDER_SCAN_TIMEOUT } else { answer_timeout };
             let answer = self.client.ask(&command.text("nick", self.peer));
-            self.client.patience = patience;
+            self.client.answer_timeout = answer_timeout;
             let answer = answer.map_err(suggest_copy)?;
             self.on_offered(given, &answer)?;
             return match answer.value.list("files").first().map(|transfer| transfer.text("cause")) {
@@ -198,7 +198,7 @@ impl Sender<'_> {
             .map_or_else(|| name_of(if given == "-" { STDIN } else { given }), String::from);
         if is_folder {
             let mut packer = Packer::folder(os_text::decode(given)).map_err(failed)?;
-            self.upload(given, &name, traits, None, &mut packer)?;
+            self.upload(given, &name, metadata, None, &mut packer)?;
             let skipped = packer.skipped();
             if !skipped.is_empty() {
                 print_error(&skipped);
@@ -215,32 +215,33 @@ impl Sender<'_> {
             "-" | STDIN => io::stdin().as_fd().try_clone_to_owned().map(File::from),
             _ => File::open(os_text::decode(given)),
         };
-        self.upload(given, &name, traits, size, &mut Input(file.map_err(failed)?))
+        self.upload(given, &name, metadata, size, &mut Input(file.map_err(failed)?))
     }
 
-    /// Uploads a copy to the node: `left` bytes or, if that is `None`, everything up to the end of `source`.
+    /// Uploads a copy to the node: `remaining_bytes` or, if that is `None`, everything up to the end of
+    /// `source`.
     fn upload(
         &mut self,
         given: &str,
         name: &str,
-        traits: FileMetadata,
-        mut left: Option<u64>,
+        metadata: FileMetadata,
+        mut remaining_bytes: Option<u64>,
         source: &mut dyn Read,
     ) -> Result<(), CtlError> {
         let command = Object::command("send_copy").text("nick", self.peer).text("name", name);
         let command =
-            command.text("fileType", traits.kind.word()).maybe("modifiedNs", traits.modified.as_ref());
-        let mut answer = self.client.ask(&match left {
+            command.text("fileType", metadata.kind.word()).maybe("modifiedNs", metadata.modified.as_ref());
+        let mut answer = self.client.ask(&match remaining_bytes {
             Some(size) => command.number("size", size),
             None => command.flag("more", true),
         })?;
         let number = number(&answer);
         let mut buffer = vec![0; limits::UPLOAD_BYTES];
-        while left != Some(0) {
-            let most = left.unwrap_or(u64::MAX).min(buffer.len() as u64) as usize;
-            let count = match source.read(&mut buffer[..most]) {
-                Ok(0) if left.is_none() => {
-                    left = Some(0);
+        while remaining_bytes != Some(0) {
+            let read_limit = remaining_bytes.unwrap_or(u64::MAX).min(buffer.len() as u64) as usize;
+            let count = match source.read(&mut buffer[..read_limit]) {
+                Ok(0) if remaining_bytes.is_none() => {
+                    remaining_bytes = Some(0);
                     Ok(0)
                 }
                 Ok(0) => Err(files::archive::changed()),
@@ -254,9 +255,9 @@ impl Sender<'_> {
                 let _ = self.client.ask(&command("cancel_file"));
                 failed(given, &e)
             })?;
-            left = left.map(|left| left - count as u64);
+            remaining_bytes = remaining_bytes.map(|remaining_bytes| remaining_bytes - count as u64);
             let command = command("upload").text("bytes", &base64::encode(&buffer[..count]));
-            answer = self.client.ask(&command.flag_if("more", left.is_none()))?;
+            answer = self.client.ask(&command.flag_if("more", remaining_bytes.is_none()))?;
         }
         self.on_offered(given, &answer)
     }
@@ -264,7 +265,7 @@ impl Sender<'_> {
     /// Records a transfer that the node has accepted. With `--no-wait`, also prints it.
     fn on_offered(&mut self, given: &str, answer: &ReceivedLine) -> Result<(), CtlError> {
         self.open.push((number(answer), given.into()));
-        self.changed = Instant::now();
+        self.last_offer_at = Instant::now();
         if !self.job.has("no_wait") {
             return Ok(());
         }
@@ -287,7 +288,7 @@ impl Sender<'_> {
     fn poll(&mut self) -> Result<(), CtlError> {
         // Poll instead of following events, which a lagging client loses. The pause grows with the elapsed
         // time, so it adds little to a transfer.
-        std::thread::sleep((self.changed.elapsed() / 32).clamp(TRANSFER_REPORT / 50, TRANSFER_REPORT));
+        std::thread::sleep((self.last_offer_at.elapsed() / 32).clamp(TRANSFER_REPORT / 50, TRANSFER_REPORT));
         let answer = self.client.ask(&Object::command("files"))?;
         let mut progress = None;
         let mut is_running = false;
@@ -328,7 +329,7 @@ impl Sender<'_> {
                 }
             }
         }
-        let is_stuck = !is_running && self.changed.elapsed() > TRANSFER_SILENT_WAIT;
+        let is_stuck = !is_running && self.last_offer_at.elapsed() > TRANSFER_SILENT_WAIT;
         if let Some(text) = &progress
             && is_stuck
             && !rustix::termios::isatty(io::stderr().as_fd())

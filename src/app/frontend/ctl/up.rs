@@ -32,8 +32,8 @@ use super::{
     CtlError, Spawn, address,
     client::ControlClient,
     limits, mainline, orders, pair_running_node, print_json, print_progress,
-    service::{INIT_SCRIPT, Kind, Service, cannot_write, until},
-    sockets::{self, of_state},
+    service::{INIT_SCRIPT, Kind, Service, cannot_write, poll_until},
+    sockets::{self, socket_for_state_dir},
 };
 use crate::{
     app::{
@@ -63,7 +63,7 @@ use crate::{
 
 /// How long `warren up` waits for a relay reservation, without which the next invitation would lack the
 /// relay.
-const UP_RELAY: Duration = Duration::from_secs(5);
+const RELAY_RESERVATION_WAIT: Duration = Duration::from_secs(5);
 
 /// How long `up` waits for an owner to add the node to the room's roster, after it has reached a member. An
 /// owner that is online needs only a moment.
@@ -103,7 +103,7 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         None
     };
     let wait = waiting(&"the node to start");
-    until(limits::UP_START, &mut || {
+    poll_until(limits::UP_START, &mut || {
         is_listening() || temporary.as_ref().is_some_and(TemporaryNode::has_ended)
     });
     drop(wait);
@@ -115,17 +115,17 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     }
     setup.name_node(&mut client, &status)?;
     setup.choose_discovery(&mut client, &status, invitation.is_some())?;
-    setup.meet(&mut client, invitation, os_text::encode(&socket))?;
+    setup.join_or_pair(&mut client, invitation, os_text::encode(&socket))?;
     for line in names::describe(&mut client, config.as_ref().and_then(|config| config.kept.as_ref()))? {
-        setup.say(&line)?;
+        setup.report_progress(&line)?;
     }
-    if let Some(named) = sockets::of_environment().filter(|named| os_text::decode(named) != socket) {
+    if let Some(named) = sockets::socket_from_environment().filter(|named| os_text::decode(named) != socket) {
         print_error(&format!(
             "$WARREN_CONTROL leads other commands to '{named}', but this node listens at '{}'",
             socket.display()
         ));
     }
-    setup.say(match (setup.service.kind, &temporary) {
+    setup.report_progress(match (setup.service.kind, &temporary) {
         (Kind::None, None) => "no service manager runs here; the node runs, and needs this at each boot: warren run --no-stdin &",
         (Kind::None, _) => "no service manager runs here; run this now and at each boot: warren run --no-stdin &",
         (Kind::System, _) => "the machine's service runs, also after a reboot; its commands need sudo, as 'sudo warren status'",
@@ -136,8 +136,8 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     }
     if setup.args.invitation.is_empty() {
         let warren = setup.service.command();
-        setup.say(&format!("to give another machine ssh: {warren} pair --allow 22"))?;
-        setup.say(&format!("to invite somebody to a room: {warren} invite --private family"))?;
+        setup.report_progress(&format!("to give another machine ssh: {warren} pair --allow 22"))?;
+        setup.report_progress(&format!("to invite somebody to a room: {warren} invite --private family"))?;
     }
     Ok(())
 }
@@ -305,13 +305,13 @@ impl Setup {
             _ if options.control.is_some() => None,
             _ if self.service.kind != Kind::None => self.service.socket(),
             ControlSocket::Usual(path) if options.state_dir.is_none() => Some(path.clone()),
-            // `kept` has the paths of the node's state files, and `of_state` finds the socket that belongs to
-            // a state directory.
+            // `kept` has the paths of the node's state files, and `socket_for_state_dir` finds the socket
+            // that belongs to a state directory.
             _ => config.kept.as_ref().map(|kept| {
                 options
                     .state_dir
                     .as_ref()
-                    .and_then(|dir| of_state(os_text::decode(dir)).ok())
+                    .and_then(|dir| socket_for_state_dir(os_text::decode(dir)).ok())
                     .unwrap_or(kept.named("control"))
             }),
         };
@@ -344,16 +344,16 @@ impl Setup {
         let before = fs::read(&file).unwrap_or_default();
         let lines = self.missing_lines(&option_names(&before), &self.with_file(NodeOptions::default())?)?;
         if lines.is_empty() {
-            self.say(&format!("{} stays as it is", file.display()))?;
+            self.report_progress(&format!("{} stays as it is", file.display()))?;
         } else {
             append(&file, &text_input::continuation(&before, &(lines.join("\n") + "\n")))
                 .map_err(|e| cannot_write(&file, e))?;
-            self.say(&format!("added to {}: {}", file.display(), lines.join(", ")))?;
+            self.report_progress(&format!("added to {}: {}", file.display(), lines.join(", ")))?;
         }
         let written =
             installation.map(|installation| installation.write(service)).transpose()?.unwrap_or_default();
         for path in &written {
-            self.say(&format!("wrote {}", path.display()))?;
+            self.report_progress(&format!("wrote {}", path.display()))?;
         }
         service.warn_of_other_program();
         if service.kind != Kind::None {
@@ -384,7 +384,7 @@ impl Setup {
                     // Only the unit's own reload command can create the directory for received files.
                     service.systemctl("reload")?;
                 }
-                self.say(&format!("the running node has applied: {options}"))?;
+                self.report_progress(&format!("the running node has applied: {options}"))?;
             }
             Reload::NeedsRestart => {
                 if has_manager {
@@ -392,7 +392,7 @@ impl Setup {
                 }
                 // A node that was started by hand survives the restart, and the service waits for it to exit.
                 if client.ask(&Object::command("whoami")).is_err() {
-                    return self.say("the service was restarted, to apply the changes");
+                    return self.report_progress("the service was restarted, to apply the changes");
                 }
                 print_error(if has_manager {
                     "a node that was started by hand runs without the changes; the service takes over when you end it"
@@ -498,7 +498,7 @@ impl Setup {
             let has_reservation = &mut || {
                 client.ask(&Object::command("nat")).is_ok_and(|nat| !nat.value.list("relays").is_empty())
             };
-            if !until(UP_RELAY, has_reservation) {
+            if !poll_until(RELAY_RESERVATION_WAIT, has_reservation) {
                 print_error(
                     "no relay has given this node a place yet; 'warren status' says whether it needs one",
                 );
@@ -509,15 +509,15 @@ impl Setup {
             // An empty word means never to ask, and `unasked` to ask unless the user has answered before.
             if is_invited || self.args.json { "" } else { "unasked" },
         )? {
-            self.say("other homes meet it in BitTorrent's DHT")?;
+            self.report_progress("other homes meet it in BitTorrent's DHT")?;
         } else if !is_invited && status.list("external").is_empty() {
-            self.say("it is found in this network only; for other homes, repeat this with --mainline or --bootstrap RELAY")?;
+            self.report_progress("it is found in this network only; for other homes, repeat this with --mainline or --bootstrap RELAY")?;
         }
         Ok(())
     }
 
     /// Joins the invitation's room or pairs by the code, if either was given, and waits for the result.
-    fn meet(
+    fn join_or_pair(
         &self,
         client: &mut ControlClient,
         invitation: Option<Invitation>,
@@ -559,7 +559,7 @@ impl Setup {
         if invitation.secret.as_ref().is_none_or(|secret| secret.role == Role::Keeper) {
             return Ok(());
         }
-        if !until(limits::UP_MEETING, is_open) {
+        if !poll_until(limits::UP_MEETING, is_open) {
             let status = client.ask(&Object::command("status"))?.value;
             return Err(CtlError::Failed(format!(
                 "this node is set up, but has reached no member yet: {}",
@@ -571,7 +571,7 @@ impl Setup {
     }
 
     /// Prints a progress message. With `--json` it goes to standard error, so that the output is only JSON.
-    fn say(&self, text: &str) -> Result<(), CtlError> {
+    fn report_progress(&self, text: &str) -> Result<(), CtlError> {
         if self.args.json {
             print_error(text);
             return Ok(());
@@ -620,7 +620,7 @@ fn await_listing(client: &mut ControlClient, room: &str) {
         let is_owner_online = |device: &JsonValue| device.has("online") && device.text("role") == "owner";
         !names::is_listed(roster) && roster.list("devices").iter().any(is_owner_online)
     };
-    until(LISTING_WAIT, &mut || !client.ask(&members).is_ok_and(|roster| may_be_listed_soon(&roster.value)));
+    poll_until(LISTING_WAIT, &mut || !client.ask(&members).is_ok_and(|roster| may_be_listed_soon(&roster.value)));
 }
 
 /// Builds a node's configuration from options, and reports invalid ones as a usage error.

@@ -27,7 +27,7 @@ const SCREEN_LINES: usize = 22;
 
 /// Maximum number of rows with the same name at a terminal, so that many faults still leave room for the
 /// advice.
-const ROWS_OF_KIND: usize = 3;
+const MAX_ROWS_PER_NAME: usize = 3;
 
 /// Names of the rows that a terminal shows, the most important first.
 const TERMINAL_ROWS: &str = "verdict,fault,advice,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
@@ -52,7 +52,7 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     let mut height = 0;
     for wanted in TERMINAL_ROWS.split(',') {
-        for (name, value) in rows.iter().filter(|(name, _)| *name == wanted).take(ROWS_OF_KIND) {
+        for (name, value) in rows.iter().filter(|(name, _)| *name == wanted).take(MAX_ROWS_PER_NAME) {
             let text = line((name, value.clone()));
             height += text.len().div_ceil(SCREEN_COLUMNS);
             if height <= SCREEN_LINES {
@@ -131,7 +131,7 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     if status.has("keepBytes") {
         row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
         for room in status.list("histories") {
-            row("history", reach(room));
+            row("history", history_extent(room));
             if let Some(lines @ 1.0..) = room.number("queued") {
                 let plural = if lines > 1.0 { "s" } else { "" };
                 row(
@@ -193,7 +193,7 @@ fn memory_usage(status: &JsonValue) -> String {
 
 /// Describes how far back a room's history reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did
 /// not fit`.
-fn reach(room: &JsonValue) -> String {
+fn history_extent(room: &JsonValue) -> String {
     let mut text = format!("{}: {} messages", room.text("room"), room.number("messages").unwrap_or_default());
     for (name, before, after) in
         [("oldestMs", " since ", ""), ("wholeSinceMs", "; some up to ", " did not fit")]

@@ -266,7 +266,7 @@ impl Fields {
     }
 
     /// Like [`Self::number`], but the field is required.
-    pub(in crate::app::frontend) fn whole(&self, name: &str) -> Result<u64, BadLine> {
+    pub(in crate::app::frontend) fn required_number(&self, name: &str) -> Result<u64, BadLine> {
         self.number(name)?.ok_or_else(|| {
             BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a number"))
         })
@@ -363,8 +363,8 @@ fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
 
 /// Truncates a text for quoting in an error. The messages of tinyjson fit, unless they quote a value.
 pub(in crate::app::frontend) fn quote(word: &str) -> String {
-    const MOST: usize = 120;
-    let mut short: String = word.chars().take(MOST).collect();
+    const MAX_CHARS: usize = 120;
+    let mut short: String = word.chars().take(MAX_CHARS).collect();
     if short.len() < word.len() {
         short.push('…');
     }

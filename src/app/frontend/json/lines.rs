@@ -25,63 +25,65 @@ use crate::{
 
 /// Encodes an event for a client whose `follow` asked to get each batch as one event. Returns `None` unless
 /// the event has messages and a position.
-pub(in crate::app::frontend) fn joined(event: &Event) -> Option<String> {
+pub(in crate::app::frontend) fn encode_with_joined_batches(event: &Event) -> Option<String> {
     match event {
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
-            Some(of(event, Some(end), true))
+            Some(encode_messages(event, Some(end), true))
         }
         _ => None,
     }
 }
 
 /// Encodes one line for each message of an event. `end` is the position after the last message. If
-/// `is_joined`, a batch becomes a single line where possible.
-pub(super) fn of(event: &Event, end: Option<&Step>, is_joined: bool) -> String {
+/// `joins_batches`, a batch becomes a single line where possible.
+pub(super) fn encode_messages(event: &Event, end: Option<&Step>, joins_batches: bool) -> String {
     let (name, messages) = match event {
         Event::Message(message) | Event::Data(message) => ("message", std::slice::from_ref(message)),
         Event::Said(message) => ("said", std::slice::from_ref(message)),
         Event::History(messages) => ("message", &messages[..]),
         _ => return String::new(),
     };
-    let mut lines = String::new();
-    for whole in messages {
-        let head =
-            head(Object::event(if whole.content.is_chat() { name } else { large::event_name(whole) }), whole);
-        let count = whole.content.lines();
+    let mut output = String::new();
+    for message in messages {
+        let shared =
+            shared_fields(Object::event(if message.content.is_chat() { name } else { large::event_name(message) }), message);
+        let count = message.content.lines();
         let mut write = |line: Object, end: Option<&Step>| {
-            lines += &line
+            output += &line
                 .flag_if("history", matches!(event, Event::History(_)))
                 .maybe("position", end)
                 .flag_if("unordered", end.is_some_and(|end| end.is_late))
                 .line();
-            lines.push('\n');
+            output.push('\n');
         };
-        if is_joined && let Some(content) = join(&whole.content) {
-            write(body(head, &Message { content, ..whole.clone() }).number("lines", count), end);
+        if joins_batches && let Some(content) = join(&message.content) {
+            write(line_fields(shared, &Message { content, ..message.clone() }).number("lines", count), end);
             continue;
         }
-        let mut left = count;
-        whole.unpack(&mut |line| {
-            // A batch without a valid value is shown whole.
-            left = if line.content.batch().is_some() { 0 } else { left - 1 };
-            // `left` more lines follow this one, so its position is that many lines before the batch's end.
-            let behind = |end: &Step| Step { position: end.position.before(left), ..end.clone() };
-            write(body(head.clone(), line), end.map(behind).as_ref());
+        let mut lines_after = count;
+        message.unpack(&mut |line| {
+            // `unpack` normally passes one line at a time. If a batch has no valid line, it passes the batch
+            // itself, once. Nothing follows in that case.
+            lines_after = if line.content.batch().is_some() { 0 } else { lines_after - 1 };
+            // `lines_after` more lines follow this one, so its position is that many lines before the batch's
+            // end.
+            let line_position = |end: &Step| Step { position: end.position.before(lines_after), ..end.clone() };
+            write(line_fields(shared.clone(), line), end.map(line_position).as_ref());
         });
     }
-    lines.pop();
-    lines
+    output.pop();
+    output
 }
 
 /// Adds the fields that all lines of a batch share: the room and the author.
-pub(super) fn head(object: Object, message: &Message) -> Object {
+pub(super) fn shared_fields(object: Object, message: &Message) -> Object {
     thread_local! {
         /// Caches the latest author in base 58, which takes longer to encode than the rest of a line.
-        static LATEST: RefCell<(Option<PeerId>, String)> = const { RefCell::new((None, String::new())) };
+        static LATEST_AUTHOR: RefCell<(Option<PeerId>, String)> = const { RefCell::new((None, String::new())) };
     }
     let mut object = object.text("room", message.room.as_str());
     if let Some(author) = message.author {
-        object = LATEST.with_borrow_mut(|latest| {
+        object = LATEST_AUTHOR.with_borrow_mut(|latest| {
             if latest.0 != Some(author) {
                 *latest = (Some(author), author.to_string());
             }
@@ -92,8 +94,8 @@ pub(super) fn head(object: Object, message: &Message) -> Object {
 }
 
 /// Adds the fields of a single line: its content, time and ID, and its links to other messages.
-pub(super) fn body(head: Object, message: &Message) -> Object {
-    let line = content(head, &message.content)
+pub(super) fn line_fields(shared: Object, message: &Message) -> Object {
+    let line = content(shared, &message.content)
         .number("timeMs", message.time_ms)
         .text("messageId", &hex(&message.id));
     // `taken_ms` is set if the message has crossed the link between a small device (a leaf) and the member
@@ -105,13 +107,13 @@ pub(super) fn body(head: Object, message: &Message) -> Object {
         _ => line,
     };
     match &message.links {
-        Some(links) if features::HAS_EDITING => linked(line, message, links),
+        Some(links) if features::HAS_EDITING => add_link_fields(line, message, links),
         _ => line,
     }
 }
 
 /// Adds the IDs of the lines that a command has sent, or only their number if `is_brief`.
-pub(super) fn sent(answer: Object, ids: &[MessageId], is_brief: bool) -> Object {
+pub(super) fn add_sent_ids(answer: Object, ids: &[MessageId], is_brief: bool) -> Object {
     if is_brief {
         return answer.number("sent", ids.len());
     }
@@ -120,7 +122,7 @@ pub(super) fn sent(answer: Object, ids: &[MessageId], is_brief: bool) -> Object 
 }
 
 /// Adds the fields that name the message which is replied to, if any.
-pub(super) fn reply(object: Object, line: Option<LineRef>) -> Object {
+pub(super) fn add_reply_fields(object: Object, line: Option<LineRef>) -> Object {
     let Some(line) = line else { return object };
     object
         .text("replyTo", &hex(&line.id))
@@ -128,7 +130,7 @@ pub(super) fn reply(object: Object, line: Option<LineRef>) -> Object {
 }
 
 /// Adds the fields of a correction, or else those of a message that is a reply or was edited or deleted.
-fn linked(object: Object, message: &Message, links: &Links) -> Object {
+fn add_link_fields(object: Object, message: &Message, links: &Links) -> Object {
     if let Some(line) = links.corrects {
         return object
             .text("corrects", &hex(&line.id))
@@ -136,7 +138,7 @@ fn linked(object: Object, message: &Message, links: &Links) -> Object {
             .maybe("newText", message.new_text().as_ref())
             .flag_if("deletes", message.content.text().0 == DELETION_TEXT);
     }
-    let object = reply(object, links.reply)
+    let object = add_reply_fields(object, links.reply)
         .flag_if(if message.is_deleted() { "deleted" } else { "edited" }, links.revision > 0);
     let Some(quote) = &links.quote else { return object };
     let author = nicknamed(Object::new().maybe("peerId", quote.author.as_ref()), quote.nick.as_ref());

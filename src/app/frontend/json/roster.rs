@@ -25,8 +25,8 @@ use crate::{
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
     // `fleet` has the room's leaves and the invitations for leaves. `change` is the effect of the command.
     let Some(RosterAnswer { roster, fleet, change }) = answer.get().map(AsRef::as_ref) else { return ok };
-    let leaves = |is_meant: &dyn Fn(&LeafDevice) -> bool| -> Vec<String> {
-        fleet.leaves.iter().filter(|one| features::LEAVES.is_built && is_meant(one)).map(leaf).collect()
+    let leaves = |is_selected: &dyn Fn(&LeafDevice) -> bool| -> Vec<String> {
+        fleet.leaves.iter().filter(|one| features::LEAVES.is_built && is_selected(one)).map(leaf).collect()
     };
     let ok = match change {
         RosterChange::Leaves { .. } | RosterChange::LeafRenamed { .. } if !features::LEAVES.is_built => {
@@ -123,9 +123,9 @@ fn with_notes(ok: Object, notes: &[String]) -> Object {
     if notes.is_empty() { ok } else { ok.array("notes", notes.iter().map(|note| string(note))) }
 }
 
-/// Adds the devices for which `is_meant` is true as the array `name`.
-fn devices(object: Object, name: &str, all: &[Device], is_meant: &dyn Fn(&Device) -> bool) -> Object {
-    object.array(name, all.iter().filter(|one| is_meant(one)).map(device))
+/// Adds the devices for which `is_selected` is true as the array `name`.
+fn devices(object: Object, name: &str, all: &[Device], is_selected: &dyn Fn(&Device) -> bool) -> Object {
+    object.array(name, all.iter().filter(|one| is_selected(one)).map(device))
 }
 
 fn device(device: &Device) -> String {

@@ -37,7 +37,7 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     let ok = super::devices::alerts(ok, &neglected.leaves);
     self::diagnosis(super::traffic(ok, Some(traffic)), diagnosis)
         .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
-        .array("histories", reaches.iter().map(reach))
+        .array("histories", reaches.iter().map(history_extent))
         .array("faults", faults.iter().map(fault))
         .array("unjoinedRooms", neglected.unjoined.iter().map(|room| string(room.as_str())))
 }
@@ -47,7 +47,7 @@ fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
 }
 
 /// Encodes how much of a room's history the node has.
-fn reach((room, reach): &(Room, HistoryExtent)) -> String {
+fn history_extent((room, reach): &(Room, HistoryExtent)) -> String {
     Object::new()
         .show("room", room)
         .number("messages", reach.messages)

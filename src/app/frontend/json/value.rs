@@ -12,25 +12,25 @@ use crate::{app::frontend::limits, base::scan};
 /// Parses one JSON value. The error completes a sentence about the text ("is not JSON: ..."), and may quote
 /// much of it.
 pub(super) fn parse(text: &str) -> Result<JsonValue, String> {
-    flat(text).map_or_else(|| Shape::of(text).parse(text), Ok)
+    parse_flat_object(text).map_or_else(|| Shape::of(text).parse(text), Ok)
 }
 
 /// Parses a command in bounded time and memory. If its arrays and objects have more values than any command
 /// reads, they are returned empty.
 pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
-    if let Some(value) = flat(text) {
+    if let Some(value) = parse_flat_object(text) {
         return Ok(value);
     }
     let shape = Shape::of(text);
-    let most = limits::COMMAND_COMMAS;
-    if shape.commas > most {
-        return Err(format!("has more than {most} commas between its fields, or lacks a quote"));
+    let max_commas = limits::COMMAND_COMMAS;
+    if shape.commas > max_commas {
+        return Err(format!("has more than {max_commas} commas between its fields, or lacks a quote"));
     }
-    if shape.inner_values <= most || shape.depth > limits::JSON_DEPTH {
+    if shape.inner_values <= max_commas || shape.depth > limits::JSON_DEPTH {
         return shape.parse(text);
     }
     // tinyjson's error is dropped, since its position would refer to the emptied text.
-    emptied(text).and_then(|text| text.parse().ok()).ok_or_else(|| "is not JSON".into())
+    with_inner_values_emptied(text).and_then(|text| text.parse().ok()).ok_or_else(|| "is not JSON".into())
 }
 
 /// Returns the source text of a numeric field, since an `f64` would lose digits. `object` must be valid JSON.
@@ -42,14 +42,14 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
     }
     let mut depth = 0;
     let mut start = 0;
-    let mut is_meant = false;
+    let mut is_wanted_key = false;
     let mut number = "";
-    for (at, byte) in Syntax::of(object) {
+    for (at, byte) in BytesOutsideStrings::of(object) {
         match byte {
             b':' if depth == 1 => {
-                is_meant = matches!(object[start..at].parse(), Ok(JsonValue::String(key)) if key == name);
+                is_wanted_key = matches!(object[start..at].parse(), Ok(JsonValue::String(key)) if key == name);
             }
-            b',' | b'}' if depth == 1 && is_meant => number = object[start..at].trim(),
+            b',' | b'}' if depth == 1 && is_wanted_key => number = object[start..at].trim(),
             _ => {}
         }
         match byte {
@@ -68,12 +68,12 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
 /// JSON.
 ///
 /// tinyjson checks them one element at a time, so that it never holds more than a few values.
-fn emptied(text: &str) -> Option<String> {
+fn with_inner_values_emptied(text: &str) -> Option<String> {
     // `open` has the positions in `kept` of the brackets that are not closed yet.
     let mut kept = String::new();
     let mut open = Vec::new();
     let mut copied = 0;
-    for (at, byte) in Syntax::of(text) {
+    for (at, byte) in BytesOutsideStrings::of(text) {
         let is_opening = matches!(byte, b'[' | b'{');
         if !is_opening && (open.len() < 2 || !matches!(byte, b'0'..=b'9' | b',' | b']' | b'}')) {
             continue;
@@ -107,18 +107,18 @@ fn emptied(text: &str) -> Option<String> {
 }
 
 /// Iterates over the bytes of a JSON text that are outside of strings, with their positions.
-struct Syntax<'a> {
+struct BytesOutsideStrings<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Syntax<'a> {
+impl<'a> BytesOutsideStrings<'a> {
     fn of(text: &'a str) -> Self {
         Self { bytes: text.as_bytes(), at: 0 }
     }
 }
 
-impl Iterator for Syntax<'_> {
+impl Iterator for BytesOutsideStrings<'_> {
     type Item = (usize, u8);
 
     fn next(&mut self) -> Option<(usize, u8)> {
@@ -153,7 +153,7 @@ impl Shape {
     fn of(text: &str) -> Self {
         let mut depth = 0_usize;
         let mut shape = Shape::default();
-        for (_, byte) in Syntax::of(text) {
+        for (_, byte) in BytesOutsideStrings::of(text) {
             match byte {
                 b'[' | b'{' => depth += 1,
                 b']' | b'}' => depth = depth.saturating_sub(1),
@@ -227,7 +227,7 @@ fn plain_length(text: &str) -> usize {
 
 /// Parses the common case several times as fast as tinyjson: an object of strings, booleans and small
 /// numbers, without white space or rare escapes. After `None`, the text may still be valid JSON.
-fn flat(text: &str) -> Option<JsonValue> {
+fn parse_flat_object(text: &str) -> Option<JsonValue> {
     let mut rest = text.strip_prefix('{')?;
     let mut fields = HashMap::with_capacity(14);
     for _ in 0..limits::COMMAND_COMMAS {
@@ -353,7 +353,7 @@ mod tests {
     fn a_command_may_have_large_fields_of_its_own_which_are_not_kept() {
         let list = r#"{"a":[1e-07,"],"]},-1234567890.1234567e300,"#.repeat(2000);
         let text = format!(r#"{{"x":[{list}0],"limit":25e1}}"#);
-        assert_eq!(emptied(&text).as_deref(), Some(r#"{"x":[],"limit":25e1}"#));
+        assert_eq!(with_inner_values_emptied(&text).as_deref(), Some(r#"{"x":[],"limit":25e1}"#));
         let command = parse_command(&text).expect("JSON");
         assert_eq!(field(&command, "x"), Some(&JsonValue::Array(Vec::new())));
         assert_eq!(field(&command, "limit"), Some(&JsonValue::Number(250.0)));
@@ -406,7 +406,7 @@ mod tests {
             let tree = tree.stringify().expect("strings can be written");
             for text in [format!("[{inner}]"), format!("{{{inner}}}"), format!("[{tree},{inner}]")] {
                 let text = format!(r#"{{"x":{text}}}"#);
-                prop_assert_eq!(emptied(&text).is_some_and(|text| is_json(&text)), is_json(&text), "{}", text);
+                prop_assert_eq!(with_inner_values_emptied(&text).is_some_and(|text| is_json(&text)), is_json(&text), "{}", text);
             }
         }
 
@@ -421,7 +421,7 @@ mod tests {
         #[test]
         fn any_text_is_a_value_or_an_error(text: String) {
             let _ = parse(&text);
-            let _ = emptied(&format!("{{[{text}"));
+            let _ = with_inner_values_emptied(&format!("{{[{text}"));
         }
 
         #[test]

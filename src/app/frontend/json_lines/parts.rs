@@ -29,7 +29,7 @@ use crate::{
 
 /// Maximum number of pending `read` and `search` commands of one client, each of which holds at most one line
 /// of JSON. Further commands wait behind them.
-const READS: usize = 8;
+const MAX_PENDING_READS: usize = 8;
 
 /// A client's unfinished upload, and its pending reads and searches.
 #[derive(Default)]
@@ -95,7 +95,7 @@ impl<'a> Parts<'a> {
     /// Returns the client's next line, and drives the pending reads meanwhile. At the end of the input, waits
     /// for them to finish.
     pub(super) async fn next_line(&mut self, input: &mut impl LineSource) -> io::Result<Option<Line>> {
-        self.answer_reads(Some(READS - 1)).await;
+        self.answer_reads(Some(MAX_PENDING_READS - 1)).await;
         let line = future::or(input.next(), self.answer_reads(None).map(|()| Ok(None))).await?;
         if line.is_none() {
             self.answer_reads(Some(0)).await;
@@ -103,13 +103,13 @@ impl<'a> Parts<'a> {
         Ok(line)
     }
 
-    /// Drives the pending reads until at most `most` are left. With `None`, it never completes.
-    fn answer_reads(&mut self, most: Option<usize>) -> impl Future<Output = ()> {
+    /// Drives the pending reads until at most `max_pending` are left. With `None`, it never completes.
+    fn answer_reads(&mut self, max_pending: Option<usize>) -> impl Future<Output = ()> {
         future::poll_fn(move |cx| {
             if features::HAS_LARGE {
                 self.reads.retain_mut(|read| read.as_mut().poll(cx).is_pending());
             }
-            if most.is_some_and(|most| self.reads.len() <= most) { Poll::Ready(()) } else { Poll::Pending }
+            if max_pending.is_some_and(|max_pending| self.reads.len() <= max_pending) { Poll::Ready(()) } else { Poll::Pending }
         })
     }
 

@@ -46,7 +46,7 @@ impl Occasion {
     pub(super) fn of(command: &Command, asked: &AnswerContext) -> Option<Self> {
         match command {
             _ if !Question::IS_BUILT => None,
-            Command::Invite { .. } => Some(Occasion::Invite(asked.again().order().ok().map(Box::new))),
+            Command::Invite { .. } => Some(Occasion::Invite(asked.copy_for_resend().into_user_command().ok().map(Box::new))),
             // `has_mark` is whether the inviting node can be found in the DHT.
             Command::Accept(invitation) if invitation.has_mark() => Some(Occasion::Join),
             Command::Pair(Some(_)) => Some(Occasion::Pair),

@@ -42,10 +42,10 @@ pub(super) fn reload(client: &mut ControlClient) -> Result<Reload, CtlError> {
 
 /// Returns whether a node's status has a fault of the kind `configuration` with this subject.
 pub(super) fn has_fault(status: &JsonValue, subject: &str) -> bool {
-    let is_meant = |fault: &JsonValue| {
+    let is_match = |fault: &JsonValue| {
         fault.text("kind") == Kind::Configuration.word() && fault.text("subject") == subject
     };
-    status.list("faults").iter().any(is_meant)
+    status.list("faults").iter().any(is_match)
 }
 
 /// Returns whether the node with this status has another key than the one that a configuration names.

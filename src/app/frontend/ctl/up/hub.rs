@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tinyjson::JsonValue;
 
-use super::super::{CtlError, client::ControlClient, limits, service::until};
+use super::super::{CtlError, client::ControlClient, limits, service::poll_until};
 use crate::{
     app::frontend::json::{Object, Reading, value::field},
     base::{
@@ -36,14 +36,14 @@ pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), 
         })
     };
     let _waiting = waiting(&"the hub");
-    if !until(limits::UP_MEETING, &mut || is_linked(client) || refusal(client).is_some()) {
+    if !poll_until(limits::UP_MEETING, &mut || is_linked(client) || refusal(client).is_some()) {
         let status = client.ask(&Object::command("status"))?.value;
         let advice = status.text("advice");
         return Err(CtlError::Failed(format!(
             "this node is set up, but has not reached its hub yet: {advice}"
         )));
     }
-    until(REFUSAL_WAIT, &mut || is_linked(client));
+    poll_until(REFUSAL_WAIT, &mut || is_linked(client));
     refusal(client).map_or(Ok(()), |why| Err(CtlError::Failed(format!("this node is set up, but {why}"))))
 }
 
