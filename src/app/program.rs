@@ -208,12 +208,12 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
 
 /// Implements `warren id`: prints the peer ID and the public key, and creates the key if it is missing.
 pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
-    let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
+    let uses_default_paths = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
     // Follow the user's configuration file, to show the identity that `warren run` would use.
     let config = settings::user_file();
-    if is_usual && config.is_some() {
-        let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
-        let options = &ReadOptions::of(&of_file.source).all;
+    if uses_default_paths && config.is_some() {
+        let file_config = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
+        let options = &ReadOptions::of(&file_config.source).all;
         args.identity = options.identity.clone();
         args.state_dir = options.state_dir.clone();
     }
@@ -235,7 +235,7 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     let encoded = public.encode_protobuf();
     // Other commands talk to the running node, which may be a service with another key.
     if features::CONTROL.is_built
-        && is_usual
+        && uses_default_paths
         && let Some(running) = ctl::of_running_node("peerId").filter(|running| *running != peer.to_base58())
     {
         print_error(&format!(
@@ -336,7 +336,7 @@ fn run_node(
     if features::METRICS.is_built
         && let Some(metrics) = metrics
     {
-        when_open(executor, &handle, metrics, MetricsServer::run).detach();
+        spawn_when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
     spawn_background_tasks(executor, &handle, trim);
     if features::HAS_EDITING {
@@ -357,7 +357,7 @@ fn run_node(
         task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
     }
     let stop = handle_signals(signals, handle.clone(), deadline);
-    let ending = handle.clone();
+    let stop_handle = handle.clone();
     // A quiet terminal hides addresses and connections. That does not suit a relay, whose operator wants its
     // addresses, or plain rooms (a simpler format for other libp2p programs), whose members have no names.
     let is_quiet = config.log.verbosity == 0 && !config.is_relay && !config.plain;
@@ -376,7 +376,7 @@ fn run_node(
     };
     let mut result = Ok(false);
     host.run(Box::pin(async {
-        result = run_to_end(node, &ending, frontend, stop).await;
+        result = run_to_end(node, &stop_handle, frontend, stop).await;
         if matches!(result, Ok(true) | Err(Fault::Unsaved(_))) {
             // Give the servers a short time to deliver the last events to their clients.
             let finished = async {
@@ -422,7 +422,7 @@ fn spawn_control(
     if !features::CONTROL.is_built {
         return None;
     }
-    Some(when_open(executor, handle, control?, |control, _, handle| control.serve(handle)))
+    Some(spawn_when_open(executor, handle, control?, |control, _, handle| control.serve(handle)))
 }
 
 /// Spawns the task that runs the server of `--web`.
@@ -436,7 +436,7 @@ fn spawn_web(
     let hosts = config.web_hosts.clone();
     let peers = node.handshakes();
     let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
-    when_open(executor, &page_handle(config, handle), web, run)
+    spawn_when_open(executor, &page_handle(config, handle), web, run)
 }
 
 /// Returns the handle for the node's web page, restricted to the permissions of the page's access token. A
@@ -467,13 +467,13 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         // Count the memory that is allocated from here on as MQTT's.
         let _entered = Account::Mqtt.enter();
         let stored = crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
-            .awaiting(node.missing_disk(), &config.faults);
+            .waiting_for_disk(node.missing_disk(), &config.faults);
         let files = config.mqtt_files.clone();
         let origins = config.web_origins.clone();
         let wants_late = config.mqtt_late;
         let is_site = config.mqtt_site;
-        when_open(&host.executor, handle, server, move |server, _, handle| {
-            let server = server.guarded(files, origins).storing(stored).with_late_if(wants_late);
+        spawn_when_open(&host.executor, handle, server, move |server, _, handle| {
+            let server = server.with_access_control(files, origins).with_session_file(stored).with_late_if(wants_late);
             server.with_site_if(is_site).serve(mqtt, bytes, handle)
         })
         .detach();
@@ -489,7 +489,7 @@ async fn keep_trimming(trim: fn()) {
 }
 
 /// Spawns a task that runs a server as soon as its socket is open, unless the node stops first.
-fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
+fn spawn_when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     executor: &Arc<Executor<'static>>,
     handle: &Handle,
     server: PendingServer<T>,
@@ -595,8 +595,7 @@ async fn run_to_end(
             Delay::new(DELIVERY_LOOK).await;
         }
     };
-    // `ended` is the frontend's result.
-    let (ended, has_node_ended) = {
+    let (frontend_result, has_node_ended) = {
         let node = async {
             node.run().await;
             None
@@ -624,11 +623,11 @@ async fn run_to_end(
             None => (timeout(GOODBYE, frontend).await.unwrap_or(Ok(())), true),
         }
     };
-    let cut = saved.get().is_none().then(|| "a second signal came before its files were written".into());
-    if let Some(why) = handle.faults.why_unsaved().or(cut) {
+    let interruption = saved.get().is_none().then(|| "a second signal came before its files were written".into());
+    if let Some(why) = handle.faults.why_unsaved().or(interruption) {
         return Err(Fault::Unsaved(why));
     }
-    match ended {
+    match frontend_result {
         Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(Fault::Stdio(e)),
         _ => Ok(has_node_ended),
     }

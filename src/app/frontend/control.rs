@@ -182,7 +182,7 @@ enum ServerEvent {
 /// socket.
 async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
     loop {
-        Delay::new(limits::CONTROL_LOOK).await;
+        Delay::new(limits::CONTROL_PATH_CHECK_INTERVAL).await;
         let owned = path.clone();
         let look = move || (!is_at(&owned, file)).then(|| Control::new(&owned)).transpose();
         // Use a thread, since the socket may be on a disk that hangs. If no thread starts, try again later.
@@ -325,7 +325,7 @@ impl LineSource for Commands<'_> {
 
     fn on_message(&mut self) {
         // The node slows down the sender of messages itself, so that input is exempt from throttling.
-        self.lines.excuse();
+        self.lines.exempt_from_throttling();
     }
 }
 

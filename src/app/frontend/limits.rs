@@ -118,7 +118,7 @@ pub const CONTROL_BACKLOG: i32 = 64;
 
 /// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle
 /// node.
-pub(crate) const CONTROL_LOOK: Duration = Duration::from_secs(30);
+pub(crate) const CONTROL_PATH_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Pause after a failed accept on the control socket, as when no file descriptors are left.
 pub const CONTROL_PAUSE: Duration = Duration::from_secs(1);
@@ -190,11 +190,11 @@ pub(crate) const MQTT_KNOWN_ENVELOPES: usize = 4 * MQTT_ENVELOPES;
 
 /// Longest pause between attempts to write to a full disk. A client before MQTT 5 whose message was not
 /// stored is disconnected after this time, since only that makes it send the message again.
-pub(crate) const MQTT_UNSTORED: Duration = Duration::from_secs(30);
+pub(crate) const MQTT_STORE_FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Age at which a message from another node is dropped if it has QoS 0 and is not retained. It is long enough
 /// to replace a connection.
-pub(crate) const MQTT_STALE: Duration = Duration::from_secs(15);
+pub(crate) const MQTT_STALE_AGE: Duration = Duration::from_secs(15);
 
 /// How long a new connection may take to send its CONNECT.
 pub const MQTT_CONNECT: Duration = Duration::from_secs(10);
@@ -215,7 +215,7 @@ pub(crate) const MQTT_REFERENCE_BYTES: usize = 128;
 
 /// How long a client may stall in the middle of a large packet, in either direction. The packet holds memory
 /// that other clients need.
-pub(crate) const MQTT_STALLED: Duration = Duration::from_secs(30);
+pub(crate) const MQTT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
 pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;

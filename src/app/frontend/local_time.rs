@@ -55,14 +55,14 @@ pub(super) fn date(time_ms: u64) -> String {
 /// Formats a day, counted from 1970-01-01, as `MM-DD` (H. Hinnant, "chrono-Compatible Low-Level Date
 /// Algorithms").
 fn month_and_day(day: i64) -> String {
-    let of_era = (day + 719_468).rem_euclid(146_097);
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
+    let day_of_era = (day + 719_468).rem_euclid(146_097);
+    let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    let month = (5 * day_of_year + 2) / 153;
     format!(
         "{:02}-{:02}",
         if month < 10 { month + 3 } else { month - 9 },
-        of_year - (153 * month + 2) / 5 + 1
+        day_of_year - (153 * month + 2) / 5 + 1
     )
 }
 

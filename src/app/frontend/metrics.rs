@@ -72,13 +72,13 @@ async fn respond(request: &Request, is_loopback: bool, handle: &Handle) -> Respo
         return Response::text(405, "only GET and HEAD are supported\n").with("allow", "GET, HEAD");
     }
     match (request.path(), request.path().strip_prefix("/fleet")) {
-        ("/metrics", _) => in_format(request, own_metrics(handle).await),
+        ("/metrics", _) => metrics_response(request, own_metrics(handle).await),
         ("/healthz", _) if snapshot(handle).await.is_some() => Response::text(200, "ok\n"),
-        ("/healthz", _) => in_format(request, None),
+        ("/healthz", _) => metrics_response(request, None),
         ("/readyz", _) => match timeout(limits::SNAPSHOT_TIMEOUT, handle.ready()).await {
             Some(Ok(())) => Response::text(200, "ok\n"),
             Some(Err(why)) => Response::new(503, "text/plain; charset=utf-8", format!("{why}\n")),
-            None => in_format(request, None),
+            None => metrics_response(request, None),
         },
         (_, Some(path)) if features::FLEET.is_built => fleet::respond(request, path, handle).await,
         _ => Response::text(404, "only /metrics, /healthz, /readyz and /fleet are served\n"),
@@ -115,7 +115,7 @@ async fn own_metrics(handle: &Handle) -> Option<String> {
 
 /// Responds with OpenMetrics text, converted to the older format unless the client accepts OpenMetrics.
 /// Without a text, responds that the node does not answer.
-fn in_format(request: &Request, text: Option<String>) -> Response {
+fn metrics_response(request: &Request, text: Option<String>) -> Response {
     let Some(text) = text else { return Response::text(503, "the node does not answer\n") };
     let accepts_openmetrics =
         request.header("accept").is_some_and(|types| types.contains("application/openmetrics-text"));

@@ -115,7 +115,7 @@ struct Server {
     /// The files in which sessions survive a restart.
     stored: Option<SessionFile>,
     /// After a failed accept, the time until which no connection is accepted.
-    pause: Option<Uptime>,
+    accept_paused_until: Option<Uptime>,
     /// The connected clients. Paused clients are in the order in which their packets began to wait.
     clients: Vec<Client>,
     broker: Broker,
@@ -154,7 +154,7 @@ impl MqttServer {
     }
 
     /// Sets the files with passwords, ACL and certificate, and the origins of `--allow-origin`.
-    pub(crate) fn guarded(self, files: MqttFiles, origins: Vec<String>) -> Self {
+    pub(crate) fn with_access_control(self, files: MqttFiles, origins: Vec<String>) -> Self {
         MqttServer { files, origins, ..self }
     }
 
@@ -169,7 +169,7 @@ impl MqttServer {
     }
 
     /// Stores the sessions in `file`, so that they survive a restart.
-    pub(crate) fn storing(self, file: SessionFile) -> Self {
+    pub(crate) fn with_session_file(self, file: SessionFile) -> Self {
         MqttServer { stored: Some(file), ..self }
     }
 
@@ -182,7 +182,7 @@ impl MqttServer {
         broker.outbox.may_linger = self.stored.as_ref().is_some_and(|stored| !stored.syncs());
         broker.history = self.stored.as_ref().map(SessionFile::history_kind).unwrap_or_default();
         broker.is_site = self.is_site;
-        broker.began = boot::BootTime::now();
+        broker.started_at = boot::BootTime::now();
         // Payloads that are too large for an envelope are stored by the node, as *bodies*.
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
@@ -193,7 +193,7 @@ impl MqttServer {
             files: self.files,
             tls: None,
             origins: self.origins,
-            pause: None,
+            accept_paused_until: None,
             clients: Vec::new(),
             broker,
             room: RoomLink::new(node, config.room, self.wants_late),
@@ -217,7 +217,7 @@ impl Future for Server {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = Uptime(0).after(server.started.elapsed());
         let wall_ms = wall.as_millis() as u64;
-        if server.broker.may_have_slept(now, wall_ms) {
+        if server.broker.may_have_been_suspended(now, wall_ms) {
             server.broker.on_wake(now, boot::BootTime::now());
         }
         server.broker.begin_turn(now, wall_ms);
@@ -226,10 +226,10 @@ impl Future for Server {
             server.broker.on_memory(&usage);
             memory::wake_when_full(cx.waker());
         }
-        server.follow_files(cx);
+        server.apply_access_files(cx);
         server.poll_certificate(cx);
         server.poll_stored(cx);
-        server.release(cx);
+        server.write_committed_output(cx);
         server.accept(cx);
         if server.room.poll_events(&mut server.broker, cx).is_ready() {
             return Poll::Ready(());
@@ -248,7 +248,7 @@ impl Future for Server {
         if server.poll_end(cx).is_ready() {
             return Poll::Ready(());
         }
-        if server.broker.work > 0 || server.sleep(cx).is_ready() {
+        if server.broker.work > 0 || server.poll_idle_timer(cx).is_ready() {
             cx.waker().wake_by_ref();
         }
         Poll::Pending
@@ -260,7 +260,7 @@ impl Server {
     fn poll_stored(&mut self, cx: &mut Context<'_>) {
         let Some(stored) = &mut self.stored else { return };
         stored.load(&mut self.broker, &mut self.room);
-        let late = stored.poll_late(cx);
+        let late_files = stored.poll_background_read(cx);
         let is_missing = stored.is_waiting();
         if self.broker.lacks_sessions != is_missing {
             self.broker.lacks_sessions = is_missing;
@@ -275,7 +275,7 @@ impl Server {
             // so that those sessions later get these messages from the room.
             self.broker.outbox.position.series |= limits::MQTT_UNQUEUED_SERIES;
         }
-        if let Some(files) = late {
+        if let Some(files) = late_files {
             self.load_late(files, cx);
         } else if !is_missing {
             stored.poll_written(&mut self.broker, cx);
@@ -301,7 +301,7 @@ impl Server {
             while !self.clients.is_empty() {
                 self.close(0, Reason::Stopping, cx);
             }
-            room.has_warned = self.room.has_warned;
+            room.has_refusal_fault = self.room.has_refusal_fault;
             self.broker = broker;
             self.room = room;
         }
@@ -309,7 +309,7 @@ impl Server {
 
     /// Applies the password file, the ACL and the certificate, at the start and after a reload. Disconnects
     /// clients whose credentials are no longer valid.
-    fn follow_files(&mut self, cx: &mut Context<'_>) {
+    fn apply_access_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };
         self.tls = access.tls;
         if let Some(files) = access.certificate
@@ -328,8 +328,8 @@ impl Server {
     /// Accepts at most one new connection.
     fn accept(&mut self, cx: &mut Context<'_>) {
         let now = self.broker.now;
-        self.pause.take_if(|until| *until <= now);
-        if self.pause.is_some() {
+        self.accept_paused_until.take_if(|until| *until <= now);
+        if self.accept_paused_until.is_some() {
             return;
         }
         let Some(listener) = &mut self.listener else { return };
@@ -346,7 +346,7 @@ impl Server {
         self.broker.work += 1;
         if let Err(e) = accepted {
             self.broker.report(format_args!("clients are refused for now: {e}"));
-            self.pause = Some(now.after(limits::MQTT_RETRY));
+            self.accept_paused_until = Some(now.after(limits::MQTT_RETRY));
         }
         self.broker.check_room_again();
         // At the limit, close the oldest connection that has no session. That may be the new one.
@@ -395,10 +395,10 @@ impl Server {
 
     /// Writes the outputs whose journal commit has finished, before more output makes them wait for another
     /// commit.
-    fn release(&mut self, cx: &mut Context<'_>) {
-        let passed = self.broker.commits.passed();
+    fn write_committed_output(&mut self, cx: &mut Context<'_>) {
+        let released_commit = self.broker.commits.latest_released();
         for client in &mut self.clients {
-            if client.connection.commit.take_if(|commit| *commit <= passed).is_some() {
+            if client.connection.commit.take_if(|commit| *commit <= released_commit).is_some() {
                 let before = client.connection.unwritten().len();
                 while client.write(cx) {}
                 let written = before.saturating_sub(client.connection.unwritten().len());
@@ -433,16 +433,16 @@ impl Server {
 
     /// Frees idle buffers, and sets the timer to the earliest deadline. Returns `Ready` if that has passed
     /// already.
-    fn sleep(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_idle_timer(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut due = Uptime::earliest(
-            self.pause,
+            self.accept_paused_until,
             Uptime::earliest(self.broker.prepare_sleep(), self.room.due(&self.broker)),
         );
         due = Uptime::earliest(due, self.stored.as_ref().and_then(|stored| stored.journal.as_ref()?.due));
         for Client { connection, .. } in &mut self.clients {
             due = Uptime::earliest(due, Uptime::earliest(connection.deadline(), connection.congested_until));
-            due = Uptime::earliest(due, connection.waits_until.filter(|until| *until > self.broker.now));
-            due = Uptime::earliest(due, Uptime::earliest(connection.gathering.due(), connection.unstored));
+            due = Uptime::earliest(due, connection.upload_wait_deadline.filter(|until| *until > self.broker.now));
+            due = Uptime::earliest(due, Uptime::earliest(connection.gathering.due(), connection.unstored_disconnect_at));
             if connection.output.is_empty() {
                 connection.output = Vec::new();
             }

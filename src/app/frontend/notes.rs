@@ -17,7 +17,7 @@ use crate::{
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
 
 /// Returns the notes for a new invitation, mainly on older versions that cannot honour its terms.
-pub(super) fn of_issue(IssuedInvitation { role, terms, older_owners, .. }: &IssuedInvitation) -> Vec<String> {
+pub(super) fn for_new_invitation(IssuedInvitation { role, terms, older_owners, .. }: &IssuedInvitation) -> Vec<String> {
     let mut notes = Vec::new();
     for (applies, effect) in [
         (terms.is_once, "may admit more than one device by this invitation"),
@@ -50,7 +50,7 @@ pub(super) fn of_issue(IssuedInvitation { role, terms, older_owners, .. }: &Issu
 
 /// Describes what removing leaves has revoked, and what remains. `closed` is the invitation that the removal
 /// has closed, if any.
-pub(super) fn of_leaves(closed: Option<InvitationId>, access: &LeafAccess) -> Vec<String> {
+pub(super) fn for_leaf_removal(closed: Option<InvitationId>, access: &LeafAccess) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(id) = closed {
         notes.push(format!(
@@ -67,24 +67,24 @@ pub(super) fn of_leaves(closed: Option<InvitationId>, access: &LeafAccess) -> Ve
             notes.push("any unretained commands that waited for the removed leaf are dropped".into());
         }
     }
-    notes.extend(of_leaf_access("removed", access));
+    notes.extend(leaf_access_notes("removed", access));
     notes
 }
 
 /// Describes what a leaf has lost with its `former` name, and what it keeps.
-pub(super) fn of_renaming(former: &Nick, access: &LeafAccess) -> Vec<String> {
+pub(super) fn for_leaf_renaming(former: &Nick, access: &LeafAccess) -> Vec<String> {
     let mut notes = Vec::new();
     if access.dropped_commands != DroppedCommands::None {
         notes.push(format!(
             "any commands that waited under 'to/{former}' are dropped, and the leaf gets a gap"
         ));
     }
-    notes.extend(of_leaf_access("renamed", access));
+    notes.extend(leaf_access_notes("renamed", access));
     notes
 }
 
 /// Describes the permissions that a leaf has lost, and those that remain. `change` is "removed" or "renamed".
-fn of_leaf_access(change: &str, access: &LeafAccess) -> Vec<String> {
+fn leaf_access_notes(change: &str, access: &LeafAccess) -> Vec<String> {
     let mut notes = Vec::new();
     if !access.revoked.is_empty() {
         notes.push(format!("revoked these permissions of the {change} leaf: {}", access.revoked.join(", ")));
@@ -96,7 +96,7 @@ fn of_leaf_access(change: &str, access: &LeafAccess) -> Vec<String> {
         ));
     }
     for holder in &access.holders {
-        notes.extend(holder.name.as_ref().map(of_contact));
+        notes.extend(holder.name.as_ref().map(contact_note));
         if !holder.configured.is_empty() {
             notes.push(format!(
                 "{} keeps these permissions until you take them out of this node's options or configuration file: {}",
@@ -105,12 +105,12 @@ fn of_leaf_access(change: &str, access: &LeafAccess) -> Vec<String> {
             ));
         }
     }
-    notes.extend(access.rooms.iter().map(of_other_room));
+    notes.extend(access.rooms.iter().map(other_room_note));
     notes
 }
 
 /// Describes what removing a member has revoked, and what remains. `roster` is the roster after the removal.
-pub(super) fn of_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<String> {
+pub(super) fn for_member_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<String> {
     let room = &roster.room;
     let mut notes = Vec::new();
     if effects.closed_invitations.iter().any(|closed| closed.is_ephemeral) {
@@ -129,21 +129,21 @@ pub(super) fn of_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<Strin
         }
     }
     for holder in &effects.holders {
-        notes.extend(holder.name.as_ref().map(of_contact));
+        notes.extend(holder.name.as_ref().map(contact_note));
         let rights = [&holder.rights[..], &holder.configured].concat().join(", ");
         if !rights.is_empty() {
             notes.push(format!("{} keeps these rights at this node: {rights}", holder.grantee));
         }
     }
-    notes.extend(effects.other_rooms.iter().map(of_other_room));
+    notes.extend(effects.other_rooms.iter().map(other_room_note));
     notes
 }
 
-fn of_contact(name: &Nick) -> String {
+fn contact_note(name: &Nick) -> String {
     format!("{name} stays a contact until 'warren contacts remove {name}'")
 }
 
-fn of_other_room(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String {
+fn other_room_note(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String {
     let rights = if *has_rights { ", whose members have rights at this node" } else { "" };
     format!(
         "still in {room}{rights}: {}; an owner ends that with 'warren remove --room {room} NAME'",

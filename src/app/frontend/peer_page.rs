@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Placeholder in the HTML that is replaced by the configuration.
-const MARK: &str = "<!--config-->";
+const CONFIG_PLACEHOLDER: &str = "<!--config-->";
 
 /// Paths at which the file is looked for, relative to the program's directory: in its installation prefix, in
 /// a distribution's package, and in a source checkout.
@@ -36,8 +36,8 @@ const BUILT_IN: Option<&str> = None;
 
 pub(super) struct PeerPage {
     html: String,
-    /// Byte offset of [`MARK`] in `html`.
-    mark: usize,
+    /// Byte offset of [`CONFIG_PLACEHOLDER`] in `html`.
+    placeholder_offset: usize,
 }
 
 impl PeerPage {
@@ -76,15 +76,15 @@ impl PeerPage {
     }
 
     fn new(html: String) -> io::Result<Self> {
-        let mark = html.find(MARK).ok_or_else(|| io::Error::other("it lacks <!--config-->"))?;
-        Ok(PeerPage { html, mark })
+        let placeholder_offset = html.find(CONFIG_PLACEHOLDER).ok_or_else(|| io::Error::other("it lacks <!--config-->"))?;
+        Ok(PeerPage { html, placeholder_offset })
     }
 
     /// Returns the HTML with the node's addresses, and optionally an invitation, embedded as JSON.
     pub(super) fn configured(&self, addrs: &[&str], invitation: Option<&str>) -> String {
         let config = json::page_config(addrs, invitation).replace('<', "\\u003c");
-        let before = &self.html[..self.mark];
-        let after = &self.html[self.mark + MARK.len()..];
+        let before = &self.html[..self.placeholder_offset];
+        let after = &self.html[self.placeholder_offset + CONFIG_PLACEHOLDER.len()..];
         [before, r#"<script type="application/json" id="config">"#, &config, "</script>", after].concat()
     }
 }

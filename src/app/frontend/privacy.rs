@@ -12,14 +12,14 @@ use crate::{
 /// Adds the fields for `event` to `lines`, which are its JSON encoding.
 pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
     match event {
-        Event::Started(me) => with_list(&lines, &me.rooms, node),
+        Event::Started(me) => with_private_rooms(&lines, &me.rooms, node),
         Event::Message(message) | Event::Said(message) | Event::Data(message) => {
-            with_flag(lines, &message.room, node)
+            with_private_flag(lines, &message.room, node)
         }
-        Event::Gap { room, .. } => with_flag(lines, room, node),
+        Event::Gap { room, .. } => with_private_flag(lines, room, node),
         Event::At(event, _) => of_event(lines, event, node),
         Event::History(messages) => match messages.first() {
-            Some(first) => with_flag(lines, &first.room, node),
+            Some(first) => with_private_flag(lines, &first.room, node),
             None => lines,
         },
         _ => lines,
@@ -34,18 +34,18 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
         other => other.as_ref(),
     };
     match answer {
-        Ok(Answer::WhoAmI(me) | Answer::Status { me, .. }) => with_list(&line, &me.rooms, node),
+        Ok(Answer::WhoAmI(me) | Answer::Status { me, .. }) => with_private_rooms(&line, &me.rooms, node),
         Ok(
             Answer::History(room, _)
             | Answer::Following(room, _)
             | Answer::Sent { room, .. }
             | Answer::SentLines { room, .. },
-        ) => with_flag(line, room, node),
+        ) => with_private_flag(line, room, node),
         Ok(Answer::Invitation { invitation, .. }) if features::HAS_BROWSERS => {
             Object::continued(line).maybe("link", peer_page::link(invitation, node).as_ref()).line()
         }
         Ok(Answer::Search(search)) => match &search.room {
-            Some(room) => with_flag(line, room, node),
+            Some(room) => with_private_flag(line, room, node),
             None => line,
         },
         _ => line,
@@ -53,12 +53,12 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
 }
 
 /// Adds `"private":true` to each line if the room is private.
-fn with_flag(lines: String, room: &Room, node: &Handle) -> String {
+fn with_private_flag(lines: String, room: &Room, node: &Handle) -> String {
     if node.is_private(room) { with_field(&lines, "\"private\":true") } else { lines }
 }
 
 /// Adds the list `privateRooms`, and `needsRoom` if the node has no default room for commands.
-fn with_list(line: &str, rooms: &[Room], node: &Handle) -> String {
+fn with_private_rooms(line: &str, rooms: &[Room], node: &Handle) -> String {
     let mut names = Vec::new();
     for room in rooms {
         if node.is_private(room) {

@@ -37,8 +37,8 @@ pub struct Lines {
     file: File,
     /// Buffers the input, and splits it into lines.
     splitter: Splitter,
-    /// Bytes that count towards the next pause. Negative after [`Self::excuse`].
-    since_pause: isize,
+    /// Bytes that count towards the next pause. Negative after [`Self::exempt_from_throttling`].
+    bytes_since_pause: isize,
     /// Whether all input is throttled, as for one of several clients. Otherwise only input without a command
     /// is: blank lines, and the rest of a line that is too long.
     is_throttled: bool,
@@ -59,7 +59,7 @@ pub enum Line {
 pub struct Output {
     file: File,
     /// Maximum size of a write that does not block once the file is ready.
-    most: usize,
+    max_write_bytes: usize,
     /// A queue with a thread, which does the writing in the background if standard output is a regular file,
     /// whose disk may hang.
     errands: Option<Arc<Errands>>,
@@ -76,7 +76,7 @@ enum File {
 const WRITE_BYTES: usize = 4096;
 
 /// The major number of `/dev/tty`, `/dev/console` and `/dev/ptmx`. Opening one of them again may give another terminal.
-const TERMINAL_ALIASES: u32 = 5;
+const TERMINAL_ALIAS_MAJOR: u32 = 5;
 
 /// Bytes read at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -92,7 +92,7 @@ impl Lines {
         Self {
             file: File::new(fd),
             splitter: Splitter::new(limits::LINE_BYTES),
-            since_pause: 0,
+            bytes_since_pause: 0,
             is_throttled: false,
         }
     }
@@ -104,8 +104,8 @@ impl Lines {
 
     /// Exempts the input so far, and one more line, from throttling. It is called after a line that sends a
     /// message, since the node itself slows down a client that sends too many messages.
-    pub(super) fn excuse(&mut self) {
-        self.since_pause = -limits::LINE_BYTES.cast_signed();
+    pub(super) fn exempt_from_throttling(&mut self) {
+        self.bytes_since_pause = -limits::LINE_BYTES.cast_signed();
     }
 
     /// Whether the next line is buffered already.
@@ -143,16 +143,16 @@ impl Lines {
             }
             self.file.wait(PollFlags::IN).await?;
             let is_fast_skipping = self.splitter.is_skipping() && !self.is_throttled;
-            let most = if is_fast_skipping { LINES_READ_BYTES } else { READ_BYTES };
+            let max_read_bytes = if is_fast_skipping { LINES_READ_BYTES } else { READ_BYTES };
             let burst = if is_fast_skipping { LINE_SKIP_BURST_BYTES } else { READ_BYTES };
-            let (read, is_blank) = self.splitter.read(self.file.fd(), most)?;
+            let (read, is_blank) = self.splitter.read(self.file.fd(), max_read_bytes)?;
             // Input without commands gets no answers, so there is no backpressure on it. Yielding is not
             // enough: the executor runs a task that is always ready many times before the node runs again.
             if self.is_throttled || is_fast_skipping || is_blank {
-                self.since_pause += read.cast_signed();
+                self.bytes_since_pause += read.cast_signed();
             }
-            if self.since_pause >= burst.cast_signed() {
-                self.since_pause = 0;
+            if self.bytes_since_pause >= burst.cast_signed() {
+                self.bytes_since_pause = 0;
                 Delay::new(limits::READ_PAUSE).await;
             }
         }
@@ -168,7 +168,7 @@ impl Output {
         // Reopen the file as non-blocking, since readiness is not enough: a terminal may have room for only
         // one byte, and the log may fill a pipe after it was polled.
         if kind == FileType::Fifo
-            || rustix::termios::isatty(&fd) && rustix::fs::major(stat.st_rdev as _) != TERMINAL_ALIASES
+            || rustix::termios::isatty(&fd) && rustix::fs::major(stat.st_rdev as _) != TERMINAL_ALIAS_MAJOR
         {
             let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
             fd = rustix::fs::open(c"/proc/self/fd/1", flags, Mode::empty()).unwrap_or(fd);
@@ -181,7 +181,7 @@ impl Output {
     pub fn new(fd: OwnedFd) -> Self {
         let file = File::new(fd);
         Self {
-            most: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES },
+            max_write_bytes: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES },
             file,
             errands: None,
         }
@@ -189,7 +189,7 @@ impl Output {
 
     /// Writes to a file that is in non-blocking mode, so that writes need not be split.
     pub(super) fn non_blocking(fd: OwnedFd) -> Self {
-        Self { most: usize::MAX, ..Self::new(fd) }
+        Self { max_write_bytes: usize::MAX, ..Self::new(fd) }
     }
 
     /// Whether the output is a terminal.
@@ -204,7 +204,7 @@ impl Output {
             return errands.fetch(move || standard_streams::write(bytes)).await.map_err(io::Error::other)?;
         }
         while !bytes.is_empty() {
-            let chunk = &bytes[..bytes.len().min(self.most)];
+            let chunk = &bytes[..bytes.len().min(self.max_write_bytes)];
             let written = self.file.write(chunk).await?;
             bytes = &bytes[written..];
         }

@@ -60,9 +60,9 @@ enum ScreenUpdate {
     /// Whether the next line may answer the question about the DHT.
     Asking(bool),
     /// A typed line that may be saved in the editor's history file.
-    Keep(String),
+    SaveLine(String),
     /// The number of typed lines that the node has handled since the chat began.
-    Done(u32),
+    LinesHandled(u32),
 }
 
 /// The context of a terminal that has attached to a running node from another process.
@@ -151,17 +151,17 @@ pub(crate) async fn serve(
     let is_quiet = is_quiet && terminal;
     let style =
         Style { node: &handle, terminal, colour, is_log, is_quiet, is_dialling: &AtomicBool::new(false) };
-    let (replies, shown) = async_channel::bounded(limits::COMMANDS);
-    let Some(input) = input else { return write(style, events, shown, output).await };
+    let (replies, updates) = async_channel::bounded(limits::COMMANDS);
+    let Some(input) = input else { return write(style, events, updates, output).await };
     match Interactive::open(&input, output, style, history) {
         Ok(interactive) => {
             let (typed, lines) = async_channel::bounded(limits::COMMANDS);
-            let edit = interactive.run(input, typed, events, shown);
+            let edit = interactive.run(input, typed, events, updates);
             let notice = report_no_members(style, replies.clone());
             future::or(edit, future::or(read(style, Source::Editor(lines), replies, None), notice)).await
         }
         Err(output) => {
-            future::or(write(style, events, shown, output), read(style, Source::Stdin(input), replies, None))
+            future::or(write(style, events, updates, output), read(style, Source::Stdin(input), replies, None))
                 .await
         }
     }
@@ -171,84 +171,83 @@ fn wants_colour() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Reads and executes the input. At its end the node stops, unless the terminal is a `guest`: one that has
-/// attached from another process.
+/// Reads and executes the input. At its end the node stops, unless the terminal is `attached` from another
+/// process.
 async fn read(
     style: Style<'_>,
     source: Source,
     replies: Sender<ScreenUpdate>,
-    guest: Option<&AttachedTerminal>,
+    attached: Option<&AttachedTerminal>,
 ) -> io::Result<()> {
-    let guest = || if features::HAS_ATTACHING { guest } else { None };
+    let attached = || if features::HAS_ATTACHING { attached } else { None };
     let mut question = Question::new(matches!(source, Source::Editor(_)));
     let handle = style.node;
     let mut input = Input::new(source);
-    let mut current = guest().and_then(|guest| guest.room.clone());
-    // `shown` collects the updates for the output side, and `sent` the pending answers for sent messages.
-    let mut shown = Vec::new();
-    let mut sent = Vec::new();
+    let mut current = attached().and_then(|attached| attached.room.clone());
+    let mut updates = Vec::new();
+    let mut pending_sends = Vec::new();
     // Set at the start, and after a successful command that may need the DHT.
-    let mut done = Some(Occasion::Join);
+    let mut occasion_to_ask = Some(Occasion::Join);
     loop {
-        if sent.len() >= SENDS || !input.is_ready() {
-            await_sent(&mut sent, handle, &mut shown).await;
+        if pending_sends.len() >= SENDS || !input.is_ready() {
+            await_sent(&mut pending_sends, handle, &mut updates).await;
         }
         if Question::IS_BUILT
-            && let Some(occasion) = done.take()
+            && let Some(occasion) = occasion_to_ask.take()
         {
             let raised = features::run_if(|| Question::IS_BUILT, question.raise(occasion, handle));
-            shown.extend(raised.await.flatten());
+            updates.extend(raised.await.flatten());
         }
-        if Question::IS_BUILT && done.is_none() {
-            question.push_updates(&mut shown);
+        if Question::IS_BUILT && occasion_to_ask.is_none() {
+            question.push_updates(&mut updates);
         }
-        if guest().is_some()
-            && let Some(count) = input.finished()
+        if attached().is_some()
+            && let Some(count) = input.handled_line_count()
         {
-            shown.push(ScreenUpdate::Done(count));
+            updates.push(ScreenUpdate::LinesHandled(count));
         }
-        for reply in shown.drain(..) {
+        for reply in updates.drain(..) {
             if replies.send(reply).await.is_err() {
                 return future::pending().await;
             }
         }
         // After a yes, the `/invite` that raised the question is run again.
-        let repeated = if Question::IS_BUILT { question.repeated.take() } else { None };
+        let repeated = if Question::IS_BUILT { question.command_to_repeat.take() } else { None };
         let parsed = match repeated {
-            Some(order) => ParsedLine::UserCommand(order),
+            Some(user_command) => ParsedLine::UserCommand(user_command),
             None => {
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
                 let parsed =
                     refuse_if_misdirected(question.close(parsed, &line), &input, handle, current.as_ref());
                 if may_save_line(&parsed, handle.room(current.as_ref())) && style.terminal {
                     // The terminal may have closed.
-                    let _ = replies.send(ScreenUpdate::Keep(line)).await;
+                    let _ = replies.send(ScreenUpdate::SaveLine(line)).await;
                 }
                 parsed
             }
         };
         if let ParsedLine::UserCommand(UserCommand { command: command @ Command::Send { .. }, .. }) = parsed {
-            sent.extend(handle.enqueue(input.with_send_mode(command)).await);
+            pending_sends.extend(handle.enqueue(input.with_send_mode(command)).await);
             continue;
         }
-        await_sent(&mut sent, handle, &mut shown).await;
+        await_sent(&mut pending_sends, handle, &mut updates).await;
         let before = current.clone();
-        shown.push(ScreenUpdate::Text(match parsed {
+        updates.push(ScreenUpdate::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::UserCommand(UserCommand { command: Command::Quit, .. }) if guest().is_some() => break,
-            ParsedLine::UserCommand(mut order) => {
-                if let Some(guest) = guest() {
-                    guest.resolve_path(&mut order.command);
+            ParsedLine::UserCommand(UserCommand { command: Command::Quit, .. }) if attached().is_some() => break,
+            ParsedLine::UserCommand(mut user_command) => {
+                if let Some(attached) = attached() {
+                    attached.resolve_path(&mut user_command.command);
                 }
-                execute(order, style, &mut input, &mut current, &mut done).await
+                execute(user_command, style, &mut input, &mut current, &mut occasion_to_ask).await
             }
         }));
         if current != before {
-            shown.push(ScreenUpdate::Room(current.clone()));
+            updates.push(ScreenUpdate::Room(current.clone()));
         }
     }
-    end(handle, guest().and(Some(&replies))).await
+    end(handle, attached().and(Some(&replies))).await
 }
 
 /// Sends a command to the node, and returns the text to show for its answer or refusal.
@@ -263,23 +262,23 @@ async fn execute(
     occasion: &mut Option<Occasion>,
 ) -> String {
     style.note_dial(&command);
-    let step = RoomChange::of(&command);
+    let room_change = RoomChange::of(&command);
     let on_success = Occasion::of(&command, &asked);
     match style.node.request(input.with_send_mode(command)).await {
         Ok(answer) => {
-            if !matches!(step, RoomChange::Stay | RoomChange::Leave(_)) {
+            if !matches!(room_change, RoomChange::Stay | RoomChange::Leave(_)) {
                 input.is_join_pending = false;
             }
-            let code = first_recovery_code(&step, &answer, style);
+            let code = first_recovery_code(&room_change, &answer, style);
             let code = features::run_if(|| features::PRIVATE.is_built, code).await;
-            let mut text = answered(&step, &asked, answer, style, current);
+            let mut text = apply_answer(&room_change, &asked, answer, style, current);
             if let Some(code) = code.flatten() {
                 text += &code;
             }
             *occasion = on_success;
             text
         }
-        Err(refusal) => refused(&step, &refusal, current),
+        Err(refusal) => apply_refusal(&room_change, &refusal, current),
     }
 }
 
@@ -302,7 +301,7 @@ enum RoomChange {
     /// The command accepts an invitation to this room.
     Accept(Room),
     /// An invitation to a private room, which creates the room if it is new.
-    Found(Option<Room>),
+    InvitePrivate(Option<Room>),
     Leave(Room),
 }
 
@@ -311,7 +310,7 @@ impl RoomChange {
         match command {
             Command::Join(room) => RoomChange::Join(room.clone()),
             Command::Accept(invitation) => RoomChange::Accept(invitation.room.clone()),
-            Command::Invite { room, role: Some(_), .. } => RoomChange::Found(room.clone()),
+            Command::Invite { room, role: Some(_), .. } => RoomChange::InvitePrivate(room.clone()),
             Command::Leave(room) => RoomChange::Leave(room.clone()),
             _ => RoomChange::Stay,
         }
@@ -321,10 +320,10 @@ impl RoomChange {
 /// Creates the recovery code for a private room that a command has just created, if the output is a terminal.
 /// That code is a secret which makes any node an owner of the room. Returns the lines to append to the
 /// answer.
-async fn first_recovery_code(step: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
-    let room = match (step, answer) {
+async fn first_recovery_code(room_change: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
+    let room = match (room_change, answer) {
         _ if !style.terminal => return None,
-        (RoomChange::Found(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
+        (RoomChange::InvitePrivate(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
         // Do not show the code yet: the user might read it out instead of the pairing code.
         (_, Answer::Pairing { founded: Some(room), .. }) => {
             return Some(format!("\n* the room is new; after the pairing, type /recovery-code {room}"));
@@ -353,17 +352,17 @@ fn refuse_if_misdirected(
     }
 }
 
-/// Waits for the answers to pipelined messages, and adds any refusals to `shown`.
+/// Waits for the answers to pipelined messages, and adds any refusals to `updates`.
 async fn await_sent(
-    sent: &mut Vec<Receiver<Result<Answer, Refusal>>>,
+    pending_sends: &mut Vec<Receiver<Result<Answer, Refusal>>>,
     handle: &Handle,
-    shown: &mut Vec<ScreenUpdate>,
+    updates: &mut Vec<ScreenUpdate>,
 ) {
-    for answer in sent.drain(..) {
+    for answer in pending_sends.drain(..) {
         let Ok(Err(refusal)) = answer.recv().await else { continue };
         let advice = if matches!(refusal, Refusal::NoPeers(_)) { advice(handle).await } else { None };
         let advice = advice.map(|advice| format!("\n* {advice}"));
-        shown.push(ScreenUpdate::Text(format!("! {refusal}{}", advice.unwrap_or_default())));
+        updates.push(ScreenUpdate::Text(format!("! {refusal}{}", advice.unwrap_or_default())));
     }
 }
 
@@ -409,21 +408,21 @@ async fn advice(handle: &Handle) -> Option<String> {
 }
 
 /// Formats an answer, and updates `current` if the command has entered or left a room.
-fn answered(
-    step: &RoomChange,
+fn apply_answer(
+    room_change: &RoomChange,
     asked: &AnswerContext,
     answer: Answer,
     style: Style<'_>,
     current: &mut Option<Room>,
 ) -> String {
-    if let (_, Answer::Joined { room, .. }) | (RoomChange::Found(Some(room)), _) = (step, &answer) {
+    if let (_, Answer::Joined { room, .. }) | (RoomChange::InvitePrivate(Some(room)), _) = (room_change, &answer) {
         *current = Some(room.clone());
     }
     let text = style.answer(asked, answer);
-    if style.is_quiet() && matches!(step, RoomChange::Accept(_)) {
+    if style.is_quiet() && matches!(room_change, RoomChange::Accept(_)) {
         return text + "\n* waiting for a member; /status says what works";
     }
-    let RoomChange::Leave(room) = step else { return text };
+    let RoomChange::Leave(room) = room_change else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
         // This fails if the first of the remaining rooms must not become the default, since it is the public
         // lobby and the user has never asked for it.
@@ -441,9 +440,9 @@ fn answered(
 
 /// Formats a refusal. If a room that may be private could not be stored or joined, it still becomes
 /// `current`: the next lines are meant for it, and must not go to the previous room.
-fn refused(step: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) -> String {
+fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) -> String {
     if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
-        && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::Found(Some(room)) = step
+        && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::InvitePrivate(Some(room)) = room_change
     {
         *current = Some(room.clone());
     }
@@ -468,7 +467,7 @@ async fn write(
                 lines += &style.line(&super::qr::fitted(&text));
             }
             let can_add_more = lines.len() < TEXT_BYTES && replies.is_empty();
-            next = if can_add_more { events.try_recv().map(|item| shown(&item, style)) } else { None };
+            next = if can_add_more { events.try_recv().map(|item| format_item(&item, style)) } else { None };
         }
         output.write_all(lines.as_bytes()).await?;
     }
@@ -487,12 +486,12 @@ async fn next(
             Err(_) => future::pending().await,
         }
     };
-    let event = async { Some(ScreenUpdate::Text(shown(&events.recv().await?, style))) };
+    let event = async { Some(ScreenUpdate::Text(format_item(&events.recv().await?, style))) };
     future::or(reply, event).await
 }
 
 /// Formats an event. The result is empty if the event is not shown.
-fn shown(item: &Item, style: Style<'_>) -> String {
+fn format_item(item: &Item, style: Style<'_>) -> String {
     match item {
         Item::Event(event) => render(event, style).unwrap_or_default(),
         Item::Missed(missed) => format!("! {missed} events were dropped: this terminal is too slow"),

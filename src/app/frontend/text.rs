@@ -57,7 +57,7 @@ pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
 }
 
 /// Describes the messages that would be lost by leaving a room.
-pub(super) fn only_copies(count: u64) -> String {
+pub(super) fn messages_only_here(count: u64) -> String {
     format!("{count} message{} that no other member has", if count == 1 { "" } else { "s" })
 }
 

@@ -412,7 +412,7 @@ fn elements<'a>(request: &'a Request, name: &str) -> impl Iterator<Item = &'a st
 /// foreign name which was made to resolve to this machine (DNS rebinding).
 fn authority(request: &Request, port: u16) -> Option<&str> {
     let host = request.header("host")?;
-    let (name, named) = match host.rsplit_once(':') {
+    let (name, named_port) = match host.rsplit_once(':') {
         Some((name, word)) if !word.ends_with(']') => (name, word.parse().ok()?),
         _ => (host, 80),
     };
@@ -420,7 +420,7 @@ fn authority(request: &Request, port: u16) -> Option<&str> {
         Some(rest) => rest.strip_suffix(']')?.parse::<Ipv6Addr>().is_ok(),
         None => name.parse::<Ipv4Addr>().is_ok(),
     };
-    (named == port && (is_ip || name.eq_ignore_ascii_case("localhost"))).then_some(host)
+    (named_port == port && (is_ip || name.eq_ignore_ascii_case("localhost"))).then_some(host)
 }
 
 fn refuse(status: u16, why: &str) -> Outcome {

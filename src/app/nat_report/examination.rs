@@ -70,13 +70,13 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
             logs::info!("no STUN requests from {addr}: {e}");
         }
     }
-    let with = driver::Config {
+    let stun_config = driver::Config {
         servers: config.servers.clone(),
         // Treat all servers as configured by the user, so that each failure is reported.
         named: config.servers.len(),
         ..driver::Config::default()
     };
-    let (driver, stun) = driver::new(quic.datagrams(DatagramKind::Stun), with).map_err(|e| e.to_string())?;
+    let (driver, stun) = driver::new(quic.datagrams(DatagramKind::Stun), stun_config).map_err(|e| e.to_string())?;
     let stun_task = task::spawn(executor, driver);
     stun.addresses_changed();
     let mut verdicts = Verdicts::new();

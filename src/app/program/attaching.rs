@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// The options that still have an effect when attaching: they locate the node, or name rooms to join.
-const APPLIED: [&str; 6] = ["config", "control", "identity", "room", "room-file", "state-dir"];
+const OPTIONS_APPLIED_WHEN_ATTACHING: [&str; 6] = ["config", "control", "identity", "room", "room-file", "state-dir"];
 
 /// Attaches to the running node, and returns `true` when the user ends the chat. Returns `false` if this
 /// process should run a node of its own.
@@ -49,14 +49,14 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     }
     let is_in_use = |key: &PathBuf| key.is_file() && store::lock(key, Duration::ZERO).is_err();
     // After `sudo warren up`, root's only node is the system service.
-    let is_usual = given.state_dir.is_none() && given.identity.is_none() && given.config.is_none();
-    let services = if is_usual && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
-    let of_services = services.iter().map(|dir| Path::new(dir).join("identity.key"));
-    let Some(key) = &[key.clone()].into_iter().chain(of_services).find(is_in_use) else {
+    let uses_default_paths = given.state_dir.is_none() && given.identity.is_none() && given.config.is_none();
+    let services = if uses_default_paths && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
+    let service_keys = services.iter().map(|dir| Path::new(dir).join("identity.key"));
+    let Some(key) = &[key.clone()].into_iter().chain(service_keys).find(is_in_use) else {
         // No node holds the key. Check whether the user seems to mean another node, such as a service.
         match other_node::check(config) {
             // Only warn, since a user may well want to chat with a key of their own.
-            Ok(()) | Err(OtherNode::NeedsSudo) if is_usual && Path::new(SERVICE_SOCKETS[0]).exists() => {
+            Ok(()) | Err(OtherNode::NeedsSudo) if uses_default_paths && Path::new(SERVICE_SOCKETS[0]).exists() => {
                 print_error(
                     "this is not the node of the machine's service; for that one: sudo warren run --state-dir /var/lib/warren",
                 )
@@ -115,11 +115,11 @@ fn sockets(config: &Config) -> Vec<PathBuf> {
 
 /// Warns about the given options that have no effect on a running node.
 fn warn_of_ignored_options(given: &NodeOptions) {
-    let none = NodeOptions::new(given.mode);
+    let defaults = NodeOptions::new(given.mode);
     // Compare with the defaults, both the options that a reload can apply and those that need a restart.
-    let mut names = given.differences(&none, Needs::Reload);
-    names.extend(given.differences(&none, Needs::Start));
-    names.retain(|name| !APPLIED.contains(&name.as_str()));
+    let mut names = given.differences(&defaults, Needs::Reload);
+    names.extend(given.differences(&defaults, Needs::Start));
+    names.retain(|name| !OPTIONS_APPLIED_WHEN_ATTACHING.contains(&name.as_str()));
     if !names.is_empty() {
         print_error(&format!(
             "ignored, because your node runs already: --{}; change its configuration, or give --state-dir for a second node",

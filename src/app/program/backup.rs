@@ -44,8 +44,8 @@ use crate::{
 /// Implements `warren backup`.
 pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
-    let is_usual = args.identity.is_none() && args.state_dir.is_none();
-    if is_usual {
+    let uses_default_paths = args.identity.is_none() && args.state_dir.is_none();
+    if uses_default_paths {
         let [identity, state_dir, history] = configured_paths()?;
         args.identity = identity;
         args.state_dir = state_dir;
@@ -69,14 +69,14 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
             ("hub", |_, bytes| !features::LEAVES.is_built || Uplink::default().read(bytes)),
             ("remembered", |_, bytes| Remembered::parse(Some(bytes)).1),
             ("paired-rooms", |_, bytes| paired_rooms::parse(bytes, &mut Vec::new())),
-            ("mqtt-sessions", SessionFile::is_whole),
+            ("mqtt-sessions", SessionFile::is_intact),
             ("mqtt-journal", SessionFile::is_journal_intact),
         ],
     };
     let file = file_argument(args.file.filter(|file| file != "/dev/stdout"));
     let contents = match &file {
         None => to_stream(&source, io::stdout().as_fd().try_clone_to_owned().map_err(Fault::Stdio)?.into())?,
-        Some(path) if path.metadata().is_ok_and(|there| !there.is_file()) => {
+        Some(path) if path.metadata().is_ok_and(|metadata| !metadata.is_file()) => {
             let stream = fs::OpenOptions::new().write(true).open(path);
             to_stream(&source, stream.map_err(|e| failure(cannot("write", path, e)))?)?
         }
@@ -85,7 +85,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     if let Some(damage) = damage(&contents) {
         print_error(&format!("{damage}; keep your earlier backups"));
     }
-    if is_usual
+    if uses_default_paths
         && let Some(running) = ctl::of_running_node("peerId")
         && running.parse().ok() != contents.peer
     {
@@ -163,10 +163,10 @@ fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
 }
 
 /// Writes a backup to a regular file. An earlier backup at `path` stays until the new one is complete and
-/// verified. Unless `may_lose` is set, it also stays if it may have data that the new one lacks.
-fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, String> {
+/// verified. Unless `may_lose_data` is set, it also stays if it may have data that the new one lacks.
+fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents, String> {
     let earlier = files::open(path).ok().filter(backup::is_backup_file);
-    if earlier.is_none() && store::exists(path) && !path.metadata().is_ok_and(|there| there.len() == 0) {
+    if earlier.is_none() && store::exists(path) && !path.metadata().is_ok_and(|metadata| metadata.len() == 0) {
         return Err(format!(
             "'{}' exists and is no backup; remove it, or choose another name",
             path.display()
@@ -181,7 +181,7 @@ fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, Str
     let mut write = |file: &mut File, temporary: &Path| {
         taken = backup::take(source, file).and_then(|contents| {
             verify(file, temporary).map_err(|e| cannot("write", path, e))?;
-            if !may_lose
+            if !may_lose_data
                 && let Some(earlier) = &earlier
                 && let Some(why) = possible_loss(earlier, &contents, source)
             {
@@ -243,8 +243,8 @@ fn file_argument(file: Option<String>) -> Option<PathBuf> {
 /// Returns the options `identity`, `state-dir` and `history` from the user's configuration file.
 fn configured_paths() -> Result<[Option<String>; 3], Fault> {
     let config @ Some(_) = settings::user_file() else { return Ok(Default::default()) };
-    let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
-    let options = &ReadOptions::of(&of_file.source).all;
+    let file_config = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
+    let options = &ReadOptions::of(&file_config.source).all;
     Ok([options.identity.clone(), options.state_dir.clone(), options.history.clone()])
 }
 

@@ -122,12 +122,12 @@ impl Findings {
         let kept = config.kept.as_ref();
         let conversation = if config.remembers { kept.map(|kept| kept.named("conversation")) } else { None };
         let Some(dir) = config.history.as_ref().or(conversation.as_ref()) else { return };
-        let may_be_typed = kept.is_some_and(|kept| kept.history == *dir);
+        let may_be_input_history = kept.is_some_and(|kept| kept.history == *dir);
         let has_journal = config.mqtt.is_some();
         let has_answered = self.on_optional_disk("--history", dir, move |findings, dir| {
             // An earlier release stored the terminal's input history in a file of this name. The node moves
             // that file away when it starts.
-            if !may_be_typed || !dir.is_file() {
+            if !may_be_input_history || !dir.is_file() {
                 findings.history_files(dir, has_journal);
             }
         });
@@ -170,8 +170,8 @@ impl Findings {
     fn inbox(&mut self, dir: &Path) {
         let usable = check_directory(dir);
         // Root may still create the directory before a file arrives, as Debian's service does.
-        let may_come = !store::exists(dir) && usable.as_ref().is_err_and(is_denied);
-        self.record(INBOX, dir, usable, !may_come);
+        let may_be_created_later = !store::exists(dir) && usable.as_ref().is_err_and(is_denied);
+        self.record(INBOX, dir, usable, !may_be_created_later);
     }
 
     /// Runs `examine` on a thread with a time limit, and returns whether the disk responded.
@@ -257,7 +257,7 @@ fn check_replaceable(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::
 /// Checks that a path is missing, or is a file of a given kind.
 fn check_kind(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
     match fs::metadata(path) {
-        Ok(there) if !is_of_kind(&there.file_type()) => {
+        Ok(metadata) if !is_of_kind(&metadata.file_type()) => {
             Err(io::Error::other("another kind of file has that name"))
         }
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),

@@ -62,8 +62,8 @@ pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
 
 /// Implements `warren id`. It is also how a user deliberately creates a key beside the system service's.
 pub(crate) fn id(mut args: cli::Id) -> Result<(), Fault> {
-    let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
-    if features::CONTROL.is_built && is_usual {
+    let uses_default_paths = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
+    if features::CONTROL.is_built && uses_default_paths {
         match other_node::check_user() {
             Ok(()) => {}
             Err(OtherNode::System { dir, .. }) => args.state_dir = Some(dir.into()),
@@ -227,7 +227,7 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     // Catch signals so that an interrupted command still says goodbye to its peers. ssh stops its
     // ProxyCommand with SIGHUP.
     let signals = Signals::stop(is_user).map_err(|e| e.to_string())?;
-    let ending = handle.clone();
+    let stop_handle = handle.clone();
     let run = move || {
         let deadline = Deadline::default();
         let stop = handle_signals(signals, handle.clone(), &deadline);
@@ -238,22 +238,22 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     };
     let thread = Host::thread(Box::new(run)).map_err(|e| format!("the system refuses a thread ({e})"))?;
     if is_user {
-        *OWN_NODE.lock() = Some((ending, thread));
+        *OWN_NODE.lock() = Some((stop_handle, thread));
     }
     Ok(ours)
 }
 
-/// Builds the configuration of a temporary node. `is_user` is whether it has the user's identity.
-fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
+/// Builds the configuration of a temporary node.
+fn configure(args: cli::NodeOptions, has_user_identity: bool) -> Result<Config, String> {
     // The user's identity comes with the user's options, except for the rooms and the messages to publish.
     let file = user_file();
     let args = cli::NodeOptions {
-        config: if is_user { file } else { None },
+        config: if has_user_identity { file } else { None },
         state_dir: ctl::sockets::state_dir(),
         ..args
     };
     let mut config = Config::new(args).map_err(|e| e.to_string())?;
-    if is_user {
+    if has_user_identity {
         other_node::check(&config).map_err(|other| other.to_string())?;
     }
     config.rooms = Default::default();
@@ -263,13 +263,13 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     // The node remembers state, so it has the user's nickname. If it joins a room while it pairs with another
     // node, that room is available to a later `warren run`.
     config.history = None;
-    config.remembers = is_user && !config.source.forbids_memory;
+    config.remembers = has_user_identity && !config.source.forbids_memory;
     config.mail.is_off = true;
     config.proxy = Proxy::from_environment();
     logs::set(config.log);
     // Insist on the key file, since a temporary identity would have no permissions at any peer.
     if let IdentitySource::State(path) = &config.identity
-        && is_user
+        && has_user_identity
     {
         config.identity = IdentitySource::File(path.clone());
     }
@@ -299,10 +299,10 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     let signals = Signals::stop(true).map_err(|e| e.to_string())?;
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let Ok(control) = Control::new(&files.socket) else { return Ok(()) };
-    let ending = handle.clone();
+    let stop_handle = handle.clone();
     on_thread::detach(move || {
         files.wait_until_unused();
-        ending.stop();
+        stop_handle.stop();
     })
     .map_err(|e| e.to_string())?;
     // The end of the output signals to the command that the socket is ready.
@@ -317,9 +317,9 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
 }
 
 /// Returns the message for a key that cannot be used.
-fn key_error_message(why: NoKey, is_user: bool) -> String {
+fn key_error_message(why: NoKey, has_user_identity: bool) -> String {
     match why {
-        NoKey::InUse(path) if is_user => {
+        NoKey::InUse(path) if has_user_identity => {
             format!("another warren uses '{path}'; name its control socket with --control")
         }
         why => Fault::from(why).to_string(),

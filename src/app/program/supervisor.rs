@@ -26,11 +26,11 @@ use crate::{
 
 /// How long a node may take to exit after a signal. Even with the time for a last error message, this is
 /// within the 10 s that `docker stop` allows.
-const STOP: Duration = Duration::from_secs(9);
+const STOP_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Number of messages sent to systemd's watchdog per watchdog period. systemd asks for two, and a busy
 /// machine may delay one.
-const WATCHDOG_FEEDS: u64 = 3;
+const WATCHDOG_FEEDS_PER_PERIOD: u64 = 3;
 
 /// Delay before retrying a message that systemd did not accept, as when its queue is full during a boot.
 const NOTIFY_RETRY: Duration = Duration::from_secs(5);
@@ -40,13 +40,14 @@ const NOTIFY_RETRY: Duration = Duration::from_secs(5);
 pub(super) struct Deadline(Arc<()>);
 
 impl Deadline {
-    /// Starts the countdown of [`STOP`]. `faults`, the node's current problems, may explain why it hangs.
+    /// Starts the countdown of [`STOP_TIMEOUT`]. `faults`, the node's current problems, may explain why it
+    /// hangs.
     pub(super) fn begin(&self, faults: FaultList) {
         // Once the `Deadline` is dropped, this has no strong reference left.
         let pending = Arc::downgrade(&self.0);
         // Without a thread, the supervisor has to kill a node that hangs.
         let _ = on_thread::detach(move || {
-            thread::sleep(STOP);
+            thread::sleep(STOP_TIMEOUT);
             if pending.strong_count() > 0 {
                 let why = faults.why_unsaved().unwrap_or_else(|| "a disk has not answered in time".into());
                 print_error(&Fault::Unsaved(why).to_string());
@@ -68,7 +69,7 @@ pub(super) async fn notify(node: Handle) {
     let number = |name| env::var(name).ok()?.parse::<u64>().ok();
     let interval = match number("WATCHDOG_USEC") {
         Some(time @ 1..) if number("WATCHDOG_PID").is_none_or(|id| id == u64::from(process::id())) => {
-            Duration::from_micros(time / WATCHDOG_FEEDS)
+            Duration::from_micros(time / WATCHDOG_FEEDS_PER_PERIOD)
         }
         _ => Duration::MAX,
     };

@@ -27,7 +27,7 @@ pub(crate) struct Packer {
     /// The folder. It is empty for a bundle.
     root: PathBuf,
     heads: Heads,
-    current: Option<Current>,
+    current: Option<CurrentEntry>,
     /// The spoiled files within the output of the latest [`Self::advance`].
     pub(crate) marks: Vec<Mark>,
     /// The files that were omitted so far.
@@ -49,12 +49,12 @@ enum Heads {
 }
 
 /// The entry that is being packed.
-struct Current {
+struct CurrentEntry {
     head: Head,
     /// The part of the encoded header that has not been output yet.
-    encoded: Vec<u8>,
+    pending_header: Vec<u8>,
     /// Number of content bytes that have not been output yet.
-    left: u64,
+    remaining_bytes: u64,
     /// The entry's file, which is opened by the first read at the latest.
     file: Option<File>,
     /// Why the file is spoiled, if it is.
@@ -79,25 +79,25 @@ impl Packer {
         Packer { root, heads, current: None, marks: Vec::new(), exceptions: Exceptions::default() }
     }
 
-    /// Advances by `most` bytes or to the end of the archive, and returns the number of bytes. The bytes are
+    /// Advances by `max_bytes` or to the end of the archive, and returns the number of bytes. The bytes are
     /// written to `buffer`, or skipped if `buffer` is empty.
-    pub(crate) fn advance(&mut self, most: u64, buffer: &mut [u8]) -> io::Result<u64> {
+    pub(crate) fn advance(&mut self, max_bytes: u64, buffer: &mut [u8]) -> io::Result<u64> {
         self.marks.clear();
         let mut done = 0;
-        while done < most {
+        while done < max_bytes {
             let Some(mut current) = self.take_unfinished_entry()? else { break };
-            let head_bytes = (most - done).min(current.encoded.len() as u64) as usize;
-            let content_bytes = (most - done - head_bytes as u64).min(current.left);
+            let head_bytes = (max_bytes - done).min(current.pending_header.len() as u64) as usize;
+            let content_bytes = (max_bytes - done - head_bytes as u64).min(current.remaining_bytes);
             if !buffer.is_empty() {
                 let (head, rest) = buffer[done as usize..].split_at_mut(head_bytes);
-                head.copy_from_slice(&current.encoded[..head_bytes]);
+                head.copy_from_slice(&current.pending_header[..head_bytes]);
                 self.fill(&mut current, &mut rest[..content_bytes as usize])?;
                 if let Some(reason) = current.spoiled {
                     self.marks.push((done as usize, reason));
                 }
             }
-            current.encoded.drain(..head_bytes);
-            current.left -= content_bytes;
+            current.pending_header.drain(..head_bytes);
+            current.remaining_bytes -= content_bytes;
             done += head_bytes as u64 + content_bytes;
             self.current = Some(current);
         }
@@ -110,13 +110,13 @@ impl Packer {
     }
 
     /// Takes the current entry, or the next entry if the current one is complete. Returns `None` at the end.
-    fn take_unfinished_entry(&mut self) -> io::Result<Option<Current>> {
+    fn take_unfinished_entry(&mut self) -> io::Result<Option<CurrentEntry>> {
         let mut file = None;
         let head = match (self.current.take(), &mut self.heads) {
-            (Some(current), _) if !current.encoded.is_empty() || current.left > 0 => {
+            (Some(current), _) if !current.pending_header.is_empty() || current.remaining_bytes > 0 => {
                 return Ok(Some(current));
             }
-            (Some(Current { head, spoiled: Some(reason), .. }), Heads::Walk(_)) => {
+            (Some(CurrentEntry { head, spoiled: Some(reason), .. }), Heads::Walk(_)) => {
                 Some(Head { entry: Entry::TakenBack(reason), size: 0, ..head })
             }
             (_, Heads::Walk(walk)) => walk.next_head()?,
@@ -131,11 +131,11 @@ impl Packer {
         if let Some(Head { entry: Entry::LeftOut(reason), path, .. }) = &head {
             self.exceptions.on_left_out(path, *reason);
         }
-        Ok(head.map(|head| Current { encoded: head.encode(), left: head.size, head, file, spoiled: None }))
+        Ok(head.map(|head| CurrentEntry { pending_header: head.encode(), remaining_bytes: head.size, head, file, spoiled: None }))
     }
 
     /// Fills a buffer with the next bytes of an entry's contents, or with zeros if its file is spoiled.
-    fn fill(&mut self, current: &mut Current, buffer: &mut [u8]) -> io::Result<()> {
+    fn fill(&mut self, current: &mut CurrentEntry, buffer: &mut [u8]) -> io::Result<()> {
         let is_file = matches!(current.head.entry, Entry::Present(traits) if traits.kind != Kind::Folder);
         if is_file
             && current.spoiled.is_none()
@@ -158,7 +158,7 @@ impl Packer {
 
     /// Reads the next part of an entry's file. The size and modification time are checked after the read, so
     /// the receiver never keeps a mix of two versions.
-    fn read_file(&self, Current { head, left, file, .. }: &mut Current, buffer: &mut [u8]) -> io::Result<()> {
+    fn read_file(&self, CurrentEntry { head, remaining_bytes, file, .. }: &mut CurrentEntry, buffer: &mut [u8]) -> io::Result<()> {
         let file = match file {
             Some(file) => file,
             None => {
@@ -170,7 +170,7 @@ impl Packer {
                 file.insert(names.try_fold(root, |folder, name| open_in(folder, name, OFlags::RDONLY))?)
             }
         };
-        let read = file.read_exact_at(buffer, head.size - *left);
+        let read = file.read_exact_at(buffer, head.size - *remaining_bytes);
         let metadata = file.metadata()?;
         let is_same =
             metadata.len() == head.size && Entry::Present(FileMetadata::of(&metadata)) == head.entry;

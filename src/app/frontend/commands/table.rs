@@ -25,7 +25,7 @@ use crate::{
         frontend::{
             display::{self, View},
             json::{BadLine, Fields, Reading},
-            text::only_copies,
+            text::messages_only_here,
         },
     },
     base::{
@@ -129,7 +129,7 @@ pub(super) static TABLE: &[Row] = &[
         .takes(&[ROOM])
         .or_current_room()
         .shell(Group::Rooms, "leave", "Leave a room.")
-        .lists(|view| view.answer.number("dropped").map(|count| only_copies(count as u64)).into_iter().collect())
+        .lists(|view| view.answer.number("dropped").map(|count| messages_only_here(count as u64)).into_iter().collect())
         .says("left {room}, and deleted {@lines}|left {room}")
         .chat("leave", "leave a room")
         .tells("you left {room}, and deleted {@lines}|you left {room}"),

@@ -202,7 +202,7 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
     if count == 0 {
         return Ok(());
     }
-    let prompt = format!("Leave '{room}', and delete {}? [y/N] ", text::only_copies(count));
+    let prompt = format!("Leave '{room}', and delete {}? [y/N] ", text::messages_only_here(count));
     let mut line = String::new();
     write(prompt).and_then(|()| io::stdin().read_line(&mut line)).map_err(CtlError::Stdio)?;
     if answer(&line) == Some(true) {

@@ -37,7 +37,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
                 .show("room", &roster.room)
                 .maybe("peerId", approved.as_ref().or(removed.first()))
                 .maybe("invitationId", closed.as_ref());
-            return leaf_access(with_notes(ok, &notes::of_leaves(*closed, access)), access)
+            return leaf_access(with_notes(ok, &notes::for_leaf_removal(*closed, access)), access)
                 .maybe_number("droppedCommands", access.dropped_commands.count().map(f64::from))
                 .array("otherRooms", access.rooms.iter().map(|other| string(other.room.as_str())))
                 .array("approved", leaves(&|one| Some(one.peer) == *approved).into_iter())
@@ -45,7 +45,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         }
         RosterChange::LeafRenamed { peer, former, access } => {
             let ok = ok.show("room", &roster.room).show("peerId", peer);
-            return leaf_access(with_notes(ok, &notes::of_renaming(former, access)), access)
+            return leaf_access(with_notes(ok, &notes::for_leaf_renaming(former, access)), access)
                 .array("renamed", leaves(&|one| one.peer == *peer).into_iter());
         }
         RosterChange::None => ok,
@@ -56,7 +56,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
         // `companions` are the members that joined by the same invitations as the removed devices.
         RosterChange::Removed { devices: removed, companions, has_rights, effects } => {
-            let ok = with_notes(ok.show("room", &roster.room), &notes::of_removal(roster, effects))
+            let ok = with_notes(ok.show("room", &roster.room), &notes::for_member_removal(roster, effects))
                 .array("closedInvitations", effects.closed_invitations.iter().map(invitation))
                 .array("endedRights", effects.ended_rights.iter().map(|right| string(right)))
                 .array("otherRooms", effects.other_rooms.iter().map(|other| string(other.room.as_str())));
@@ -104,7 +104,7 @@ pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<IssuedInvitation>>) -> 
     let Some(issue) = issue.and_then(|issue| issue.get()) else { return ok };
     with_notes(
         ok.show("invitationId", &issue.id).flag_if("once", issue.terms.is_once),
-        &notes::of_issue(issue),
+        &notes::for_new_invitation(issue),
     )
 }
 

@@ -39,12 +39,13 @@ use crate::{
 
 /// Encodes all metrics as text.
 ///
-/// For each room, `lost` has the number of messages that are missing and could not be fetched, and `reaches`
-/// says how much history the node has. `mainline` is the state of BitTorrent's DHT, if the node uses it.
+/// For each room, `lost` has the number of messages that are missing and could not be fetched, and
+/// `history_extents` says how much history the node has. `mainline` is the state of BitTorrent's DHT, if the
+/// node uses it.
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
-    reaches: Vec<(Room, HistoryExtent)>,
+    history_extents: Vec<(Room, HistoryExtent)>,
     monitoring: Arc<Monitoring>,
     mainline: Option<Box<MainlineStatus>>,
     faults: Vec<ActiveFault>,
@@ -53,7 +54,7 @@ pub(super) fn encode(
     let mut text = String::with_capacity(16 * 1024);
     let mut warren = Registry::with_prefix("warren");
     warren.register_collector(Box::new(MetricSource((*snapshot, lost, mainline))));
-    warren.register_collector(Box::new(MetricSource(reaches)));
+    warren.register_collector(Box::new(MetricSource(history_extents)));
     warren.register_collector(Box::new(MetricSource(monitoring)));
     warren.register_collector(Box::new(MetricSource(faults)));
     text::encode_registry(&mut text, &warren)?;
@@ -154,7 +155,7 @@ fn write_counter(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
 
 impl Collector for MetricSource<Vec<(Room, HistoryExtent)>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let samples = self.0.iter().map(|(room, reach)| ([room.as_str()], reach.queued));
+        let samples = self.0.iter().map(|(room, extent)| ([room.as_str()], extent.queued));
         Encoder(encoder).gauges("queued_messages", "Messages that no other member has yet", ["room"], samples)
     }
 }
@@ -248,7 +249,7 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<Mainline
         memory_usage(&mut encoder)?;
         connections(&mut encoder, snapshot)?;
         nat(&mut encoder, snapshot)?;
-        named(&mut encoder, &snapshot.named)?;
+        named_hosts(&mut encoder, &snapshot.named)?;
         if features::MAINLINE.is_built {
             mainline(&mut encoder, dht.as_deref())?;
         }
@@ -411,7 +412,7 @@ fn nat(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {
 
 /// Encodes the state of the bootstrap peers, relays and STUN servers that the user has configured. Each
 /// metric has one series for each host, so their number is bounded by the configuration.
-fn named(encoder: &mut Encoder<'_>, hosts: &[NamedHost]) -> Result {
+fn named_hosts(encoder: &mut Encoder<'_>, hosts: &[NamedHost]) -> Result {
     let mut gauges = |name: &str, help: &str, value: fn(&NamedHost) -> Option<u64>| {
         let samples =
             hosts.iter().filter_map(|host| Some(([host.kind.word(), host.addr.as_str()], value(host)?)));

@@ -9,7 +9,7 @@ use std::{os::fd::OwnedFd, sync::Arc};
 use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
 
-use super::{in_format, own_metrics};
+use super::{metrics_response, own_metrics};
 use crate::{
     app::frontend::{
         http::{Request, Response},
@@ -26,7 +26,7 @@ use crate::{
 /// Responds to a request under `/fleet`. `path` is the rest of the requested path.
 pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> Response {
     // With `true`, the members of all rooms count as the fleet unless `--fleet` is given.
-    let Ok(nodes) = handle.fleet(true).await else { return in_format(request, None) };
+    let Ok(nodes) = handle.fleet(true).await else { return metrics_response(request, None) };
     if path.is_empty() {
         let host = request.header("host").unwrap_or_default();
         let mut targets = Vec::new();
@@ -41,9 +41,9 @@ pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> R
     }
     match nodes.iter().position(|(peer, _)| path.strip_prefix('/') == Some(&peer.to_base58())) {
         // The first node of the list is this one.
-        Some(0) => in_format(request, own_metrics(handle).await),
+        Some(0) => metrics_response(request, own_metrics(handle).await),
         Some(at) => match timeout(limits::FLEET_SCRAPE, fetch(nodes[at].0, handle)).await.transpose() {
-            Ok(text) => in_format(request, text),
+            Ok(text) => metrics_response(request, text),
             Err(why) => Response::text(503, &(why + "\n")),
         },
         None => Response::text(404, "no such node is in the fleet; /fleet lists them\n"),

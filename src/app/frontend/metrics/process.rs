@@ -29,12 +29,12 @@ impl Usage {
         let stat = Stat::parse(&crate::base::files::system_text("/proc/self/stat"));
         let hertz = rustix::param::clock_ticks_per_second().max(1) as f64;
         let page = rustix::param::page_size() as u64;
-        let up = clock_gettime(ClockId::Boottime);
-        let up = up.tv_sec as f64 + up.tv_nsec as f64 / 1e9;
+        let uptime = clock_gettime(ClockId::Boottime);
+        let uptime = uptime.tv_sec as f64 + uptime.tv_nsec as f64 / 1e9;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|time| time.as_secs_f64());
-        let started = |stat: &Stat| Some(now? - (up - stat.started as f64 / hertz));
+        let started = |stat: &Stat| Some(now? - (uptime - stat.start_ticks as f64 / hertz));
         Usage {
-            cpu_seconds: stat.as_ref().map(|stat| stat.cpu as f64 / hertz),
+            cpu_seconds: stat.as_ref().map(|stat| stat.cpu_ticks as f64 / hertz),
             resident_bytes: stat.as_ref().map(|stat| stat.resident_pages * page),
             virtual_bytes: stat.as_ref().map(|stat| stat.virtual_bytes),
             start_seconds: stat.as_ref().and_then(started),
@@ -50,10 +50,10 @@ impl Usage {
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
     /// The CPU time in user mode and in the kernel.
-    cpu: u64,
+    cpu_ticks: u64,
     threads: u64,
     /// The start time of the process, since boot.
-    started: u64,
+    start_ticks: u64,
     virtual_bytes: u64,
     resident_pages: u64,
 }
@@ -66,9 +66,9 @@ impl Stat {
         // proc(5) counts from 1, and the first two fields are cut off.
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
         Some(Stat {
-            cpu: field(14)? + field(15)?,
+            cpu_ticks: field(14)? + field(15)?,
             threads: field(20)?,
-            started: field(22)?,
+            start_ticks: field(22)?,
             virtual_bytes: field(23)?,
             resident_pages: field(24)?,
         })
@@ -83,7 +83,7 @@ mod tests {
     fn fields_are_found_after_any_name() {
         let line = "7 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 2 0 3600 4096000 321 18446744073709551615 1\n";
         let stat =
-            Stat { cpu: 300, threads: 2, started: 3600, virtual_bytes: 4_096_000, resident_pages: 321 };
+            Stat { cpu_ticks: 300, threads: 2, start_ticks: 3600, virtual_bytes: 4_096_000, resident_pages: 321 };
         assert_eq!(Stat::parse(line), Some(stat));
         for bad in
             ["", "7 (a", "7 (a) S 1 2", "7 (a) S 1 2 3 4 5 6 7 8 9 10 -1 50 0 0 20 0 2 0 3600 4096000 321"]

@@ -90,7 +90,7 @@ pub(super) struct Broker {
     log: LogReading,
     /// Author and position of the latest envelopes with QoS 2 from other brokers, to detect duplicates. A
     /// broker sends an envelope again if it cannot tell whether it has sent it already.
-    known: VecDeque<(Option<PeerId>, Position)>,
+    recent_qos2_envelopes: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
     pub(super) room: RoomState,
     /// Whether the stored sessions cannot be read yet. Persistent clients are refused meanwhile.
@@ -102,7 +102,7 @@ pub(super) struct Broker {
     pub(super) is_site: bool,
     /// Whether the end of the journal was lost to damage, so that the queues may lack messages of this node's
     /// own clients.
-    pub(super) lacks_own: bool,
+    pub(super) may_lack_own_messages: bool,
     /// While publishers wait for a slow subscriber, the time at which they stop waiting.
     pub(super) congested_until: Option<Uptime>,
     /// Set after publishers have waited for a subscriber in vain. Until this time they wait neither for a
@@ -112,13 +112,13 @@ pub(super) struct Broker {
     /// is not zero, the server runs another turn, which may have more to do.
     pub(super) work: usize,
     /// The number of the latest connection.
-    connections: u32,
+    latest_connection: u32,
     /// The time of this turn.
     pub(super) now: Uptime,
     /// The time of this turn in milliseconds since 1970.
     pub(super) wall_ms: u64,
     /// When the server started.
-    pub(super) began: BootTime,
+    pub(super) started_at: BootTime,
     /// Total time for which the machine was suspended since the server started. `now` does not include that
     /// time, but the ages of messages do.
     suspended: Duration,
@@ -179,20 +179,20 @@ impl Broker {
             commits: Commits::default(),
             history: HistoryKind::default(),
             log: LogReading::default(),
-            known: VecDeque::new(),
+            recent_qos2_envelopes: VecDeque::new(),
             losses: Losses::default(),
             room: RoomState::Unknown,
             lacks_sessions: false,
             leaf: None,
             is_site: false,
-            lacks_own: false,
+            may_lack_own_messages: false,
             congested_until: None,
             no_waiting_until: Uptime(0),
             work: 0,
-            connections: 0,
+            latest_connection: 0,
             now: Uptime(0),
             wall_ms: 0,
-            began: BootTime::default(),
+            started_at: BootTime::default(),
             suspended: Duration::ZERO,
             next_warning: Uptime(0),
             system: SystemTopics::default(),
@@ -205,9 +205,9 @@ impl Broker {
 
     /// Returns a new broker without sessions, which has the users, settings and clock of this one.
     pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
-        let Broker { now, wall_ms, began, suspended, local, .. } = *self;
+        let Broker { now, wall_ms, started_at, suspended, local, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
-        let mut new = Broker { now, wall_ms, began, suspended, local, bodies: self.bodies.clone(), ..new };
+        let mut new = Broker { now, wall_ms, started_at, suspended, local, bodies: self.bodies.clone(), ..new };
         new.history = self.history;
         new.is_site = self.is_site;
         new.system = self.system.successor();
@@ -217,14 +217,14 @@ impl Broker {
 
     /// Returns whether the wall clock has jumped ahead since the last turn, as it does while the machine is
     /// suspended.
-    pub(super) fn may_have_slept(&self, now: Uptime, wall_ms: u64) -> bool {
+    pub(super) fn may_have_been_suspended(&self, now: Uptime, wall_ms: u64) -> bool {
         wall_ms > self.wall_ms + now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0)
     }
 
     /// Measures for how long the machine has been suspended. `boot_time` counts that time, but `now` does not.
     pub(super) fn on_wake(&mut self, now: Uptime, boot_time: BootTime) {
-        let unexplained = boot_time.since(self.began.at(now));
-        self.suspended = self.suspended.max(unexplained.saturating_sub(BootTime::RESOLUTION));
+        let uncounted_time = boot_time.since(self.started_at.at(now));
+        self.suspended = self.suspended.max(uncounted_time.saturating_sub(BootTime::RESOLUTION));
     }
 
     /// Returns the time since the server started, including suspensions.
@@ -239,7 +239,7 @@ impl Broker {
         self.wall_ms = wall_ms;
         self.work = 0;
         self.users.poll(now);
-        self.outbox.begin(now);
+        self.outbox.begin_turn(now);
         self.losses.report(now);
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
@@ -271,9 +271,9 @@ impl Broker {
     /// messages.
     pub(super) fn is_drained(&self) -> bool {
         self.outbox.is_empty()
-            && self.commits.wanted <= self.commits.passed()
+            && self.commits.latest_requested <= self.commits.latest_released()
             && self.uploads.is_empty()
-            && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
+            && self.sessions.iter().all(|session| session.offline_since.is_some() || session.queue.bytes == 0)
     }
 
     /// Frees spare memory before the server sleeps. Returns when [`Self::begin_turn`] next has something to do.
@@ -310,55 +310,55 @@ impl Broker {
         let input = std::mem::take(&mut from.input);
         let mut rest = &input[..];
         let was_paused = std::mem::take(&mut from.is_paused);
-        while let Some(&first) = rest.first() {
+        while let Some(&first_byte) = rest.first() {
             if self.on_payload(&mut rest, from)? {
                 continue;
             }
-            if from.session.is_none() != (first == CONNECT) {
+            if from.session.is_none() != (first_byte == CONNECT) {
                 return Err(Reason::Protocol);
             }
             let Some((body, length, missing)) = packet::frame(rest)? else { break };
-            from.is_paused = from.is_not_reading() || self.must_wait(first, from);
+            from.is_paused = from.is_not_reading() || self.must_wait(first_byte, from);
             if !from.is_paused {
                 if let Some(slot) = from.session {
-                    self.on_heard(slot);
-                    if first & 0xf0 == PUBLISH {
-                        self.on_publish(first, body, missing, slot, from)?;
+                    self.on_client_packet(slot);
+                    if first_byte & 0xf0 == PUBLISH {
+                        self.on_publish(first_byte, body, missing, slot, from)?;
                     } else {
-                        self.on_packet(first, body, slot, from)?;
+                        self.on_packet(first_byte, body, slot, from)?;
                     }
                 } else {
                     self.on_connect(body, from)?;
                 }
             }
             if from.session.is_some() && !from.is_not_reading() {
-                from.heard = self.now;
+                from.last_packet_at = self.now;
             }
             if from.is_paused {
                 break;
             }
             self.work += length;
-            self.counts.on_packet(first, length + missing);
+            self.counts.on_packet(first_byte, length + missing);
             rest = &rest[length..];
         }
         if let Some(slot) = from.session {
-            // A session is behind while its client's packets pile up. A takeover waits for those packets.
-            let was_behind = self.sessions[slot].is_behind;
-            let catches_up = (was_paused || was_behind) && rest.len() < input.len();
-            let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
-            self.sessions[slot].is_behind = is_behind;
-            if is_behind != was_behind {
+            // Note whether the client's packets pile up, since a takeover has to wait for those packets.
+            let had_input_backlog = self.sessions[slot].has_input_backlog;
+            let catches_up = (was_paused || had_input_backlog) && rest.len() < input.len();
+            let has_input_backlog = catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
+            self.sessions[slot].has_input_backlog = has_input_backlog;
+            if has_input_backlog != had_input_backlog {
                 self.work += 1;
             }
         }
         from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
         if from.commit.is_some() {
             // The connection is not read while it waits for a commit, so its silence does not count.
-            from.heard = self.now;
+            from.last_packet_at = self.now;
         }
         if from.deadline().is_some_and(|deadline| deadline <= self.now) {
             Err(Reason::Silent)
-        } else if from.unstored.is_some_and(|until| until <= self.now) {
+        } else if from.unstored_disconnect_at.is_some_and(|until| until <= self.now) {
             Err(Reason::NotStored)
         } else {
             Ok(())
@@ -373,10 +373,10 @@ impl Broker {
         // Reading a large payload counts as work too, so that other tasks get to run.
         if self.work < 2 * limits::MQTT_TURN_BYTES
             && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
-            && let Poll::Ready(goes_on) = download.refill(&self.bodies.waker, self.now)
+            && let Poll::Ready(has_more) = download.refill(&self.bodies.waker, self.now)
         {
             self.work += BODY_PIECE_BYTES;
-            if !goes_on {
+            if !has_more {
                 to.download = None;
             }
         }
@@ -384,7 +384,7 @@ impl Broker {
         let is_journaled = self.is_journaled(slot);
         let Broker { retained, bodies, losses, work, .. } = self;
         let context = SendContext { retained, bodies, losses, work };
-        if !self.commits.stalls(to)
+        if !self.commits.blocks_output_of(to)
             && self.sessions[slot].queue.send(to, self.now, &mut self.counts, context, is_journaled)
         {
             self.hold_output(slot, to);
@@ -431,12 +431,12 @@ impl Broker {
             if self.local.is_some() && message.author == self.local {
                 // Messages of this node's clients are usually in the queues already, even those from before a
                 // restart.
-                self.outbox.on_found(in_series);
-                let is_queued = !self.lacks_own && in_series.series < limits::MQTT_UNQUEUED_SERIES;
+                self.outbox.on_found_in_room(in_series);
+                let is_queued = !self.may_lack_own_messages && in_series.series < limits::MQTT_UNQUEUED_SERIES;
                 if is_queued || in_series.series == self.outbox.position.series {
                     return self.on_retained(message, *rank, *age, false);
                 }
-            } else if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, in_series)
+            } else if data.values().any(|value| value.qos == 2) && self.record_and_check_duplicate(message.author, in_series)
             {
                 return self.on_retained(message, *rank, *age, true);
             }
@@ -517,11 +517,11 @@ impl Broker {
     }
 
     /// Returns whether an envelope has been seen before, and records it as seen.
-    fn is_repeated(&mut self, author: Option<PeerId>, position: Position) -> bool {
-        let is_known = self.known.iter().any(|known| known.1 == position && known.0 == author);
+    fn record_and_check_duplicate(&mut self, author: Option<PeerId>, position: Position) -> bool {
+        let is_known = self.recent_qos2_envelopes.iter().any(|known| known.1 == position && known.0 == author);
         if !is_known {
-            self.known.truncate(limits::MQTT_KNOWN_ENVELOPES - 1);
-            self.known.push_front((author, position));
+            self.recent_qos2_envelopes.truncate(limits::MQTT_KNOWN_ENVELOPES - 1);
+            self.recent_qos2_envelopes.push_front((author, position));
         }
         is_known
     }
@@ -548,20 +548,20 @@ impl Broker {
         }
     }
 
-    /// Whether the packet that begins with the byte `first` cannot be handled yet.
-    fn must_wait(&self, first: u8, from: &Connection) -> bool {
+    /// Whether the packet that begins with `first_byte` cannot be handled yet.
+    fn must_wait(&self, first_byte: u8, from: &Connection) -> bool {
         let is_turn_used_up = self.work >= limits::MQTT_TURN_BYTES;
-        match first {
-            _ if self.commits.stalls(from) => true,
+        match first_byte {
+            _ if self.commits.blocks_output_of(from) => true,
             DISCONNECT => from.commit.is_some(),
-            _ if self.stop.is_some() => matches!(first & 0xf0, CONNECT | PUBLISH),
+            _ if self.stop.is_some() => matches!(first_byte & 0xf0, CONNECT | PUBLISH),
             // A CONNECT may bring a will, which cannot wait for space in the outbox when it is due.
             CONNECT if self.room == RoomState::Open => {
                 self.outbox.is_full() || !self.users.may_try(from.from)
             }
             CONNECT => self.room == RoomState::Unknown,
             SUBSCRIBE => is_turn_used_up,
-            _ if first & 0xf0 == PUBLISH => {
+            _ if first_byte & 0xf0 == PUBLISH => {
                 // A congested client is not paused, because its acknowledgements may be behind this packet.
                 let is_held = self.congested_until.is_some() && from.congested_until.is_none();
                 is_turn_used_up
@@ -600,7 +600,7 @@ impl Broker {
             let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);
-            if value.qos == 0 && !data.is_retained && (age >= limits::MQTT_STALE || is_old_command) {
+            if value.qos == 0 && !data.is_retained && (age >= limits::MQTT_STALE_AGE || is_old_command) {
                 self.losses.add(Loss::Stale, usize::from(provenance != Provenance::Missed), value.subject);
                 continue;
             }
@@ -626,19 +626,19 @@ impl Broker {
             let now = self.elapsed();
             // A message that is not retained has the rank `u64::MAX`.
             let is_missed = provenance == Provenance::Missed && rank == u64::MAX;
-            let has_waited = |session: &Session| {
-                is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
+            let was_subscribed_then = |session: &Session| {
+                is_missed && session.first_subscribed_at.is_some_and(|since| since.after(age) <= now)
             };
-            let loses =
-                |session: &Session| has_waited(session) && !session.is_persistent() && session.matches(topic);
-            if is_missed && self.sessions.iter().any(loses) {
+            let misses_message =
+                |session: &Session| was_subscribed_then(session) && !session.is_persistent() && session.matches(topic);
+            if is_missed && self.sessions.iter().any(misses_message) {
                 self.losses.add(Loss::Late, 1, topic);
             }
             let is_for = &|session: &Session| match provenance {
                 // Sessions that were not restored get retained messages from the `Mirror`, which reads the
                 // room's retained messages.
                 Provenance::Mirrored => has_gap || !session.is_restored,
-                Provenance::Missed => session.is_restored || has_waited(session) && session.is_persistent(),
+                Provenance::Missed => session.is_restored || was_subscribed_then(session) && session.is_persistent(),
                 _ => true,
             };
             // A subscriber's last message must be the retained one, so it must not get a message that has
@@ -648,8 +648,8 @@ impl Broker {
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),
                 // A restored session may not have the later message yet. If its payload was freed to save
-                // memory, `owe` schedules it to be fetched and sent instead.
-                Some(later) if provenance == Provenance::Missed && !self.retained.owe(topic) => {
+                // memory, it is scheduled to be fetched, and is sent then.
+                Some(later) if provenance == Provenance::Missed && !self.retained.schedule_for_restored_sessions(topic) => {
                     self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }
                 Some(_) => {}
@@ -657,12 +657,12 @@ impl Broker {
         }
     }
 
-    /// Sends a client's message to the local subscribers and to the room. For `added`, see
+    /// Sends a client's message to the local subscribers and to the room. For `added_retained_bytes`, see
     /// [`Retained::admits`].
     ///
     /// Returns `false` if the message is too large, or if it should have been retained and there was no
     /// space.
-    fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) -> bool {
+    fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added_retained_bytes: &mut usize) -> bool {
         let is_retained = message.is_retained;
         self.counts.add(Count::MessagesIn, 1);
         self.counts.add(Count::PayloadIn, message.payload_bytes());
@@ -671,17 +671,17 @@ impl Broker {
             self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
             return true;
         }
-        if !self.fits_room(&message.value()) {
-            self.refuse(&message);
+        if !self.fits_envelope(&message.value()) {
+            self.refuse_too_large(&message);
             return false;
         }
-        while message.is_retained && !self.retained.admits(&message, added) {
+        while message.is_retained && !self.retained.admits(&message, added_retained_bytes) {
             if let Some(expired) = self.retained.expired(self.now) {
                 self.delete_retained(&expired.topic);
                 continue;
             }
             self.delete_retained(&message.topic);
-            self.retained.has_lost = true;
+            self.retained.may_lack_delivered = true;
             self.losses.add(Loss::NotRetained, 1, &message.topic);
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
@@ -694,7 +694,7 @@ impl Broker {
     fn store(&mut self, message: &Arc<Publication>) {
         self.send_to_room(message);
         if message.is_retained {
-            self.retained.insert(message, Version::Pending(self.outbox.latest()), true);
+            self.retained.insert(message, Version::Pending(self.outbox.latest_number()), true);
         }
     }
 
@@ -705,7 +705,7 @@ impl Broker {
             let deletion =
                 Value { subject, properties: &[packet::MESSAGE_EXPIRY, 0, 0, 0, 0], ..Value::default() };
             let message = Publication::new(&deletion, true, Duration::ZERO, self.now);
-            if self.fits_room(&deletion) {
+            if self.fits_envelope(&deletion) {
                 self.store(&message);
             } else if let Some(known) = self.retained.get(subject) {
                 // The topic has come from a subject under `all/`, and is too long for the leaf's name.

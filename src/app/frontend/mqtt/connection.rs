@@ -32,14 +32,14 @@ pub(super) struct Connection {
     pub(super) incoming: Option<Incoming>,
     /// While a large PUBLISH waits for memory that those of other connections use, the time at which it is
     /// refused.
-    pub(super) waits_until: Option<Uptime>,
+    pub(super) upload_wait_deadline: Option<Uptime>,
     /// Bytes that are not written yet.
     pub(super) output: Vec<u8>,
     /// The journal commit that has to finish before any output is written.
     pub(super) commit: Option<u64>,
     /// When to disconnect a client whose message could not be stored. Before MQTT 5, the protocol cannot
     /// report that failure.
-    pub(super) unstored: Option<Uptime>,
+    pub(super) unstored_disconnect_at: Option<Uptime>,
     /// Decides whether the output waits a moment, so that more messages can share one write.
     pub(super) gathering: Gathering,
     /// A large payload that is being sent. It is written before `output`.
@@ -47,7 +47,7 @@ pub(super) struct Connection {
     /// Whether the first packet of `input` is complete, but has to wait.
     pub(super) is_paused: bool,
     /// When the client's latest packet arrived.
-    pub(super) heard: Uptime,
+    pub(super) last_packet_at: Uptime,
     /// How long the client may be silent, or 0 for no limit.
     pub(super) max_silence_ms: u32,
     /// The client's Receive Maximum, capped by the server's own limit.
@@ -97,7 +97,7 @@ pub(super) struct Receipt {
 impl Connection {
     pub(super) fn new(from: Option<IpAddr>, now: Uptime) -> Self {
         let max_silence_ms = limits::MQTT_CONNECT.as_millis() as u32;
-        Connection { from, heard: now, max_silence_ms, ..Connection::default() }
+        Connection { from, last_packet_at: now, max_silence_ms, ..Connection::default() }
     }
 
     /// Writes a packet whose body is only a packet identifier.
@@ -119,8 +119,8 @@ impl Connection {
     /// Returns when the connection times out, because the client is silent or has stalled within a large
     /// packet.
     pub(super) fn deadline(&self) -> Option<Uptime> {
-        let silent = (self.max_silence_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.max_silence_ms)));
-        let stalled = self.incoming.as_ref().map(|_| self.heard.after(limits::MQTT_STALLED));
+        let silent = (self.max_silence_ms > 0).then(|| Uptime(self.last_packet_at.0 + u64::from(self.max_silence_ms)));
+        let stalled = self.incoming.as_ref().map(|_| self.last_packet_at.after(limits::MQTT_STALL_TIMEOUT));
         Uptime::earliest(
             Uptime::earliest(silent, stalled),
             self.download.as_ref().map(|download| download.deadline),

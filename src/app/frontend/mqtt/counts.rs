@@ -29,10 +29,10 @@ impl Counts {
         self.0[count as usize] += amount as u64;
     }
 
-    /// Counts a received packet with the first byte `first`, and also its answer if it gets one.
-    pub(super) fn on_packet(&mut self, first: u8, length: usize) {
+    /// Counts a received packet by its first byte, and also its answer if it gets one.
+    pub(super) fn on_packet(&mut self, first_byte: u8, length: usize) {
         // The mask ignores the DUP and retain flags, so the last test excludes a PUBLISH with QoS 0.
-        let is_answered = !matches!(first, PUBACK | PUBCOMP | DISCONNECT) && first & 0xf6 != PUBLISH;
+        let is_answered = !matches!(first_byte, PUBACK | PUBCOMP | DISCONNECT) && first_byte & 0xf6 != PUBLISH;
         self.add(Count::PacketsIn, 1);
         self.add(Count::BytesIn, length);
         self.add(Count::PacketsOut, is_answered.into());

@@ -13,12 +13,12 @@ pub(super) struct Device {
     /// The ID by which other brokers recognise the device, or `None` if they cannot.
     pub(super) id: Option<DeviceId>,
     /// When the device connected here.
-    pub(super) connected: Uptime,
+    pub(super) connected_at: Uptime,
     /// When the device's latest packet arrived.
-    pub(super) heard: Uptime,
+    pub(super) last_packet_at: Uptime,
     /// When a client with the same ID last published at another broker. If a packet arrives here after that,
     /// they are two different devices.
-    pub(super) elsewhere: Option<Uptime>,
+    pub(super) published_elsewhere_at: Option<Uptime>,
     /// Whether the room has got a message with the device's *mark*, a property that carries `id`.
     pub(super) is_announced: bool,
     /// The device's latest message on the topic of its will.
@@ -32,7 +32,7 @@ impl Device {
     /// none.
     pub(super) fn new(name: &str, will: Option<&Publication>, now: Uptime) -> Self {
         let will = will.filter(|will| !name.is_empty() && !will.topic.starts_with(SYSTEM));
-        Device { id: will.map(|will| device_id(name, will)), connected: now, heard: now, ..Device::default() }
+        Device { id: will.map(|will| device_id(name, will)), connected_at: now, last_packet_at: now, ..Device::default() }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::base::logs;
 
 /// How long a stopping server waits for its clients' acknowledgements, and for the room to accept the next
 /// envelope.
-const MQTT_STOP: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Server {
     /// Drives the shutdown once the node wants to stop. Returns `Ready` when the server has finished, and the
@@ -23,7 +23,7 @@ impl Server {
         let broker = &mut self.broker;
         // A router takes seconds to sign a few hundred wills, so each envelope that the room accepts extends
         // the deadline.
-        let next = (broker.now.after(MQTT_STOP), broker.outbox.position.number);
+        let next = (broker.now.after(STOP_TIMEOUT), broker.outbox.position.number);
         // `stop` is `None` until the shutdown begins. It then has the deadline, and the number of the
         // envelope that the room has to accept next. `is_awaited` is whether the node wants to stop.
         match broker.stop {

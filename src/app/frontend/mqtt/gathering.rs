@@ -11,7 +11,7 @@ use crate::app::frontend::limits;
 
 /// How long a subscriber gets each message immediately after a message has waited a millisecond for others in
 /// vain. A publisher that waits for its subscriber thus loses at most a twentieth of its rate.
-const MQTT_EAGER: Duration = Duration::from_millis(20);
+const IMMEDIATE_WRITE_PERIOD: Duration = Duration::from_millis(20);
 
 /// Decides whether one connection's output is written now, or waits for more messages.
 #[derive(Default)]
@@ -21,9 +21,9 @@ pub(super) struct Gathering {
     /// Size of the output if it consists only of messages that may wait, and otherwise 0.
     delayable_bytes: usize,
     /// Size of the output when it began to wait, or 0 if it is not waiting.
-    held: usize,
+    held_bytes: usize,
     /// Until this time, all output is written at once.
-    eager_until: Uptime,
+    immediate_until: Uptime,
 }
 
 impl Gathering {
@@ -36,27 +36,27 @@ impl Gathering {
     /// Whether an output of `bytes` is to be written now.
     pub(super) fn may_write(&mut self, bytes: usize, now: Uptime) -> bool {
         let is_delayable = bytes == self.delayable_bytes && bytes > 0;
-        if is_delayable && bytes < limits::MQTT_CHUNK_BYTES && (self.eager_until..self.until).contains(&now) {
-            if self.held == 0 {
-                self.held = bytes;
+        if is_delayable && bytes < limits::MQTT_CHUNK_BYTES && (self.immediate_until..self.until).contains(&now) {
+            if self.held_bytes == 0 {
+                self.held_bytes = bytes;
             }
             return false;
         }
         if is_delayable {
             self.until = Uptime(now.0 + 1);
             // No other message came, so the publisher may be waiting for this subscriber.
-            if self.held == bytes {
-                self.eager_until = now.after(MQTT_EAGER);
+            if self.held_bytes == bytes {
+                self.immediate_until = now.after(IMMEDIATE_WRITE_PERIOD);
             }
         }
         self.delayable_bytes = 0;
-        self.held = 0;
+        self.held_bytes = 0;
         true
     }
 
     /// Returns when the waiting output is to be written.
     pub(super) fn due(&self) -> Option<Uptime> {
-        (self.held > 0).then_some(self.until)
+        (self.held_bytes > 0).then_some(self.until)
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
         let mut gathering = Gathering::default();
         assert!(writes(&mut gathering, 0, 7) && !writes(&mut gathering, 0, 7));
         assert!(gathering.may_write(100, Uptime(8)));
-        let end = Uptime(8).after(MQTT_EAGER).0;
+        let end = Uptime(8).after(IMMEDIATE_WRITE_PERIOD).0;
         assert!((8..end).flat_map(|ms| [ms; 5]).all(|ms| writes(&mut gathering, 0, ms)));
     }
 }

@@ -33,13 +33,13 @@ const MQTT_JOURNAL_BYTES: usize = 1024 * 1024;
 
 /// How long a change of a session waits for further changes if no acknowledgement depends on it. After a
 /// crash, QoS 1 messages that a client acknowledged within this time are sent again.
-const MQTT_COMMIT: Duration = Duration::from_millis(250);
+const COMMIT_DELAY: Duration = Duration::from_millis(250);
 
 /// Delay of a commit if only the cursor has moved. Such a commit merely saves some reading at the next start.
-const MQTT_COMMIT_CURSOR: Duration = Duration::from_secs(10);
+const CURSOR_COMMIT_DELAY: Duration = Duration::from_secs(10);
 
 /// The pauses between commits while writes fail.
-const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_UNSTORED };
+const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_STORE_FAILURE_TIMEOUT };
 
 pub(super) struct Journal {
     pub(super) file: StateFile,
@@ -112,9 +112,9 @@ impl Journal {
         } else if broker.commits.is_demanded() {
             Duration::ZERO
         } else if broker.has_changes() {
-            MQTT_COMMIT
+            COMMIT_DELAY
         } else if room.has_advanced && broker.commits.has_sessions() {
-            MQTT_COMMIT_CURSOR
+            CURSOR_COMMIT_DELAY
         } else {
             self.due = None;
             return;
@@ -135,7 +135,7 @@ impl Journal {
     pub(super) fn write_now(&mut self, broker: &mut Broker, room: &RoomLink) -> bool {
         self.frames = None;
         self.write = None;
-        let is_stored = self.begin(broker, room).is_some() && is_written(&self.file);
+        let is_stored = self.begin(broker, room).is_some() && wait_until_written(&self.file);
         self.on_written(is_stored, broker);
         is_stored
     }
@@ -178,6 +178,6 @@ impl Journal {
 }
 
 /// Blocks until all writes to a file have finished. Returns whether the latest write succeeded.
-pub(super) fn is_written(file: &StateFile) -> bool {
+pub(super) fn wait_until_written(file: &StateFile) -> bool {
     matches!(smol::future::block_on(file.written()), Ok(Ok(())))
 }

@@ -96,7 +96,7 @@ impl Bodies {
 impl Download {
     /// Begins a download. `head` is all output that precedes the payload.
     pub(super) fn new(head: Vec<u8>, body: Body, now: Uptime) -> Self {
-        Download { piece: head, body, offset: 0, reading: None, deadline: now.after(limits::MQTT_STALLED) }
+        Download { piece: head, body, offset: 0, reading: None, deadline: now.after(limits::MQTT_STALL_TIMEOUT) }
     }
 
     /// Reads the next piece, after the previous one was written. Returns `false` at the end of the payload.
@@ -111,7 +111,7 @@ impl Download {
         };
         self.offset += piece.len();
         self.piece = piece;
-        self.deadline = now.after(limits::MQTT_STALLED);
+        self.deadline = now.after(limits::MQTT_STALL_TIMEOUT);
         Poll::Ready(!self.piece.is_empty())
     }
 }

@@ -33,18 +33,18 @@ pub(super) struct Outbox {
     pub(super) position: Position,
     batches: Vec<Batch>,
     /// Number of batches that were given to the node, and that it has not answered for.
-    given: usize,
+    unanswered_batches: usize,
     /// The sum of [`Batch::cost`] over all batches.
     bytes: usize,
     /// The numbers of the envelopes that the node has failed to store in this turn (one poll of the server).
-    pub(super) unstored: Vec<u32>,
+    pub(super) unstored_envelopes: Vec<u32>,
     /// Envelopes that are in the journal, and that the next commit marks as no longer needed.
     pub(super) settled: Vec<Position>,
     /// Whether messages may linger, because an acknowledgement promises only that the node has the message in
     /// memory.
     pub(super) may_linger: bool,
     /// The end of the millisecond in which the room last accepted an envelope. `None` once that has passed.
-    lingering: Option<Uptime>,
+    linger_deadline: Option<Uptime>,
 }
 
 /// The messages of one envelope.
@@ -61,11 +61,11 @@ struct Batch {
     /// not drop it before the node has the message with the reference.
     body: Option<Body>,
     /// The slot (the broker's index) of the session and the packet identifier of each message with QoS 2.
-    exchanges: Vec<(usize, u16)>,
+    qos2_exchanges: Vec<(usize, u16)>,
     /// The journal commit that has to store this batch before the room may get it.
     commit: Option<u64>,
     /// The batch's position before a crash. Other brokers recognise a duplicate by it.
-    former: Option<Position>,
+    position_before_crash: Option<Position>,
 }
 
 impl Outbox {
@@ -73,24 +73,24 @@ impl Outbox {
         Outbox {
             position: Position { series, number: 0 },
             batches: Vec::new(),
-            given: 0,
+            unanswered_batches: 0,
             bytes: 0,
-            unstored: Vec::new(),
+            unstored_envelopes: Vec::new(),
             settled: Vec::new(),
             may_linger: false,
-            lingering: None,
+            linger_deadline: None,
         }
     }
 
     /// Begins a turn of the server, and ends the lingering if its time is up.
-    pub(super) fn begin(&mut self, now: Uptime) {
-        self.lingering.take_if(|until| *until <= now);
+    pub(super) fn begin_turn(&mut self, now: Uptime) {
+        self.linger_deadline.take_if(|until| *until <= now);
     }
 
     /// Returns until when the only batch waits for more messages, if it does.
     pub(super) fn lingers_until(&self) -> Option<Uptime> {
         match &self.batches[..] {
-            [only] if only.is_open => self.lingering,
+            [only] if only.is_open => self.linger_deadline,
             _ => None,
         }
     }
@@ -119,7 +119,7 @@ impl Outbox {
     }
 
     /// Holds the body to which the latest message refers.
-    pub(super) fn hold(&mut self, body: Body) {
+    pub(super) fn hold_body(&mut self, body: Body) {
         if let Some(batch) = self.batches.last_mut() {
             self.bytes -= batch.cost();
             batch.body = Some(body);
@@ -129,15 +129,15 @@ impl Outbox {
 
     /// Notes that the latest message has QoS 2. `commit` is the journal commit that stores its packet
     /// identifier, if its session is journaled.
-    pub(super) fn note_exchange(&mut self, slot: usize, id: u16, commit: Option<u64>) {
+    pub(super) fn note_qos2_exchange(&mut self, slot: usize, id: u16, commit: Option<u64>) {
         if let Some(batch) = self.batches.last_mut() {
-            batch.exchanges.push((slot, id));
+            batch.qos2_exchanges.push((slot, id));
             batch.commit = batch.commit.or(commit);
         }
     }
 
     /// Returns the number of the envelope with the latest message.
-    pub(super) fn latest(&self) -> u32 {
+    pub(super) fn latest_number(&self) -> u32 {
         self.position.number.wrapping_add(self.batches.len() as u32).wrapping_sub(1)
     }
 
@@ -145,7 +145,7 @@ impl Outbox {
     /// the envelope.
     pub(super) fn latest_position(&self) -> SeriesPosition {
         let index = self.batches.last().map_or(0, |batch| batch.count.saturating_sub(1));
-        SeriesPosition { envelope: Position { number: self.latest(), ..self.position }, index }
+        SeriesPosition { envelope: Position { number: self.latest_number(), ..self.position }, index }
     }
 
     /// Whether the node has answered for an envelope.
@@ -157,37 +157,37 @@ impl Outbox {
         self.batches.is_empty()
     }
 
-    /// Returns the next envelope to give to the node, if one is ready. `passed` is the latest journal commit
-    /// that nothing has to wait for.
-    pub(super) fn next(&mut self, passed: u64) -> Option<Data> {
+    /// Returns the next envelope to give to the node, if one is ready. `released_commit` is the latest
+    /// journal commit that nothing has to wait for.
+    pub(super) fn next(&mut self, released_commit: u64) -> Option<Data> {
         let is_gathering =
-            self.given > 0 && self.given + 1 == self.batches.len() || self.lingers_until().is_some();
-        let batch = self.batches.get(self.given)?;
-        if batch.is_open && is_gathering || batch.commit > Some(passed) {
+            self.unanswered_batches > 0 && self.unanswered_batches + 1 == self.batches.len() || self.lingers_until().is_some();
+        let batch = self.batches.get(self.unanswered_batches)?;
+        if batch.is_open && is_gathering || batch.commit > Some(released_commit) {
             return None;
         }
-        let data = self.close(self.given)?;
-        self.given += 1;
+        let data = self.close(self.unanswered_batches)?;
+        self.unanswered_batches += 1;
         Some(data)
     }
 
     /// Removes the first envelope, which the room has stored.
     pub(super) fn on_stored(&mut self, now: Uptime) {
-        self.lingering = self.may_linger.then_some(Uptime(now.0 + 1));
+        self.linger_deadline = self.may_linger.then_some(Uptime(now.0 + 1));
         self.remove(0);
     }
 
     /// Removes the first envelope, which the room has accepted but could not store on disk. Returns the
     /// session slot and packet identifier of each of its QoS 2 messages.
     pub(super) fn on_unstored(&mut self) -> Vec<(usize, u16)> {
-        self.unstored.push(self.position.number);
-        self.remove(0).exchanges
+        self.unstored_envelopes.push(self.position.number);
+        self.remove(0).qos2_exchanges
     }
 
     /// Starts over after the room has refused the first envelope. The envelopes behind it are given to the
     /// node again too, so that the latest message remains the latest.
     pub(super) fn rewind(&mut self) {
-        self.given = 0;
+        self.unanswered_batches = 0;
     }
 
     /// Closes and returns the envelopes that belong in the given journal commit or a later one.
@@ -199,17 +199,17 @@ impl Outbox {
 
     /// Whether the envelope at `position` is journaled, and was given to the node, which has not answered
     /// yet.
-    pub(super) fn is_in_doubt(&self, position: Position) -> bool {
-        (0..self.given).any(|at| self.batches[at].commit.is_some() && self.position_of(at) == position)
+    pub(super) fn is_journaled_and_unanswered(&self, position: Position) -> bool {
+        (0..self.unanswered_batches).any(|at| self.batches[at].commit.is_some() && self.position_of(at) == position)
     }
 
     /// Adds an envelope from the journal. It must be called before any new message is added.
-    pub(super) fn restore(&mut self, former: Position, messages: &[Arc<Publication>]) {
+    pub(super) fn restore(&mut self, position_before_crash: Position, messages: &[Arc<Publication>]) {
         let Some(first) = messages.first() else { return };
         let mut batch = Batch {
             is_retained: first.is_retained,
             commit: Some(0),
-            former: Some(former),
+            position_before_crash: Some(position_before_crash),
             ..Batch::default()
         };
         for message in messages {
@@ -222,13 +222,13 @@ impl Outbox {
     }
 
     /// Whether the outbox has envelopes from before a crash, which the room may have already.
-    pub(super) fn has_former(&self) -> bool {
-        self.batches.first().is_some_and(|batch| batch.former.is_some())
+    pub(super) fn has_recovered_envelopes(&self) -> bool {
+        self.batches.first().is_some_and(|batch| batch.position_before_crash.is_some())
     }
 
     /// Removes an envelope from before a crash, because the room turns out to have it.
-    pub(super) fn on_found(&mut self, former: Position) {
-        if let Some(at) = (self.given..self.batches.len()).find(|at| self.batches[*at].former == Some(former))
+    pub(super) fn on_found_in_room(&mut self, position_before_crash: Position) {
+        if let Some(at) = (self.unanswered_batches..self.batches.len()).find(|at| self.batches[*at].position_before_crash == Some(position_before_crash))
         {
             self.remove(at);
         }
@@ -236,7 +236,7 @@ impl Outbox {
 
     fn position_of(&self, at: usize) -> Position {
         let number = self.position.number.wrapping_add(at as u32);
-        self.batches[at].former.unwrap_or(Position { number, ..self.position })
+        self.batches[at].position_before_crash.unwrap_or(Position { number, ..self.position })
     }
 
     /// Closes the batch at an index to further messages, and returns its envelope.
@@ -251,8 +251,8 @@ impl Outbox {
         if batch.commit.is_some() {
             self.settled.push(position);
         }
-        if at < self.given {
-            self.given -= 1;
+        if at < self.unanswered_batches {
+            self.unanswered_batches -= 1;
         }
         self.bytes -= batch.cost();
         self.position.number = self.position.number.wrapping_add(1);

@@ -45,10 +45,10 @@ pub(super) const MAXIMUM_PACKET: u8 = 0x27;
 pub(super) const SHARED_AVAILABLE: u8 = 0x2a;
 
 // The properties that each kind of packet may have, apart from user properties.
-pub(super) const OF_PUBLISH: &[u8] = OF_WILL.split_at(1).1;
-pub(super) const OF_WILL: &[u8] =
+pub(super) const PUBLISH_PROPERTIES: &[u8] = WILL_PROPERTIES.split_at(1).1;
+pub(super) const WILL_PROPERTIES: &[u8] =
     &[WILL_DELAY, PAYLOAD_FORMAT, MESSAGE_EXPIRY, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA];
-pub(super) const OF_CONNECT: &[u8] = &[
+pub(super) const CONNECT_PROPERTIES: &[u8] = &[
     SESSION_EXPIRY,
     RECEIVE_MAXIMUM,
     MAXIMUM_PACKET,
@@ -56,7 +56,7 @@ pub(super) const OF_CONNECT: &[u8] = &[
     REQUEST_PROBLEM,
     REQUEST_RESPONSE,
 ];
-pub(super) const OF_DISCONNECT: &[u8] = &[SESSION_EXPIRY, REASON_STRING];
+pub(super) const DISCONNECT_PROPERTIES: &[u8] = &[SESSION_EXPIRY, REASON_STRING];
 
 /// Why a connection is closed. The discriminant is the reason code (2.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,7 +217,7 @@ impl<'a> Reader<'a> {
             MESSAGE_EXPIRY | SESSION_EXPIRY | WILL_DELAY | MAXIMUM_PACKET => self.number(4),
             SUBSCRIPTION_ID => self.variable().map(|id| id as u32),
             CONTENT_TYPE | REASON_STRING => self.printable().map(|_| 0),
-            RESPONSE_TOPIC => is_name(self.text()?).then_some(0).ok_or(Reason::Protocol),
+            RESPONSE_TOPIC => is_topic_name(self.text()?).then_some(0).ok_or(Reason::Protocol),
             CORRELATION_DATA => self.bytes().map(|_| 0),
             USER_PROPERTY => self.printable().and(self.printable()).map(|_| 0),
             TOPIC_ALIAS => Err(Reason::Alias),
@@ -278,11 +278,11 @@ impl<'a> Properties<'a> {
 /// Whether a topic is valid in MQTT, is short enough for a subject (the room's name for a topic), and is
 /// accepted by every client.
 pub(super) fn is_topic(topic: &str) -> bool {
-    topic.len() <= SUBJECT_BYTES && is_name(topic)
+    topic.len() <= SUBJECT_BYTES && is_topic_name(topic)
 }
 
 /// Whether a topic is valid in MQTT, at any length.
-fn is_name(topic: &str) -> bool {
+fn is_topic_name(topic: &str) -> bool {
     !topic.is_empty() && !has_wildcard(topic) && is_printable(topic)
 }
 

@@ -23,11 +23,11 @@ use crate::{
 };
 
 /// Maximum number of retained messages that are compared with a client's filters in one turn without a match.
-const MQTT_REPLAY_PASSED: usize = 256;
+const MAX_REPLAY_COMPARISONS: usize = 256;
 
 /// This node's clients may use the budget for retained messages divided by this, even if other members have
 /// filled it. The members that use most then lose messages.
-const MQTT_RETAINED_OWN_SHARE: usize = 4;
+const OWN_BUDGET_DIVISOR: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Retained {
@@ -39,7 +39,7 @@ pub(super) struct Retained {
     pub(super) is_unpadded: bool,
     /// Sum of [`Self::cost`] for each [`Kind`].
     bytes: [usize; 3],
-    /// The total cost of the entries that the latest [`Self::keep_only`] has checked.
+    /// The total cost of the entries that the latest [`Self::remove_evicted`] has checked.
     checked_bytes: usize,
     /// The number of insertions so far. Each entry records it, which shows whether the entry is older than a
     /// request or a subscription.
@@ -47,7 +47,7 @@ pub(super) struct Retained {
     /// A lower bound on the time at which the next message expires.
     expiry: Option<Uptime>,
     /// Whether subscribers may have got retained messages that are missing from this copy.
-    pub(super) has_lost: bool,
+    pub(super) may_lack_delivered: bool,
     /// Whether other members may have retained messages that are missing from this copy.
     has_evicted: bool,
     /// Topics whose shed payloads are to be fetched for sessions that were restored after a restart.
@@ -95,9 +95,9 @@ pub(super) struct Replays {
     /// it like any other message.
     waiting: VecDeque<(Subscription, u64)>,
     /// The entry after which the first subscription continues.
-    passed: Option<Arc<Publication>>,
+    last_examined: Option<Arc<Publication>>,
     /// The topic whose shed payload the replay is waiting for.
-    pub(super) lacking: Option<String>,
+    pub(super) awaited_topic: Option<String>,
 }
 
 impl Version {
@@ -144,36 +144,36 @@ impl Retained {
     /// Whether the room can retain a message without evicting another one, except from a member that has far
     /// more than this node.
     ///
-    /// `added` is the number of bytes that the publisher's connection has added so far. It is updated if the
+    /// `added_retained_bytes` is what the publisher's connection has added so far. It is updated if the
     /// message fits.
-    pub(super) fn admits(&self, message: &Publication, added: &mut usize) -> bool {
+    pub(super) fn admits(&self, message: &Publication, added_retained_bytes: &mut usize) -> bool {
         let cost = |message: &Publication, shed| {
             if message.payload.is_empty() { 0 } else { self.cost(message, shed) }
         };
         let known = self.get(&message.topic);
         let before = known.map_or(0, |entry| cost(&entry.message, entry.shed));
         let after = cost(message, None);
-        let total = (*added + after).saturating_sub(before);
+        let total = (*added_retained_bytes + after).saturating_sub(before);
         // A room that is full of deletions evicts this much at once, and must not have to evict a message for
         // that.
-        let part = self.budget / HISTORY_EVICTED;
-        // `spared` is the end of the budget that this message may not use. A connection that has added little
-        // may use more of it than the others.
-        let spared = if total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
-            part
+        let eviction_bytes = self.budget / HISTORY_EVICTED;
+        // `reserve_bytes` is the end of the budget that this message may not use. A connection that has added
+        // little may use more of it than the others.
+        let reserve_bytes = if total <= limits::MQTT_RETAINED_MODEST_BYTES.max(eviction_bytes) {
+            eviction_bytes
         } else if before > 0 {
             // Existing topics can still grow when new topics are refused.
-            2 * part
+            2 * eviction_bytes
         } else {
-            3 * part
+            3 * eviction_bytes
         };
         let [own, foreign, _] = self.bytes;
         let replaced = if known.is_some_and(|entry| entry.kind == Kind::Own) { before } else { 0 };
         let fits = after <= before
-            || own + foreign + after - before + spared <= self.budget
-            || own + after - replaced <= self.budget / MQTT_RETAINED_OWN_SHARE;
+            || own + foreign + after - before + reserve_bytes <= self.budget
+            || own + after - replaced <= self.budget / OWN_BUDGET_DIVISOR;
         if fits {
-            *added = total;
+            *added_retained_bytes = total;
         }
         fits
     }
@@ -260,8 +260,8 @@ impl Retained {
         self.get(topic)?.subject_hash()
     }
 
-    /// Whether the copy has outgrown the budget, so that it is time for [`Self::keep_only`]. Other members
-    /// publish too, so the room may have evicted messages.
+    /// Whether the copy has outgrown the budget, so that it is time for [`Self::remove_evicted`]. Other
+    /// members publish too, so the room may have evicted messages.
     pub(super) fn is_overfull(&self) -> bool {
         let max = self.budget.max(self.checked_bytes + self.budget / HISTORY_EVICTED);
         self.bytes.iter().sum::<usize>() > max
@@ -272,17 +272,17 @@ impl Retained {
     ///
     /// `subjects` are the sorted hashes of the subjects that the room had when this copy's serial was
     /// `serial`.
-    pub(super) fn keep_only(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
+    pub(super) fn remove_evicted(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
         let mut entries = std::mem::take(&mut self.entries);
         entries.retain(|entry| {
-            let RetainedEntry { message, version, serial: own, kind, shed, .. } = entry;
-            let stays = *own >= serial
+            let RetainedEntry { message, version, serial: entry_serial, kind, shed, .. } = entry;
+            let stays = *entry_serial >= serial
                 || matches!(version, Version::Pending(_))
                 || entry.subject_hash().is_some_and(|hash| subjects.binary_search(&hash).is_ok());
             if !stays {
                 self.bytes[*kind as usize] -= self.cost(message, *shed);
                 if !message.payload.is_empty() {
-                    self.has_lost = true;
+                    self.may_lack_delivered = true;
                     self.has_evicted = true;
                     evicted(&message.topic);
                 }
@@ -326,7 +326,7 @@ impl Replays {
         if let Some(at) = self.waiting.iter().position(|(other, _)| other.filter.as_str() == filter) {
             self.waiting.remove(at);
             if at == 0 {
-                self.passed = None;
+                self.last_examined = None;
             }
         }
     }
@@ -343,28 +343,28 @@ impl Replays {
         permissions: &Permissions,
         work: &mut usize,
     ) -> Option<Arc<Publication>> {
-        for _ in 0..MQTT_REPLAY_PASSED {
+        for _ in 0..MAX_REPLAY_COMPARISONS {
             let (subscription, serial) = self.waiting.front()?;
             *work += limits::MQTT_ITEM_BYTES;
             let filter = subscription.filter.as_str();
             // `a/#` matches `a`, too.
             let prefix = filter.bytes().position(|byte| matches!(byte, b'+' | b'#'));
             let prefix = prefix.map(|at| &filter[..at.saturating_sub(1)]);
-            let at = match &self.passed {
-                Some(passed) => retained.find(&passed.topic).map_or_else(|at| at, |at| at + 1),
+            let at = match &self.last_examined {
+                Some(last_examined) => retained.find(&last_examined.topic).map_or_else(|at| at, |at| at + 1),
                 None => retained.find(prefix.unwrap_or(filter)).unwrap_or_else(|at| at),
             };
-            let is_near = |topic: &str| prefix.map_or(topic == filter, |prefix| topic.starts_with(prefix));
-            let entry = retained.entries.get(at).filter(|entry| is_near(&entry.message.topic));
-            let before = std::mem::replace(&mut self.passed, entry.map(|entry| entry.message.clone()));
-            let Some(RetainedEntry { message, serial: own, shed, .. }) = entry else {
+            let has_filter_prefix = |topic: &str| prefix.map_or(topic == filter, |prefix| topic.starts_with(prefix));
+            let entry = retained.entries.get(at).filter(|entry| has_filter_prefix(&entry.message.topic));
+            let before = std::mem::replace(&mut self.last_examined, entry.map(|entry| entry.message.clone()));
+            let Some(RetainedEntry { message, serial: entry_serial, shed, .. }) = entry else {
                 self.waiting.pop_front();
                 if self.waiting.is_empty() {
                     self.waiting = VecDeque::new();
                 }
                 continue;
             };
-            if own < serial
+            if entry_serial < serial
                 && !message.payload.is_empty()
                 && subscription.matches(&message.topic)
                 && permissions.may_read(&message.topic)
@@ -373,10 +373,10 @@ impl Replays {
                 if shed.is_none() {
                     return Some(message.clone());
                 }
-                self.passed = before;
+                self.last_examined = before;
                 // Checking again while the payload is being fetched does not count as work, which would cause
                 // another turn.
-                if self.lacking.replace(message.topic.clone()).is_some() {
+                if self.awaited_topic.replace(message.topic.clone()).is_some() {
                     *work -= limits::MQTT_ITEM_BYTES;
                 }
                 return None;

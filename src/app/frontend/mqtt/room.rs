@@ -42,7 +42,7 @@ use crate::{
 
 /// After a crash, how long the room's log must be silent before the journal's envelopes count as missing from
 /// it.
-const MQTT_RECALL: Duration = Duration::from_secs(3);
+const RECOVERY_QUIET_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct RoomLink {
     pub(super) client: RoomClient,
@@ -56,10 +56,10 @@ pub(super) struct RoomLink {
     pub(super) has_advanced: bool,
     /// A journaled envelope that has come back as an event before the node's answer for it. It is held back,
     /// because if the cursor passed the envelope now, a restart after a crash would not find it in the log.
-    early: Option<Arc<Event>>,
+    held_event: Option<Arc<Event>>,
     /// Until this time, the log may still turn out to have the envelopes that were recovered from the
     /// journal. They are not sent again before.
-    recall: Uptime,
+    resend_recovered_at: Uptime,
     /// Keeps the broker's copy of the retained messages in step with the room.
     mirror: Mirror,
     /// Fetches the retained payloads that the broker has freed to save memory.
@@ -71,13 +71,13 @@ pub(super) struct RoomLink {
     request: Option<Reply<Option<Cursor>>>,
     /// The envelope that is waiting for space in the node's command queue. There is only one at a time, so
     /// that none overtakes another.
-    offer: Option<BoxFuture<'static, Result<Reply, Refusal>>>,
+    enqueuing: Option<BoxFuture<'static, Result<Reply, Refusal>>>,
     /// The pending answers for the envelopes that the node has, in order.
     answers: VecDeque<Reply>,
     /// When to retry after a refusal, if an envelope is waiting.
-    retry: Uptime,
+    retry_at: Uptime,
     /// Whether a fault is active that reports that clients are refused.
-    pub(super) has_warned: bool,
+    pub(super) has_refusal_fault: bool,
     pub(super) faults: FaultList,
 }
 
@@ -105,14 +105,14 @@ impl RoomLink {
             cursor: None,
             wants_late,
             has_advanced: false,
-            early: None,
-            recall: Uptime(0),
+            held_event: None,
+            resend_recovered_at: Uptime(0),
             step: NextCommand::Join,
             request: None,
-            offer: None,
+            enqueuing: None,
             answers: VecDeque::new(),
-            retry: Uptime(0),
-            has_warned: false,
+            retry_at: Uptime(0),
+            has_refusal_fault: false,
             faults,
         }
     }
@@ -129,7 +129,7 @@ impl RoomLink {
         // While the request to follow is pending, envelopes wait: they must not overtake the cursor that they
         // advance.
         while broker.is_ready() && !(self.step == NextCommand::Follow && self.request.is_some()) {
-            let item = match self.early.take() {
+            let item = match self.held_event.take() {
                 Some(event) => Some(Item::Event(event)),
                 None => std::task::ready!(pin!(self.events.recv()).poll(cx)),
             };
@@ -145,9 +145,9 @@ impl RoomLink {
             };
             if let Event::Envelope(envelope) = &*event
                 && let Some(position) = envelope.message.content.data().and_then(|data| data.position())
-                && broker.outbox.is_in_doubt(position)
+                && broker.outbox.is_journaled_and_unanswered(position)
             {
-                self.early = Some(event);
+                self.held_event = Some(event);
                 break;
             }
             self.on_event(&event, broker);
@@ -160,7 +160,7 @@ impl RoomLink {
         match event {
             Event::Envelope(envelope) => {
                 if envelope.is_earlier {
-                    self.recall = broker.now.after(MQTT_RECALL);
+                    self.resend_recovered_at = broker.now.after(RECOVERY_QUIET_TIME);
                 }
                 // Version 0.2 does not number its messages, which shows as a `run` of 0. Their order is not
                 // promised, so none of them counts as late.
@@ -206,13 +206,13 @@ impl RoomLink {
 
     /// Handles the node's answers, and sends the next requests.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
-        broker.outbox.unstored.clear();
+        broker.outbox.unstored_envelopes.clear();
         self.restorer.poll(broker, cx);
         // This is true if the retained messages may have changed without an event.
         if self.events.take_earlier() {
             self.mirror.is_stale = true;
         }
-        if self.step >= NextCommand::LoadRetained && self.may_ask(broker) {
+        if self.step >= NextCommand::LoadRetained && self.may_send_command(broker) {
             if let Err(refusal) = self.mirror.poll(broker, cx) {
                 self.step = NextCommand::LoadRetained;
                 self.on_answer(Err(refusal), broker);
@@ -256,15 +256,15 @@ impl RoomLink {
     /// Returns when [`Self::poll_requests`] next has something to do, unless the node or the journal wakes
     /// the server earlier.
     pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
-        let retry = (broker.room == RoomState::Closed && !broker.outbox.is_empty()).then_some(self.retry);
-        retry.max(broker.outbox.has_former().then_some(self.recall)).filter(|due| *due > broker.now)
+        let retry_at = (broker.room == RoomState::Closed && !broker.outbox.is_empty()).then_some(self.retry_at);
+        retry_at.max(broker.outbox.has_recovered_envelopes().then_some(self.resend_recovered_at)).filter(|due| *due > broker.now)
     }
 
     /// Whether another command may be sent to the node. A closed room is retried with one command at a time,
     /// and only while an envelope is waiting.
-    fn may_ask(&self, broker: &Broker) -> bool {
-        let is_idle = self.request.is_none() && self.offer.is_none() && self.answers.is_empty();
-        broker.room != RoomState::Closed || is_idle && !broker.outbox.is_empty() && self.retry <= broker.now
+    fn may_send_command(&self, broker: &Broker) -> bool {
+        let is_idle = self.request.is_none() && self.enqueuing.is_none() && self.answers.is_empty();
+        broker.room != RoomState::Closed || is_idle && !broker.outbox.is_empty() && self.retry_at <= broker.now
     }
 
     /// Handles the answers for envelopes, and gives the node further ones.
@@ -275,16 +275,16 @@ impl RoomLink {
                 self.answers.pop_front();
                 self.on_sent(answer, broker);
             }
-            let is_recalling = broker.outbox.has_former() && broker.now < self.recall;
-            if self.offer.is_none() && self.step == NextCommand::Send && !is_recalling && self.may_ask(broker)
+            let is_awaiting_recovered = broker.outbox.has_recovered_envelopes() && broker.now < self.resend_recovered_at;
+            if self.enqueuing.is_none() && self.step == NextCommand::Send && !is_awaiting_recovered && self.may_send_command(broker)
             {
-                let next = broker.outbox.next(broker.commits.passed());
-                self.offer = next.map(|data| self.client.enqueue(Content::Data(data)));
+                let next = broker.outbox.next(broker.commits.latest_released());
+                self.enqueuing = next.map(|data| self.client.enqueue(Content::Data(data)));
             }
-            let Some(Poll::Ready(answer)) = self.offer.as_mut().map(|offer| offer.as_mut().poll(cx)) else {
+            let Some(Poll::Ready(answer)) = self.enqueuing.as_mut().map(|enqueuing| enqueuing.as_mut().poll(cx)) else {
                 return;
             };
-            self.offer = None;
+            self.enqueuing = None;
             self.answers
                 .push_back(answer.unwrap_or_else(|refusal| Box::pin(std::future::ready(Err(refusal)))));
         }
@@ -301,7 +301,7 @@ impl RoomLink {
                 broker.on_unstored();
             }
             Err(refusal) => {
-                self.offer = None;
+                self.enqueuing = None;
                 self.answers = VecDeque::new();
                 broker.outbox.rewind();
                 return self.on_answer(Err(refusal), broker);
@@ -312,7 +312,7 @@ impl RoomLink {
     }
 
     fn next_request(&self, broker: &Broker) -> Option<Reply<Option<Cursor>>> {
-        if !self.may_ask(broker) {
+        if !self.may_send_command(broker) {
             return None;
         }
         Some(match self.step {
@@ -334,7 +334,7 @@ impl RoomLink {
                 self.cursor = Some(cursor.clone());
                 self.step = NextCommand::LoadRetained;
                 broker.on_following(cursor.marks.first().copied().unwrap_or_default());
-                self.recall = broker.now.after(MQTT_RECALL);
+                self.resend_recovered_at = broker.now.after(RECOVERY_QUIET_TIME);
                 // The room may have counted as closed until it could be joined.
                 broker.check_room_again();
                 broker.retained.is_unpadded = self.client.is_public();
@@ -347,10 +347,10 @@ impl RoomLink {
                     }
                     _ => "",
                 };
-                self.has_warned = true;
+                self.has_refusal_fault = true;
                 let message = format!("MQTT: clients are refused for now: {refusal}{advice}");
                 faults!(self.faults, Kind::Unavailable).begin(&"--mqtt", message);
-                self.retry = broker.now.after(limits::MQTT_RETRY);
+                self.retry_at = broker.now.after(limits::MQTT_RETRY);
                 broker.room = RoomState::Closed;
             }
         }
@@ -360,7 +360,7 @@ impl RoomLink {
     fn on_open(&mut self, broker: &mut Broker) {
         self.step = NextCommand::Send;
         broker.room = RoomState::Open;
-        if std::mem::take(&mut self.has_warned) {
+        if std::mem::take(&mut self.has_refusal_fault) {
             faults!(self.faults, Kind::Unavailable).end(&"--mqtt");
             logs::info!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
         }

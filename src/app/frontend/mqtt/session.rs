@@ -47,9 +47,9 @@ pub(super) struct Session {
     pub(super) connection: u32,
     /// Whether the connection was paused, and has not caught up with its input. A takeover would discard
     /// those packets.
-    pub(super) is_behind: bool,
+    pub(super) has_input_backlog: bool,
     /// Since when the session has no connection. `None` while its client is connected.
-    pub(super) offline: Option<Uptime>,
+    pub(super) offline_since: Option<Uptime>,
     /// Seconds for which the session outlives its connection.
     pub(super) expiry: u32,
     pub(super) will: Option<Arc<Publication>>,
@@ -65,9 +65,9 @@ pub(super) struct Session {
     pub(super) is_restored: bool,
     /// When its client first subscribed, if that was since the node's start. This time includes suspensions
     /// of the machine.
-    pub(super) subscribed: Option<Uptime>,
+    pub(super) first_subscribed_at: Option<Uptime>,
     /// How the session differs from what the journal has.
-    pub(super) saved: changes::JournalState,
+    pub(super) journal_state: changes::JournalState,
 }
 
 /// The messages for one client, in order.
@@ -93,7 +93,7 @@ pub(super) struct Queue {
     /// Whether the queue or the session's unreleased identifiers differ from what the journal has.
     pub(super) is_changed: bool,
     /// The serials of the deliveries that have left the queue, but are still in the journal.
-    ended: Vec<u32>,
+    ended_serials: Vec<u32>,
     /// The serial (see `Delivery::serial`) that was assigned last.
     latest_serial: u32,
 }
@@ -120,12 +120,12 @@ pub(super) struct DeliveryOptions {
     is_retained: bool,
     /// Whether the message need not wait for the retained messages of new subscriptions, because it is one of
     /// them or was queued before them.
-    is_ahead: bool,
+    precedes_replays: bool,
     /// The pending request for the message's large payload.
     body: Option<Request>,
     /// Whether a request for the large payload has failed. It is repeated only while the message is the
     /// retained one of its topic.
-    is_overdue: bool,
+    has_body_request_failed: bool,
     /// The subscription identifiers, encoded as properties.
     properties: Vec<u8>,
     /// Whether one of the subscriptions has the option No Local. The log does not record which client has
@@ -191,7 +191,7 @@ impl Session {
             queue.dropped += 1;
             return;
         }
-        options.is_ahead = queue.deferred.precedes_subscription(offset);
+        options.precedes_replays = queue.deferred.precedes_subscription(offset);
         queue.deferred.on_queued(options.qos);
         queue.append(message, options);
     }
@@ -217,7 +217,7 @@ impl Session {
                 options.get_or_insert_default().add(subscription, message);
             }
         });
-        let options = options.filter(|options| options.qos > 0 || self.offline.is_none())?;
+        let options = options.filter(|options| options.qos > 0 || self.offline_since.is_none())?;
         Some(DeliveryOptions { has_no_local, ..options })
     }
 
@@ -234,8 +234,8 @@ impl Session {
         }
         let Some(options) = options else { return false };
         // A client that keeps up gets a message of any size at once.
-        let is_waiting = self.offline.is_none() && self.queue.bytes == 0;
-        let is_full = self.is_persistent() && !is_waiting && self.queue.bytes + message.size() > limit;
+        let is_client_idle = self.offline_since.is_none() && self.queue.bytes == 0;
+        let is_full = self.is_persistent() && !is_client_idle && self.queue.bytes + message.size() > limit;
         let queue = &mut self.queue;
         let is_behind = queue.deferred.is_behind();
         let defers = (is_full || is_behind) && queue.permissions.may_read(&message.topic);
@@ -269,20 +269,20 @@ impl Session {
 
     /// Whether the client is connected, and has subscribed to the broker's statistics.
     pub(super) fn reads_statistics(&self) -> bool {
-        self.offline.is_none() && self.subscriptions.statistics_filters > 0
+        self.offline_since.is_none() && self.subscriptions.statistics_filters > 0
     }
 
     /// For an offline session, returns when its will is due, or when it expires if it has no will.
     pub(super) fn due(&self) -> Option<Uptime> {
         let seconds = if self.will.is_some() { self.will_delay.min(self.expiry) } else { self.expiry };
-        Some(Uptime(self.offline?.0 + 1000 * u64::from(seconds)))
+        Some(Uptime(self.offline_since?.0 + 1000 * u64::from(seconds)))
     }
 }
 
 impl Queue {
     /// Queues a message that was not deferred. It goes ahead of retained messages that wait for deferred ones.
     pub(super) fn push(&mut self, message: &Arc<Publication>, mut options: DeliveryOptions) {
-        options.is_ahead |= self.deferred.holds_replays();
+        options.precedes_replays |= self.deferred.holds_replays();
         self.append(message, options);
     }
 
@@ -353,8 +353,8 @@ impl Queue {
         mut context: SendContext<'_>,
         is_journaled: bool,
     ) -> bool {
-        let mut is_held = false;
-        while to.output.len() < if is_held { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
+        let mut needs_commit = false;
+        while to.output.len() < if needs_commit { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
             && to.download.is_none()
             && let Some((at, payload)) = self.choose(to, &mut context)
             && let Some(next) = self.waiting.get(at)
@@ -384,7 +384,7 @@ impl Queue {
                 self.end(&next);
                 continue;
             }
-            is_held |= is_journaled && next.options.qos == 2;
+            needs_commit |= is_journaled && next.options.qos == 2;
             counts.add(Count::PacketsOut, 1);
             counts.add(Count::MessagesOut, 1);
             counts.add(Count::PayloadOut, next.message.payload_bytes());
@@ -394,14 +394,14 @@ impl Queue {
                 self.end(&next);
             }
         }
-        is_held
+        needs_commit
     }
 
     /// Accounts for a delivery that has left the queue.
     fn end(&mut self, delivery: &Delivery) {
         self.bytes -= delivery.size();
         if delivery.serial != 0 {
-            self.ended.push(delivery.serial);
+            self.ended_serials.push(delivery.serial);
             self.is_changed = true;
         }
     }

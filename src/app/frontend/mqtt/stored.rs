@@ -30,7 +30,7 @@ use libp2p::identity::Keypair;
 
 use super::{
     broker::{Broker, HistoryKind},
-    journal::{Journal, frames, is_written},
+    journal::{Journal, frames, wait_until_written},
     room::RoomLink,
 };
 use crate::{
@@ -42,11 +42,11 @@ use crate::{
 };
 
 /// Interval between checks of whether a session file has become readable. A check does not touch the disk.
-const MQTT_UNREADABLE_LOOK: Duration = Duration::from_secs(1);
+const UNREADABLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The messages of stored sessions may use `--keep-bytes` divided by this, within
 /// [`limits::MQTT_STORED_BYTES`]. That is 1 MB of a router's flash.
-const MQTT_STORED_SHARE: usize = 4;
+const STORED_BUDGET_DIVISOR: usize = 4;
 
 /// Identifies the session file and the version of its format.
 const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
@@ -55,13 +55,13 @@ const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
 pub(crate) struct SessionFile {
     /// The path of the session file, or `None` if the node has no place for it.
     path: Option<PathBuf>,
-    /// Whether loading has begun: the sessions are restored, or `late` is reading them.
-    is_begun: bool,
+    /// Whether loading has begun: the sessions are restored, or `background_read` is reading them.
+    has_begun_loading: bool,
     /// The session file.
     file: StateFile,
     /// Whether the session file still has the sessions from before the start, because the journal has not
     /// stored them yet.
-    is_outdated: bool,
+    has_old_sessions: bool,
     pub(super) journal: Option<Journal>,
     /// `--sync lazy`: the journal is read at the start, but gets no commits.
     is_lazy: bool,
@@ -77,7 +77,7 @@ pub(crate) struct SessionFile {
     skips_journal: bool,
     /// Reads the files on a thread, once the history's disk has appeared or an unreadable file has become
     /// readable.
-    late: Option<Pin<Box<dyn Future<Output = Files> + Send + Sync>>>,
+    background_read: Option<Pin<Box<dyn Future<Output = Files> + Send + Sync>>>,
 }
 
 /// The two opened files, each with its contents.
@@ -113,12 +113,12 @@ impl SessionFile {
             .as_ref()
             .map(|kept| kept.named(name))
             .or_else(|| Some(config.history.as_ref()?.join(name)));
-        let budget = (config.keep.bytes / MQTT_STORED_SHARE)
+        let budget = (config.keep.bytes / STORED_BUDGET_DIVISOR)
             .clamp(limits::MQTT_STORED_BYTES[0], limits::MQTT_STORED_BYTES[1]);
         SessionFile {
             path,
             file: StateFile::default(),
-            is_outdated: false,
+            has_old_sessions: false,
             journal: None,
             is_lazy: node::settings::rooms(config).disk.is_lazy,
             key: key.clone(),
@@ -126,20 +126,20 @@ impl SessionFile {
             history: config.history.clone(),
             keeps_messages: config.keep.bytes > 0 && !config.keep.age.is_zero(),
             skips_journal: false,
-            late: None,
-            is_begun: false,
+            background_read: None,
+            has_begun_loading: false,
         }
     }
 
     /// Delays loading until the history's disk appears, if the sessions need a file there. `missing_disk` is
     /// a channel that closes then, or `None` if the disk is not missing.
-    pub(crate) fn awaiting(mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) -> Self {
+    pub(crate) fn waiting_for_disk(mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) -> Self {
         if missing_disk.is_none() {
             return self;
         }
         let is_beside_history = self.path.as_deref().and_then(Path::parent) == self.history.as_deref();
         if self.syncs() || is_beside_history {
-            self.read_late(missing_disk, faults);
+            self.read_in_background(missing_disk, faults);
         } else {
             self.skips_journal = true;
         }
@@ -147,7 +147,7 @@ impl SessionFile {
     }
 
     /// Whether a node with this key can decrypt a session file with these bytes.
-    pub(crate) fn is_whole(key: &Keypair, bytes: &[u8]) -> bool {
+    pub(crate) fn is_intact(key: &Keypair, bytes: &[u8]) -> bool {
         bytes == FIRST_LINE || unseal(key, bytes).is_some()
     }
 
@@ -174,12 +174,12 @@ impl SessionFile {
     }
 
     /// Begins to read the files in the background, and retries until they are readable.
-    fn read_late(&mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) {
+    fn read_in_background(&mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) {
         let read = self.reader(faults);
         let syncs = self.syncs();
-        self.is_begun = true;
+        self.has_begun_loading = true;
         self.journal = None;
-        self.late = Some(Box::pin(async move {
+        self.background_read = Some(Box::pin(async move {
             if let Some(disk) = missing_disk {
                 // Nothing is sent on the channel: it closes when the disk appears.
                 let _ = disk.recv().await;
@@ -188,7 +188,7 @@ impl SessionFile {
                 let files = on_thread::run(read.clone()).await.unwrap_or_else(|_| read.clone()());
                 let Some(file) = files.unreadable(syncs) else { return files };
                 while file.take_recovered().is_none() {
-                    async_io::Timer::after(MQTT_UNREADABLE_LOOK).await;
+                    async_io::Timer::after(UNREADABLE_CHECK_INTERVAL).await;
                 }
             }
         }));
@@ -196,13 +196,13 @@ impl SessionFile {
 
     /// Whether sessions may be in files that are not read yet.
     pub(super) fn is_waiting(&self) -> bool {
-        self.late.is_some()
+        self.background_read.is_some()
     }
 
     /// Returns the files once the background read has finished. The caller passes them to [`Self::restore`].
-    pub(super) fn poll_late(&mut self, cx: &mut Context<'_>) -> Option<Files> {
-        let Poll::Ready(files) = self.late.as_mut()?.as_mut().poll(cx) else { return None };
-        self.late = None;
+    pub(super) fn poll_background_read(&mut self, cx: &mut Context<'_>) -> Option<Files> {
+        let Poll::Ready(files) = self.background_read.as_mut()?.as_mut().poll(cx) else { return None };
+        self.background_read = None;
         Some(files)
     }
 
@@ -226,13 +226,13 @@ impl SessionFile {
     /// Restores the sessions on the first call, unless they are being read in the background. Falls back to
     /// the background read if the disk does not respond in time, or a file is unreadable.
     pub(super) fn load(&mut self, broker: &mut Broker, room: &mut RoomLink) {
-        if std::mem::replace(&mut self.is_begun, true) || self.path.is_none() {
+        if std::mem::replace(&mut self.has_begun_loading, true) || self.path.is_none() {
             return;
         }
         // This reads on a thread, and returns `None` if the disk stays silent for too long.
         let files = errands::within(DISK_SILENCE, self.reader(&room.faults));
         let Some(files) = files.filter(|files| files.unreadable(self.syncs()).is_none()) else {
-            return self.read_late(None, &room.faults);
+            return self.read_in_background(None, &room.faults);
         };
         self.restore(files, broker, room);
         if let Some(journal) = &mut self.journal {
@@ -242,7 +242,7 @@ impl SessionFile {
                 return;
             }
         }
-        self.empty();
+        self.clear_session_file();
     }
 
     /// Restores the sessions into a new broker. They stay in the files until the journal's next commit.
@@ -255,7 +255,7 @@ impl SessionFile {
                 Some(Ok(cursor)) => room.cursor = cursor,
                 _ => self.file.set_damaged(),
             }
-            self.is_outdated = true;
+            self.has_old_sessions = true;
         }
         if let Some((journal, commits)) = files.journal {
             self.restore_journal(journal, &commits, broker, room);
@@ -266,7 +266,7 @@ impl SessionFile {
     /// longer needed.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         let is_journaled = self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx));
-        if (is_journaled || !broker.commits.is_on) && std::mem::take(&mut self.is_outdated) {
+        if (is_journaled || !broker.commits.is_on) && std::mem::take(&mut self.has_old_sessions) {
             self.file.write(FIRST_LINE.to_vec());
         }
     }
@@ -282,11 +282,11 @@ impl SessionFile {
         let is_journaled =
             (broker.commits.has_sessions() || broker.has_changes()) && journal.write_now(broker, room);
         if is_journaled {
-            self.empty();
+            self.clear_session_file();
         }
         if !is_journaled || broker.outbox.is_empty() && broker.queued_bytes() <= self.budget {
             self.write(broker, room);
-            if is_written(&self.file) {
+            if wait_until_written(&self.file) {
                 journal.clear();
             }
         }
@@ -303,7 +303,7 @@ impl SessionFile {
         let journal = self.journal.insert(journal);
         if room.cursor.is_none() {
             // The lost end of a damaged journal may have had messages of this node's own clients.
-            broker.lacks_own = journal.was_damaged;
+            broker.may_lack_own_messages = journal.was_damaged;
             match broker.recover(&room.client.room, commits) {
                 Ok(cursor) => room.cursor = cursor,
                 Err(_) => journal.file.set_damaged(),
@@ -314,8 +314,8 @@ impl SessionFile {
     }
 
     /// Empties the session file if it still has the sessions from before the start.
-    fn empty(&mut self) {
-        if std::mem::take(&mut self.is_outdated) {
+    fn clear_session_file(&mut self) {
+        if std::mem::take(&mut self.has_old_sessions) {
             self.file.write_now(FIRST_LINE.to_vec());
         }
     }
@@ -328,7 +328,7 @@ impl SessionFile {
             && let Some(sealed) = self.seal(&record)
         {
             self.file.write_now([FIRST_LINE, &sealed].concat());
-            let count = broker.queued_references();
+            let count = broker.queued_large_payloads();
             if self.history.is_none() && count > 0 {
                 logs::warn!(
                     "MQTT: {count} queued large payloads are lost unless another member has them; give --history"

@@ -26,7 +26,7 @@ pub(super) struct Subscription {
 #[derive(Default)]
 pub(super) struct Subscriptions {
     exact: Vec<Subscription>,
-    wild: Vec<Subscription>,
+    with_wildcards: Vec<Subscription>,
     /// The memory that the subscriptions count for.
     pub(super) bytes: usize,
     /// Number of subscriptions that may match the broker's statistics.
@@ -53,7 +53,7 @@ pub(super) fn matches(filter: &Pattern, topic: &str) -> bool {
 impl Subscriptions {
     /// Adds, replaces or removes the subscription of a filter. Returns whether there was one.
     pub(super) fn set(&mut self, filter: &str, new: Option<Subscription>) -> bool {
-        let list = if has_wildcard(filter) { &mut self.wild } else { &mut self.exact };
+        let list = if has_wildcard(filter) { &mut self.with_wildcards } else { &mut self.exact };
         let size = filter.len() + limits::MQTT_ITEM_BYTES;
         let found = find(list, filter);
         let (Ok(at) | Err(at)) = found;
@@ -71,16 +71,16 @@ impl Subscriptions {
     }
 
     pub(super) fn get(&self, filter: &str) -> Option<&Subscription> {
-        let list = if has_wildcard(filter) { &self.wild } else { &self.exact };
+        let list = if has_wildcard(filter) { &self.with_wildcards } else { &self.exact };
         find(list, filter).ok().map(|at| &list[at])
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Subscription> {
-        self.exact.iter().chain(&self.wild)
+        self.exact.iter().chain(&self.with_wildcards)
     }
 
     pub(super) fn wildcards(&self) -> usize {
-        self.wild.len()
+        self.with_wildcards.len()
     }
 
     /// Calls `each` for every subscription that matches `topic`.
@@ -88,7 +88,7 @@ impl Subscriptions {
         if let Ok(at) = find(&self.exact, topic) {
             each(&self.exact[at]);
         }
-        for subscription in &self.wild {
+        for subscription in &self.with_wildcards {
             if subscription.matches(topic) {
                 each(subscription);
             }

@@ -71,7 +71,7 @@ fn connect(broker: &mut Broker, packets: &[Vec<u8>]) -> Connection {
 
 /// The room takes the next envelope.
 fn store(broker: &mut Broker, time_ms: u64) -> Message {
-    let content = Content::Data(broker.outbox.next(broker.commits.passed()).expect("an envelope"));
+    let content = Content::Data(broker.outbox.next(broker.commits.latest_released()).expect("an envelope"));
     broker.outbox.on_stored(broker.now);
     envelope(content, time_ms)
 }

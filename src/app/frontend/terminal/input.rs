@@ -51,9 +51,9 @@ pub(super) struct Input {
     /// Lines that arrived together and contain no invitation, in reverse order.
     waiting: Vec<String>,
     /// The line that was read after those in `waiting`. `Some(None)` is the end of the input.
-    ahead: Option<Option<Line>>,
+    lookahead: Option<Option<Line>>,
     /// The number of lines received from the editor.
-    taken: u32,
+    editor_line_count: u32,
 }
 
 impl Input {
@@ -68,15 +68,15 @@ impl Input {
             is_join_pending: false,
             invitations: Collector::default(),
             waiting: Vec::new(),
-            ahead: None,
-            taken: 0,
+            lookahead: None,
+            editor_line_count: 0,
         }
     }
 
     /// Returns the number of lines received from the editor, or `None` while some of them are still buffered
     /// here.
-    pub(super) fn finished(&self) -> Option<u32> {
-        (self.waiting.is_empty() && self.ahead.is_none()).then_some(self.taken)
+    pub(super) fn handled_line_count(&self) -> Option<u32> {
+        (self.waiting.is_empty() && self.lookahead.is_none()).then_some(self.editor_line_count)
     }
 
     /// Lets a message from the line editor wait in the outbox, where the node keeps it until another member
@@ -101,14 +101,14 @@ impl Input {
             if let Some(line) = self.waiting.pop() {
                 return Ok(Some((parse(&line, current, self.is_typed), line)));
             }
-            let line = match self.ahead.take() {
+            let line = match self.lookahead.take() {
                 Some(line) => line,
                 None => self.line().await?,
             };
             let parsed = match line {
                 None => return Ok(None),
                 Some(Line::Text(line)) => {
-                    let text = self.gather(line).await?;
+                    let text = self.gather_paste(line).await?;
                     let parsed = invitation(&text, current, self.is_typed, &mut self.invitations);
                     let is_join =
                         matches!(text.split(char::is_whitespace).next(), Some("/join" | "/private"));
@@ -135,7 +135,7 @@ impl Input {
     /// A terminal without bracketed paste delivers an email line by line, and its greeting must not be sent
     /// before the invitation in it is seen. Lines that were pasted after `/msg` form one direct message, and
     /// none of them goes to the room.
-    async fn gather(&mut self, mut text: String) -> io::Result<String> {
+    async fn gather_paste(&mut self, mut text: String) -> io::Result<String> {
         self.waiting.push(text.clone());
         let is_direct = text.starts_with("/msg ");
         let may_go_on = self.is_typed && (is_direct || !text.starts_with('/') || text.contains("warren:"));
@@ -147,8 +147,8 @@ impl Input {
                     text += &line;
                     self.waiting.push(line);
                 }
-                ahead => {
-                    self.ahead = ahead;
+                lookahead => {
+                    self.lookahead = lookahead;
                     break;
                 }
             }
@@ -165,7 +165,7 @@ impl Input {
         match &mut self.source {
             Source::Editor(lines) => {
                 let Ok(line) = lines.recv().await else { return Ok(None) };
-                self.taken += 1;
+                self.editor_line_count += 1;
                 Ok(Some(Line::Text(line)))
             }
             Source::Stdin(lines) => lines.next().await,

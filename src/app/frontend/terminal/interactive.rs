@@ -51,7 +51,7 @@ enum Input {
     /// Bytes from the keyboard. They are empty at the end of the input.
     Keys(Vec<u8>),
     /// The pending line has been passed on for execution.
-    Taken,
+    LineAccepted,
     ScreenUpdate(ScreenUpdate),
     Event(Item),
     /// A line of the program's log.
@@ -100,7 +100,7 @@ impl<'a> Interactive<'a> {
                     (Some(typed), Some(line)) => {
                         // This fails when the node has stopped.
                         let _ = typed.send(String::clone(line)).await;
-                        Ok(Input::Taken)
+                        Ok(Input::LineAccepted)
                     }
                     (Some(_), None) => input.bytes().await.map(Input::Keys),
                     (None, _) => future::pending().await,
@@ -122,15 +122,15 @@ impl<'a> Interactive<'a> {
                     line = self.press(&mut typed).await?;
                     mark_typing(&handle, self.screen.addressee().unwrap_or_default()).await;
                 }
-                Input::Taken => line = self.press(&mut typed).await?,
+                Input::LineAccepted => line = self.press(&mut typed).await?,
                 Input::Log(text) => self.draw(&text).await?,
-                Input::ScreenUpdate(ScreenUpdate::Keep(line)) => self.screen.history.append(&line),
+                Input::ScreenUpdate(ScreenUpdate::SaveLine(line)) => self.screen.history.append(&line),
                 Input::ScreenUpdate(reply) => {
                     let text = self.view.on_reply(reply);
                     self.draw(&text).await?;
                 }
                 Input::Event(item) => {
-                    if let Some(text) = withdrawn(&item) {
+                    if let Some(text) = withdrawn_text(&item) {
                         self.screen.forget(text);
                     }
                     if let Some(text) = self.view.on_item(&item) {
@@ -169,7 +169,7 @@ async fn mark_typing(node: &Handle, name: &str) {
 }
 
 /// Returns the former text if the event reports that the user has edited or deleted a message.
-fn withdrawn(item: &Item) -> Option<&str> {
+fn withdrawn_text(item: &Item) -> Option<&str> {
     if let Item::Event(event) = item
         && let Event::Withdrawn(text) = &**event
     {

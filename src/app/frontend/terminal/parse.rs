@@ -48,8 +48,8 @@ pub(in crate::app::frontend) fn invitation(
     let bare = text.strip_prefix("/join").unwrap_or(text).trim_start_matches(is_filler).trim_end();
     let is_in_sentence = bare.contains(' ') && !bare.contains('\n') && !Invitation::begins(bare);
     // An invitation to a public room is no secret, so it may be sent within a sentence, or by a program.
-    let has_public = is_typed && !is_passed_on && !is_in_sentence;
-    let found = collector.feed(text, has_public, Instant::now())?;
+    let detects_public_invitations = is_typed && !is_passed_on && !is_in_sentence;
+    let found = collector.feed(text, detects_public_invitations, Instant::now())?;
     Some(match found.parse() {
         _ if is_passed_on => parse(text, current, is_typed),
         Ok(invitation) if !(is_in_sentence && text.contains("warren:")) => accept(invitation),

@@ -29,7 +29,7 @@ pub(super) struct Question {
     /// The `/invite` command that raised the question. It is repeated after a yes.
     invite: Option<UserCommand>,
     /// The command to run next: `invite`, once the answer is yes.
-    pub(super) repeated: Option<UserCommand>,
+    pub(super) command_to_repeat: Option<UserCommand>,
 }
 
 /// An action that may need the DHT.
@@ -73,7 +73,7 @@ impl Question {
         // that may need the DHT. `is_local`: this node's invitations work only in the local network.
         let MainlineChoice { choice, is_wanted, is_local } = node.mainline_choice().await.ok()?;
         let (why, invite) = match occasion {
-            Occasion::Invite(order) if is_local => (TO_INVITE, order.map(|order| *order)),
+            Occasion::Invite(user_command) if is_local => (TO_INVITE, user_command.map(|user_command| *user_command)),
             Occasion::Pair => (TO_PAIR, None),
             Occasion::Join if is_wanted => (TO_JOIN, None),
             Occasion::Invite(_) | Occasion::Join => return None,
@@ -89,15 +89,15 @@ impl Question {
     }
 
     /// Appends the updates for changes of the question's state since the last call.
-    pub(super) fn push_updates(&mut self, shown: &mut Vec<ScreenUpdate>) {
+    pub(super) fn push_updates(&mut self, updates: &mut Vec<ScreenUpdate>) {
         if std::mem::take(&mut self.is_withdrawn) && !self.is_open {
-            shown.push(ScreenUpdate::Text(
+            updates.push(ScreenUpdate::Text(
                 "* the question about the DHT is dropped; /mainline on turns it on".into(),
             ));
         }
         if self.is_shown != self.is_open {
             self.is_shown = self.is_open;
-            shown.push(ScreenUpdate::Asking(self.is_open));
+            updates.push(ScreenUpdate::Asking(self.is_open));
         }
     }
 
@@ -111,7 +111,7 @@ impl Question {
         self.is_withdrawn = answer(line).is_none() && !line.starts_with("/mainline");
         let Some(is_on) = answer(line) else { return parsed };
         let invite = self.invite.take();
-        self.repeated = if is_on { invite } else { None };
+        self.command_to_repeat = if is_on { invite } else { None };
         parse(if is_on { "/mainline on" } else { "/mainline off" }, None, true)
     }
 }

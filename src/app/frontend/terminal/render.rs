@@ -65,9 +65,9 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         Event::Message(message) => {
             let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
-            said(message, author, style)
+            format_message(message, author, style)
         }
-        Event::History(messages) => return earlier(messages, style),
+        Event::History(messages) => return format_history(messages, style),
         Event::Data(_) if !features::HAS_LARGE => return None,
         Event::Data(message) => {
             let large = message.content.attachment()?;
@@ -75,13 +75,13 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             let words = text::attachment(&large.name, large.size as u64, &message.handle());
             text::message(&style.room(&message.room), author, true, &words)
         }
-        Event::Said(message) => said(message, Some("you".into()), style),
+        Event::Said(message) => format_message(message, Some("you".into()), style),
         Event::Gap { room, peer, nick, count, .. } => {
             let author = peer.as_ref().map(|peer| label(peer, nick.as_ref(), style));
             format!("! {}", text::gap(&style.room(room), author, *count))
         }
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
-        Event::Pairing(outcome) if features::PAIRING.is_built => paired(outcome),
+        Event::Pairing(outcome) if features::PAIRING.is_built => format_pairing(outcome),
         Event::Mail(_) | Event::Pairing(_) | Event::Transfer { .. } => return None,
         Event::Withdrawn(text) if features::HAS_EDITING && style.terminal => {
             format!("* the former text was: {}", printable(text))
@@ -100,7 +100,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
 }
 
 /// Formats the result of a pairing, which makes two nodes contacts.
-fn paired(outcome: &crate::engine::api::PairOutcome) -> String {
+fn format_pairing(outcome: &crate::engine::api::PairOutcome) -> String {
     let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
     let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
     let mark = if outcome.contact.is_some() { '*' } else { '!' };
@@ -108,7 +108,7 @@ fn paired(outcome: &crate::engine::api::PairOutcome) -> String {
 }
 
 /// Formats a message, with one line for each text in a batch.
-fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
+fn format_message(message: &Message, author: Option<String>, style: Style<'_>) -> String {
     // `text()` returns the text, and whether it is an action (`/me`).
     let heading = text::message(&style.room(&message.room), author, message.content.text().1, "");
     let mut lines = String::new();
@@ -128,14 +128,14 @@ fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
 
 /// Formats the latest of a room's earlier messages, since a terminal has few lines. Corrections are exempt
 /// from that limit, since the screen may still show the messages that they correct.
-fn earlier(messages: &[Message], style: Style<'_>) -> Option<String> {
+fn format_history(messages: &[Message], style: Style<'_>) -> Option<String> {
     let mut shown = messages.to_vec();
     shown.retain(|message| message.content.is_conversation() && !is_redundant(message, messages));
     let count = shown.len();
-    let mut behind = shown.len();
+    let mut later_count = shown.len();
     shown.retain(|message| {
-        behind -= 1;
-        behind < limits::HISTORY_JOINED || message.corrects().is_some()
+        later_count -= 1;
+        later_count < limits::HISTORY_JOINED || message.corrects().is_some()
     });
     let room = shown.first()?.room.clone();
     let hidden = count - shown.len();
@@ -253,7 +253,7 @@ mod tests {
         let ((node, _inbox), is_dialling) = (Handle::new(EventBus::default()), &false.into());
         let style =
             Style { node: &node, terminal: true, colour: false, is_log: false, is_quiet: true, is_dialling };
-        let shown = earlier(&missed, style).expect("shown");
+        let shown = format_history(&missed, style).expect("shown");
         assert_eq!(["<1>", "<10>", "<11>"].map(|text| shown.contains(text)), [true, false, true]);
         let (_, hint) = shown.split_once("* 9 or more earlier lines are not shown: /").expect("a hint");
         let command = chat::parse(hint, None).ok().map(|order| order.command);

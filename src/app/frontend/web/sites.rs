@@ -16,14 +16,14 @@ const PROXY_HEADERS: [&str; 6] =
 /// The values of `--web-host`.
 #[derive(Default)]
 pub(super) struct Sites {
-    named: Vec<Named>,
+    named: Vec<NamedSite>,
     /// Whether a name must belong to a proxy: it has an explicit port, or the server listens only on
     /// loopback.
     has_proxy: bool,
 }
 
 /// One value of `--web-host`.
-struct Named {
+struct NamedSite {
     name: String,
     /// The origin as browsers send it, without a default port.
     origin: String,
@@ -42,7 +42,7 @@ impl Sites {
             let shown_port = if port == usual { String::new() } else { format!(":{port}") };
             let bare = name.trim_start_matches('[').trim_end_matches(']');
             let family = bare.parse().map_or("dns", |ip: IpAddr| if ip.is_ipv4() { "ip4" } else { "ip6" });
-            sites.named.push(Named {
+            sites.named.push(NamedSite {
                 name: name.clone(),
                 origin: format!("http{secure}://{name}{shown_port}"),
                 addr: format!("/{family}/{bare}/tcp/{port}/ws{secure}"),

@@ -50,7 +50,7 @@ pub(super) async fn serve(
         Ok(copy) => SharedSocket { stream, frames: Mutex::new(Frames::new(copy, early)) },
         Err(e) => return logs::debug!("a WebSocket has failed: {e}"),
     };
-    let input = LineReader { socket: &socket, is_pinged: false };
+    let input = LineReader { socket: &socket, awaits_pong: false };
     let run =
         json_lines::run(&handle, events, Some(input), LineWriter { socket: &socket }, Carrier::Remote).await;
     if let Err(e) = &run {
@@ -101,8 +101,8 @@ impl SharedSocket {
 
     /// Sends a close frame and reads until the client closes the connection: if it were closed with unread bytes, it
     /// would be reset, and the last messages might be lost.
-    async fn close(&self, last: Option<CloseFrame>) -> io::Result<()> {
-        self.frames().close(last)?;
+    async fn close(&self, frame: Option<CloseFrame>) -> io::Result<()> {
+        self.frames().close(frame)?;
         // This returns an error when the close frame is written.
         let _ = self.flush().await;
         self.stream.get_ref().shutdown(Shutdown::Write)?;
@@ -123,7 +123,7 @@ impl SharedSocket {
 struct LineReader<'a> {
     socket: &'a SharedSocket,
     /// Whether a ping was sent, and nothing has arrived since.
-    is_pinged: bool,
+    awaits_pong: bool,
 }
 
 impl LineSource for LineReader<'_> {
@@ -132,12 +132,12 @@ impl LineSource for LineReader<'_> {
             let next = self.socket.frames().read()?;
             let wait = match next {
                 Next::Line(line) => {
-                    self.is_pinged = false;
+                    self.awaits_pong = false;
                     return Ok(Some(line));
                 }
                 Next::Closed => return Ok(None),
                 Next::Alive => {
-                    self.is_pinged = false;
+                    self.awaits_pong = false;
                     continue;
                 }
                 Next::Pause => {
@@ -149,10 +149,10 @@ impl LineSource for LineReader<'_> {
                 // Stop reading from a client that does not read, so that pongs for it do not pile up.
                 Next::WaitWrite => wait(&self.socket.stream, false),
             };
-            let limit = if self.is_pinged { limits::WEB_PONG } else { limits::WEB_PING };
-            match in_time(limit, wait).await {
-                Err(e) if e.kind() == io::ErrorKind::TimedOut && !self.is_pinged => {
-                    self.is_pinged = true;
+            let limit = if self.awaits_pong { limits::WEB_PONG } else { limits::WEB_PING };
+            match with_timeout(limit, wait).await {
+                Err(e) if e.kind() == io::ErrorKind::TimedOut && !self.awaits_pong => {
+                    self.awaits_pong = true;
                     self.socket.frames().ping()?;
                 }
                 other => other?,
@@ -175,11 +175,11 @@ impl Sink for LineWriter<'_> {
         for line in lines.split_terminator('\n') {
             self.socket.frames().push(&super::wording::for_page(line))?;
         }
-        in_time(limits::WEB_WRITE, self.socket.flush()).await
+        with_timeout(limits::WEB_WRITE, self.socket.flush()).await
     }
 }
 
-async fn in_time(time: Duration, part: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+async fn with_timeout(time: Duration, part: impl Future<Output = io::Result<()>>) -> io::Result<()> {
     let late = || Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not respond"));
     timeout(time, part).await.unwrap_or_else(late)
 }
@@ -214,7 +214,7 @@ impl<S: Read + Write> Frames<S> {
             .write_buffer_size(usize::MAX - 1)
             .max_message_size(Some(limits::WEB_MESSAGE_BYTES))
             .max_frame_size(Some(limits::WEB_MESSAGE_BYTES));
-        let stream = Throttled { stream, left: limits::WEB_TURN_BYTES, is_blocked: false };
+        let stream = Throttled { stream, bytes_until_pause: limits::WEB_TURN_BYTES, is_blocked: false };
         Self { ws: WebSocket::from_partially_read(stream, early, Role::Server, Some(config)) }
     }
 
@@ -228,19 +228,19 @@ impl<S: Read + Write> Frames<S> {
             Ok(_) => Ok(Next::Alive),
             Err(e) if would_block(&e) => {
                 let stream = self.ws.get_ref();
-                Ok(match (stream.is_blocked, stream.left) {
+                Ok(match (stream.is_blocked, stream.bytes_until_pause) {
                     (true, _) if !self.flush()? => Next::WaitWrite,
                     (_, 0) => Next::Pause,
                     _ => Next::WaitRead,
                 })
             }
-            Err(e) => Err(failed(e)),
+            Err(e) => Err(to_io_error(e)),
         }
     }
 
     /// Allows reading again after [`Next::Pause`].
     pub fn end_pause(&mut self) {
-        self.ws.get_mut().left = limits::WEB_TURN_BYTES;
+        self.ws.get_mut().bytes_until_pause = limits::WEB_TURN_BYTES;
     }
 
     /// Queues a line. The next [`Self::flush`] writes what the stream accepts.
@@ -257,13 +257,13 @@ impl<S: Read + Write> Frames<S> {
         match self.ws.flush() {
             Ok(()) => Ok(true),
             Err(e) if would_block(&e) => Ok(false),
-            Err(e) => Err(failed(e)),
+            Err(e) => Err(to_io_error(e)),
         }
     }
 
-    fn close(&mut self, last: Option<CloseFrame>) -> io::Result<()> {
-        match last {
-            Some(_) => unless_blocked(self.ws.close(last)),
+    fn close(&mut self, frame: Option<CloseFrame>) -> io::Result<()> {
+        match frame {
+            Some(_) => unless_blocked(self.ws.close(frame)),
             None => Ok(()),
         }
     }
@@ -276,13 +276,13 @@ fn would_block(e: &Error) -> bool {
 /// Ignores that the stream would block: unwritten frames stay queued.
 fn unless_blocked(result: Result<(), Error>) -> io::Result<()> {
     match result {
-        Err(e) if !would_block(&e) => Err(failed(e)),
+        Err(e) if !would_block(&e) => Err(to_io_error(e)),
         _ => Ok(()),
     }
 }
 
 /// Converts an error of tungstenite. The result wraps a [`BadFrame`] if the client is at fault.
-fn failed(e: Error) -> io::Error {
+fn to_io_error(e: Error) -> io::Error {
     io::Error::other(match e {
         Error::Capacity(_) => BadFrame(CloseCode::Size, "a message is too long"),
         Error::Utf8(_) => BadFrame(CloseCode::Invalid, "a text is not UTF-8"),
@@ -298,19 +298,19 @@ fn failed(e: Error) -> io::Error {
 struct Throttled<S> {
     stream: S,
     /// Bytes that may be read before the next pause.
-    left: usize,
+    bytes_until_pause: usize,
     /// Whether the last write would have blocked.
     is_blocked: bool,
 }
 
 impl<S: Read> Read for Throttled<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.left == 0 || self.is_blocked {
+        if self.bytes_until_pause == 0 || self.is_blocked {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let most = buffer.len().min(self.left);
-        let length = self.stream.read(&mut buffer[..most])?;
-        self.left -= length;
+        let max_bytes = buffer.len().min(self.bytes_until_pause);
+        let length = self.stream.read(&mut buffer[..max_bytes])?;
+        self.bytes_until_pause -= length;
         Ok(length)
     }
 }

@@ -18,12 +18,12 @@ use crate::{
 
 pub(super) struct Token {
     /// Random bytes in hexadecimal.
-    word: String,
+    secret: String,
     /// The token file. A failed write is retried for as long as this value exists.
     file: StateFile,
     path: Option<PathBuf>,
     /// The token from a file that became readable only after the start. It is accepted as well.
-    returned: OnceLock<String>,
+    recovered: OnceLock<String>,
 }
 
 impl Token {
@@ -35,7 +35,7 @@ impl Token {
         let stored = path.zip(bytes).and_then(|(path, bytes)| read(path, &bytes, &file));
         let mut token = Self { file, path: path.map(Into::into), ..Self::new()? };
         match stored {
-            Some(word) => token.word = word,
+            Some(stored_secret) => token.secret = stored_secret,
             None => token.file.write_now(format!("{token}\n").into_bytes()),
         }
         Ok(token)
@@ -44,23 +44,24 @@ impl Token {
     /// Generates a token.
     fn new() -> io::Result<Self> {
         let bytes: [u8; limits::WEB_TOKEN_BYTES] = random::bytes()?;
-        Ok(Self { word: hex(&bytes), file: StateFile::default(), path: None, returned: OnceLock::new() })
+        Ok(Self { secret: hex(&bytes), file: StateFile::default(), path: None, recovered: OnceLock::new() })
     }
 
-    /// Whether `word` is the token. Compares in constant time, so that the duration reveals only the length.
-    pub(super) fn is(&self, word: &str) -> bool {
+    /// Whether `candidate` is the token. Compares in constant time, so that the duration reveals only the
+    /// length.
+    pub(super) fn is(&self, candidate: &str) -> bool {
         // If the file was unreadable at the start and has just become readable, accept its token too.
         if let Some((path, bytes)) = self.path.as_deref().zip(self.file.take_recovered()) {
             match bytes.and_then(|bytes| read(path, &bytes, &self.file)) {
-                Some(stored) => _ = self.returned.set(stored),
+                Some(stored) => _ = self.recovered.set(stored),
                 None => self.file.write(format!("{self}\n").into_bytes()),
             }
         }
-        self.returned
+        self.recovered
             .get()
             .into_iter()
-            .chain([&self.word])
-            .any(|own| own.as_bytes().ct_eq(word.as_bytes()).into())
+            .chain([&self.secret])
+            .any(|own| own.as_bytes().ct_eq(candidate.as_bytes()).into())
     }
 }
 
@@ -82,7 +83,7 @@ fn read(path: &Path, bytes: &[u8], file: &StateFile) -> Option<String> {
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.word)
+        f.write_str(&self.secret)
     }
 }
 
@@ -122,7 +123,7 @@ mod tests {
         let (one, other) = (Token::new().expect("random"), Token::new().expect("random"));
         let word = one.to_string();
         assert_eq!(word.len(), 2 * limits::WEB_TOKEN_BYTES);
-        assert!(one.is(&word) && !other.is(&word) && one.word != other.word);
+        assert!(one.is(&word) && !other.is(&word) && one.secret != other.secret);
         for wrong in
             ["", &word[1..], &word.to_ascii_uppercase().replace(char::is_numeric, "A"), &format!("{word}0")]
         {

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 /// Prefixes of the JSON lines that may contain such advice. These lines contain no messages of peers.
-const LINES: [&str; 6] = [
+const ADVICE_LINE_PREFIXES: [&str; 6] = [
     r#"{"event":"error""#,
     r#"{"event":"file""#,
     r#"{"event":"pairing_failed""#,
@@ -33,10 +33,10 @@ const PHRASES: [[&str; 3]; 8] = [
     ["; leave --room out", ": the end", ": the end"],
 ];
 
-/// Applies [`PHRASES`] to a JSON line that begins with one of [`LINES`].
+/// Applies [`PHRASES`] to a JSON line that begins with one of [`ADVICE_LINE_PREFIXES`].
 pub(super) fn for_page(line: &str) -> Cow<'_, str> {
     let mut line = Cow::from(line);
-    if LINES.iter().any(|start| line.starts_with(start)) {
+    if ADVICE_LINE_PREFIXES.iter().any(|start| line.starts_with(start)) {
         for [first, last, new] in PHRASES {
             // A match must lie within one JSON string, even if a file's name contains a phrase.
             while let Some((before, rest)) = line.split_once(first)

@@ -13,7 +13,7 @@ use crate::base::model::Timestamp;
 const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
 
 /// How long an author's live messages may be late before the estimate of its clock is reset: the author's
-/// link is slow, or its clock was set back. The sum with [`AUTHOR_CLOCK_DELAY`] is below `MQTT_STALE`.
+/// link is slow, or its clock was set back. The sum with [`AUTHOR_CLOCK_DELAY`] is below `MQTT_STALE_AGE`.
 const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
 
 /// Allowed drift of an author's clock: it may lose one second in this many since the author's last message.
@@ -87,7 +87,7 @@ mod tests {
     fn a_slow_line_makes_no_live_message_stale() {
         let messages: [_; 100] = std::array::from_fn(|n| (500 + n as u64, 0, 3 * n as u64));
         let oldest = ages(messages).into_iter().max().expect("ages");
-        assert!((5..limits::MQTT_STALE.as_secs()).contains(&oldest), "{oldest}");
+        assert!((5..limits::MQTT_STALE_AGE.as_secs()).contains(&oldest), "{oldest}");
     }
 
     #[test]

@@ -32,7 +32,7 @@ const REFILL_BYTES: usize = limits::MQTT_CONGESTED_BYTES / 4 * 3;
 
 /// The next page is read when a queue has shrunk to its refill limit divided by this number, so that the
 /// client need not wait for the page.
-const REFILL_PART: usize = 3;
+const REFILL_THRESHOLD_DIVISOR: usize = 3;
 
 /// Where the node keeps the messages of the room.
 #[derive(Clone, Copy, Default)]
@@ -139,7 +139,7 @@ impl Broker {
         for (index, value) in data.values().enumerate() {
             let deferred = &self.sessions[slot].queue.deferred;
             let is_awaited =
-                own.is_some_and(|envelope| deferred.lacks_own(SeriesPosition { envelope, index }));
+                own.is_some_and(|envelope| deferred.awaits_own_message(SeriesPosition { envelope, index }));
             self.work += 1 + self.sessions[slot].subscriptions.wildcards();
             if !is_awaited || *is_outdated {
                 if deferred.is_open() && self.sessions[slot].matches(self.topic_of(value.subject)) {
@@ -178,11 +178,11 @@ impl Broker {
 
     /// Returns the offsets to read for a connected session whose queue runs low. Sessions take turns.
     pub(in crate::app::frontend::mqtt) fn next_log_request(&mut self) -> Option<Range<u64>> {
-        let is_reading = |session: &Session| session.offline.is_none() && session.queue.deferred.is_behind();
+        let is_reading = |session: &Session| session.offline_since.is_none() && session.queue.deferred.is_behind();
         if self.stop.is_some() || !self.sessions.iter().any(is_reading) {
             return None;
         }
-        let low = self.refill_limit() / REFILL_PART;
+        let low = self.refill_limit() / REFILL_THRESHOLD_DIVISOR;
         let count = self.sessions.len();
         let mut slots = (1..=count).map(|step| (self.log.slot + step) % count);
         let slot = slots
@@ -201,7 +201,7 @@ impl Broker {
     pub(in crate::app::frontend::mqtt) fn on_log_page(&mut self, page: &LogPage) {
         self.work += 1;
         let slot = self.log.slot;
-        let Some(session) = self.sessions.get(slot).filter(|session| session.offline.is_none()) else {
+        let Some(session) = self.sessions.get(slot).filter(|session| session.offline_since.is_none()) else {
             return;
         };
         let Some((start, end)) = session.queue.deferred.next() else { return };
@@ -215,7 +215,7 @@ impl Broker {
         // A retained message that was queued ahead of the deferred ones may since have been followed by older
         // ones on its topic. Send it again if it is still the retained one.
         for message in session.queue.deferred.take_overtaking() {
-            if self.retained.get(&message.topic).is_some_and(|last| Arc::ptr_eq(&last.message, &message)) {
+            if self.retained.get(&message.topic).is_some_and(|entry| Arc::ptr_eq(&entry.message, &message)) {
                 session.offer(&message, false, Source::Unlogged, usize::MAX);
             }
         }
@@ -247,9 +247,9 @@ impl Broker {
                 }
                 // A measurement of a leaf (a small device that reaches the room through one member) is never
                 // stale.
-                let is_reading = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
+                let is_leaf_measurement = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
                 let is_stale =
-                    value.qos == 0 && !data.is_retained && !is_reading && *age >= limits::MQTT_STALE;
+                    value.qos == 0 && !data.is_retained && !is_leaf_measurement && *age >= limits::MQTT_STALE_AGE;
                 self.sessions[slot].offer_deferred(&publication, position.offset, is_of_own_client, is_stale);
             }
         }

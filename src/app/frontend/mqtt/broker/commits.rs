@@ -52,11 +52,11 @@ pub(in crate::app::frontend::mqtt) struct Commits {
     /// Whether a journal is being written.
     pub(in crate::app::frontend::mqtt) is_on: bool,
     /// The latest commit that something waits for.
-    pub(super) wanted: u64,
+    pub(super) latest_requested: u64,
     /// The latest commit that was encoded.
-    made: u64,
+    latest_encoded: u64,
     /// The latest commit that is on disk.
-    pub(super) stored: u64,
+    pub(super) latest_stored: u64,
     /// Whether the write of the latest commit has failed. Only acknowledgements to publishers wait for a
     /// commit then, so that messages still reach their subscribers.
     is_failing: bool,
@@ -69,26 +69,26 @@ pub(in crate::app::frontend::mqtt) struct Commits {
 impl Commits {
     /// Requests a commit of all changes so far, and returns its number.
     pub(super) fn demand(&mut self) -> u64 {
-        self.wanted = self.made + u64::from(self.is_on);
-        self.wanted
+        self.latest_requested = self.latest_encoded + u64::from(self.is_on);
+        self.latest_requested
     }
 
     pub(in crate::app::frontend::mqtt) fn is_demanded(&self) -> bool {
-        self.wanted > self.made
+        self.latest_requested > self.latest_encoded
     }
 
     /// Records the result of writing the latest commit.
     pub(in crate::app::frontend::mqtt) fn on_written(&mut self, is_stored: bool) {
         self.is_failing = !is_stored;
         if is_stored {
-            self.stored = self.made;
+            self.latest_stored = self.latest_encoded;
         }
     }
 
     /// Returns the latest commit that no longer holds back outputs and envelopes. While writes fail, no
     /// commit does.
-    pub(in crate::app::frontend::mqtt) fn passed(&self) -> u64 {
-        if self.is_failing { u64::MAX } else { self.stored }
+    pub(in crate::app::frontend::mqtt) fn latest_released(&self) -> u64 {
+        if self.is_failing { u64::MAX } else { self.latest_stored }
     }
 
     pub(in crate::app::frontend::mqtt) fn has_sessions(&self) -> bool {
@@ -97,8 +97,8 @@ impl Commits {
 
     /// Whether a connection waits for a commit that is already encoded. The connection must get no more
     /// output then, which could make it wait for the next commit, and so on for ever.
-    pub(super) fn stalls(&self, connection: &Connection) -> bool {
-        connection.commit.is_some_and(|commit| commit <= self.made)
+    pub(super) fn blocks_output_of(&self, connection: &Connection) -> bool {
+        connection.commit.is_some_and(|commit| commit <= self.latest_encoded)
     }
 }
 
@@ -110,9 +110,9 @@ impl Broker {
     }
 
     /// Holds back a connection's output until the journal has the current state of its session.
-    pub(super) fn hold_output(&mut self, slot: usize, of: &mut Connection) {
+    pub(super) fn hold_output(&mut self, slot: usize, connection: &mut Connection) {
         let commit = self.demand_commit(slot);
-        of.commit = if self.commits.is_failing { None } else { commit };
+        connection.commit = if self.commits.is_failing { None } else { commit };
     }
 
     /// Requests a commit with the current state of a session. Returns its number, or `None` if the session is
@@ -143,20 +143,20 @@ impl Broker {
             commits.cursor = String::new();
             self.outbox.settled = Vec::new();
         }
-        commits.made += 1;
+        commits.latest_encoded += 1;
         commits.slots.resize(self.sessions.len(), false);
         let mut out = Vec::new();
-        let mut written = MessageIndices::new();
-        let time = self.began.at(self.now);
+        let mut message_indices = MessageIndices::new();
+        let time = self.started_at.at(self.now);
         let before = std::mem::replace(&mut commits.cursor, cursor.to_string());
         let cursor =
             map_words(&commits.cursor, &before, |word, before| if word == before { "=" } else { word });
         put(&mut out, &[], &[time.boot, time.seconds]);
         put(&mut out, &[room.as_str().as_bytes(), cursor.as_bytes()], &[]);
         for (slot, session) in self.sessions.iter_mut().enumerate() {
-            let was_there = std::mem::replace(&mut commits.slots[slot], session.is_persistent());
-            session.saved.is_known &= was_there && session.is_persistent();
-            if was_there && !session.saved.is_known {
+            let was_journaled = std::mem::replace(&mut commits.slots[slot], session.is_persistent());
+            session.journal_state.is_known &= was_journaled && session.is_persistent();
+            if was_journaled && !session.journal_state.is_known {
                 put(&mut out, &[], &[END, slot as u32]);
             }
             if session.is_persistent() && session.has_changes() {
@@ -164,10 +164,10 @@ impl Broker {
                 let published = session.unreleased.iter().filter(|id| !self.uploads.has(slot, **id));
                 let unreleased: Vec<u32> = published.map(|id| (*id).into()).collect();
                 put(&mut out, &[], &[SESSION, slot as u32]);
-                session.write_changes(&mut out, &unreleased, &mut written, self.now);
+                session.write_changes(&mut out, &unreleased, &mut message_indices, self.now);
             }
         }
-        for data in self.outbox.for_journal(if is_first { 0 } else { commits.made }) {
+        for data in self.outbox.for_journal(if is_first { 0 } else { commits.latest_encoded }) {
             let Some(Position { series, number }) = data.position() else { continue };
             put(&mut out, &[], &[ENVELOPE, series, number, data.values().count() as u32]);
             for value in data.values() {
@@ -201,7 +201,7 @@ impl Broker {
             }
             cursor =
                 map_words(from.string()?, &cursor, |word, before| if word == "=" { before } else { word });
-            self.read_entries(from, &mut sessions, before_last + self.began.at(self.now).since(last))?;
+            self.read_entries(from, &mut sessions, before_last + self.started_at.at(self.now).since(last))?;
         }
         self.outbox.settled.clear();
         for mut session in sessions.into_iter().filter(|session| !session.name.is_empty()) {
@@ -238,7 +238,7 @@ impl Broker {
                         (0..from.number_u32()?).map(|_| from.message(age, self.now)).collect();
                     self.outbox.restore(position, &values?);
                 }
-                (SETTLED, series) => self.outbox.on_found(Position { series, number: from.number_u32()? }),
+                (SETTLED, series) => self.outbox.on_found_in_room(Position { series, number: from.number_u32()? }),
                 _ => return Err(Reason::Malformed),
             }
         }

@@ -52,10 +52,10 @@ impl<'a> Connect<'a> {
     fn read(mut body: Reader<'a>, &Connection { is_v5, is_v31, .. }: &Connection) -> Result<Self, Reason> {
         let flags = body.byte()?;
         let keep_alive = body.short()?;
-        let properties = body.properties(is_v5, packet::OF_CONNECT)?;
+        let properties = body.properties(is_v5, packet::CONNECT_PROPERTIES)?;
         let mut connect = Connect { flags, keep_alive, properties, name: body.text()?, ..Connect::default() };
         if flags & WILL != 0 {
-            let Properties(properties) = body.properties(is_v5, packet::OF_WILL)?;
+            let Properties(properties) = body.properties(is_v5, packet::WILL_PROPERTIES)?;
             let qos = (flags & WILL_QOS) >> 3;
             connect.will = Value { properties, qos, subject: body.text()?, bytes: body.bytes()? };
         }
@@ -151,14 +151,14 @@ impl Broker {
         };
         let Connect { flags, keep_alive, properties, name, will, user, password } =
             Connect::read(body, from)?;
-        let usual = if from.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
-        let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(usual);
+        let default_expiry = if from.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
+        let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(default_expiry);
         if self.room != RoomState::Open || self.lacks_sessions && expiry > 0 {
             return Err(Reason::Unavailable);
         }
         // A takeover waits until the previous connection's pending packets are handled.
-        from.is_paused = self.now < from.heard.after(limits::MQTT_TAKEOVER)
-            && self.sessions.iter().any(|other| other.is_behind && other.name == name);
+        from.is_paused = self.now < from.last_packet_at.after(limits::MQTT_TAKEOVER)
+            && self.sessions.iter().any(|other| other.has_input_backlog && other.name == name);
         if from.is_paused {
             return Ok(());
         }
@@ -169,17 +169,17 @@ impl Broker {
         } else {
             None
         };
-        self.connections = self.connections.wrapping_add(1).max(1);
+        self.latest_connection = self.latest_connection.wrapping_add(1).max(1);
         // This state lets the broker notice that the client has moved to another broker (see `wills.rs`).
         let device = Device::new(name, will.as_deref(), self.now);
         let assigned =
-            name.is_empty().then(|| format!("warren-{}-{}", self.outbox.position.series, self.connections));
+            name.is_empty().then(|| format!("warren-{}-{}", self.outbox.position.series, self.latest_connection));
         let name = assigned.as_deref().unwrap_or(name);
         let slot = self.find_slot(name, user, flags & CLEAN != 0)?;
 
         let session = &mut self.sessions[slot];
         // MQTT 3.1 has no Session Present flag.
-        acknowledge(
+        write_connack(
             from,
             !session.name.is_empty() && !from.is_v31,
             expiry,
@@ -190,18 +190,18 @@ impl Broker {
         session.user = user.into();
         session.queue.permissions = self.users.permissions(user, name);
         session.queue.deferred.on_connect(self.log.end());
-        session.connection = self.connections;
-        session.offline = None;
+        session.connection = self.latest_connection;
+        session.offline_since = None;
         session.will = will;
         session.will_delay = will_delay;
         session.device = device;
         // The journal, in which sessions survive a crash, has to store these fields again.
-        session.saved.is_head_changed = true;
+        session.journal_state.is_head_changed = true;
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
 
         let max = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
         from.session = Some(slot);
-        from.number = self.connections;
+        from.number = self.latest_connection;
         if self.has_passwords() {
             from.password = password.into();
         }
@@ -226,7 +226,7 @@ impl Broker {
         is_v5: bool,
     ) -> Result<(), Reason> {
         let code = if is_v5 { body.byte().unwrap_or(0) } else { 0 };
-        let properties = body.properties(is_v5 && !body.0.is_empty(), packet::OF_DISCONNECT)?;
+        let properties = body.properties(is_v5 && !body.0.is_empty(), packet::DISCONNECT_PROPERTIES)?;
         let session = &mut self.sessions[slot];
         let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(session.expiry);
         if session.expiry == 0 && expiry > 0 || !body.0.is_empty() {
@@ -258,7 +258,7 @@ impl Broker {
         }
         // Evict the offline session that connected last, so that a client that invents identifiers evicts its
         // own sessions.
-        let offline = self.sessions.iter().enumerate().filter(|(_, other)| other.offline.is_some());
+        let offline = self.sessions.iter().enumerate().filter(|(_, other)| other.offline_since.is_some());
         let (slot, latest) = offline.max_by_key(|(_, other)| other.connection).ok_or(Reason::Quota)?;
         let name = latest.name.clone();
         self.report(format_args!("client {name:?} loses its session: there are too many"));
@@ -269,9 +269,9 @@ impl Broker {
     /// Marks a session as offline. Ends the session, or publishes its will, if that is due at once.
     fn detach(&mut self, slot: usize) {
         let session = &mut self.sessions[slot];
-        session.offline = Some(self.now);
-        session.is_behind = false;
-        session.saved.is_head_changed = true;
+        session.offline_since = Some(self.now);
+        session.has_input_backlog = false;
+        session.journal_state.is_head_changed = true;
         // Unacknowledged messages will be sent again over the next connection.
         session.queue.rewind();
         if session.expiry == 0 {
@@ -279,14 +279,14 @@ impl Broker {
         } else if session.will_delay == 0 {
             self.publish_will(slot);
         } else {
-            self.review_will(slot);
+            self.drop_will_if_moved(slot);
         }
     }
 }
 
 /// Writes the CONNACK. `expiry` is the session expiry that the client has asked for, `assigned` the client
-/// identifier that the broker has chosen, and `largest` the maximum size of a payload in bytes.
-fn acknowledge(to: &mut Connection, is_present: bool, expiry: u32, assigned: Option<&str>, largest: usize) {
+/// identifier that the broker has chosen, and `max_payload_bytes` the maximum size of a payload in bytes.
+fn write_connack(to: &mut Connection, is_present: bool, expiry: u32, assigned: Option<&str>, max_payload_bytes: usize) {
     let mut properties = Vec::new();
     if to.is_v5 {
         // A placeholder for the length of the properties. One byte is enough, since the length is below 128.
@@ -296,7 +296,7 @@ fn acknowledge(to: &mut Connection, is_present: bool, expiry: u32, assigned: Opt
             &mut properties,
             packet::MAXIMUM_PACKET,
             4,
-            (largest + limits::MQTT_PACKET_BYTES) as u32,
+            (max_payload_bytes + limits::MQTT_PACKET_BYTES) as u32,
         );
         write_property(&mut properties, packet::SHARED_AVAILABLE, 1, 0);
         if expiry > limits::MQTT_SESSION_SECONDS {

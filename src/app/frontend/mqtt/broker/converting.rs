@@ -27,7 +27,7 @@ use crate::{
 
 /// The user property with the time at which a leaf first published a message, in milliseconds since 1970.
 /// JSON has the same name for it.
-const TAKEN: &str = "takenMs";
+const TAKEN_MS_PROPERTY: &str = "takenMs";
 
 impl Broker {
     /// Returns the translation of topics, if this node is a leaf with `--mqtt-site`.
@@ -62,7 +62,7 @@ impl Broker {
     }
 
     /// Whether a client's message still fits into an envelope after `--mqtt-site` has made its topics longer.
-    pub(super) fn fits_room(&self, value: &Value<'_>) -> bool {
+    pub(super) fn fits_envelope(&self, value: &Value<'_>) -> bool {
         let Some(site) = self.site() else { return true };
         let subject = &site.subject(value.subject);
         let properties = &site.properties_for_room(value.properties);
@@ -88,7 +88,7 @@ impl Broker {
         value: &Value<'_>,
         age: Duration,
     ) -> Option<Arc<Publication>> {
-        let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
+        let has_properties = Properties::new(value.properties, packet::PUBLISH_PROPERTIES).is_ok();
         if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
             return None;
         }
@@ -102,7 +102,7 @@ impl Broker {
         if let Some(ms) = taken_ms
             && !leaf::is_downward(value.subject)
         {
-            packet::write_text_property(&mut properties, packet::USER_PROPERTY, &[TAKEN, &ms.to_string()]);
+            packet::write_text_property(&mut properties, packet::USER_PROPERTY, &[TAKEN_MS_PROPERTY, &ms.to_string()]);
         }
         // A message has also aged while it waited at a leaf or at its hub.
         let waited = Duration::from_millis(taken_ms.map_or(0, |ms| envelope.time_ms.saturating_sub(*ms)));

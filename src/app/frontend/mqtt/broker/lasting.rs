@@ -44,7 +44,7 @@ impl Broker {
         self.trim_to(max);
         let mut out = Vec::new();
         put(&mut out, &[room.as_str().as_bytes(), cursor.to_string().as_bytes()], &[self.wall_seconds()]);
-        let BootTime { boot, seconds } = self.began.at(self.now);
+        let BootTime { boot, seconds } = self.started_at.at(self.now);
         let nameless = |user| Session { user, expiry: seconds, will_delay: boot, ..Session::default() };
         nameless(String::new()).write(&mut out, self.now);
         let head = out.len();
@@ -66,7 +66,7 @@ impl Broker {
     }
 
     /// Returns the number of queued messages, in all sessions, that refer to a large payload.
-    pub(in crate::app::frontend::mqtt) fn queued_references(&self) -> usize {
+    pub(in crate::app::frontend::mqtt) fn queued_large_payloads(&self) -> usize {
         self.sessions.iter().filter(|session| !session.name.is_empty()).map(Session::references).sum()
     }
 
@@ -78,11 +78,11 @@ impl Broker {
         record: &[u8],
     ) -> Result<Option<Cursor>, Reason> {
         let from = &mut Reader(record);
-        let former = from.string()?;
+        let stored_room = from.string()?;
         let cursor = from.string()?;
         let _wall_seconds = from.number_u32()?;
         let cursor = cursor.parse().map_err(|_| Reason::Malformed)?;
-        if !self.is_same_room(room, former) {
+        if !self.is_same_room(room, stored_room) {
             return Ok(None);
         }
         let mut age = Duration::ZERO;
@@ -91,7 +91,7 @@ impl Broker {
             let mut session = Session::read(from, age, self.now)?;
             if session.name.is_empty() {
                 age = self
-                    .began
+                    .started_at
                     .at(self.now)
                     .since(BootTime { boot: session.will_delay, seconds: session.expiry });
                 deferred = Deferred::from_record(&session.user).ok_or(Reason::Malformed)?;
@@ -103,13 +103,13 @@ impl Broker {
         Ok(Some(cursor))
     }
 
-    /// Whether sessions that were stored for the room `former` belong to `room`. Logs that they are dropped
+    /// Whether sessions that were stored for `stored_room` belong to `room`. Logs that they are dropped
     /// otherwise.
-    pub(super) fn is_same_room(&mut self, room: &Room, former: &str) -> bool {
-        if former != room.as_str() {
-            self.report(format_args!("the stored sessions are dropped: they belong to the room '{former}'"));
+    pub(super) fn is_same_room(&mut self, room: &Room, stored_room: &str) -> bool {
+        if stored_room != room.as_str() {
+            self.report(format_args!("the stored sessions are dropped: they belong to the room '{stored_room}'"));
         }
-        former == room.as_str()
+        stored_room == room.as_str()
     }
 
     /// Adds a session that was read from disk.

@@ -81,7 +81,7 @@ impl Mirror {
             Retained::Subjects(subjects) => {
                 broker
                     .retained
-                    .keep_only(&subjects, serial, &mut |topic| broker.losses.add(Loss::Evicted, 1, topic));
+                    .remove_evicted(&subjects, serial, &mut |topic| broker.losses.add(Loss::Evicted, 1, topic));
             }
         }
         Ok(())
@@ -89,14 +89,14 @@ impl Mirror {
 }
 
 impl Broker {
-    /// Handles a retained message or a deletion that the room has. If `is_loaded`, it only updates the
+    /// Handles a retained message or a deletion that the room has. If `is_initial_load`, it only updates the
     /// broker's copy, and subscribers do not get it.
     pub(in crate::app::frontend::mqtt) fn on_retained(
         &mut self,
         message: &Message,
         rank: u64,
         age: Duration,
-        is_loaded: bool,
+        is_initial_load: bool,
     ) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
@@ -106,9 +106,9 @@ impl Broker {
         } else if self.changes_retained(message, rank) {
             // Subscribers get a deletion only if they may have got a message that it deletes.
             let is_delivered = !data.bytes.is_empty()
-                || self.retained.has_lost
+                || self.retained.may_lack_delivered
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));
-            let arrival = if is_delivered && !is_loaded { Provenance::Mirrored } else { Provenance::Loaded };
+            let arrival = if is_delivered && !is_initial_load { Provenance::Mirrored } else { Provenance::Loaded };
             self.accept(message, rank, arrival, age);
         }
     }

@@ -45,7 +45,7 @@ pub(super) struct Uploads {
     /// At most one for each connection, and one for each topic.
     waiting: Vec<Upload>,
     /// The uploads that have finished in this turn: connection number, envelope number and reason code.
-    ended: Vec<(u32, u32, u8)>,
+    finished_this_turn: Vec<(u32, u32, u8)>,
 }
 
 /// A complete payload that the node has yet to store.
@@ -70,8 +70,8 @@ impl Uploads {
     }
 
     /// Drops the incomplete payload of a connection that closes.
-    pub(super) fn abandon(&mut self, of: &mut Connection) {
-        self.bytes -= of.incoming.take().map_or(0, |incoming| incoming.reserved);
+    pub(super) fn abandon(&mut self, connection: &mut Connection) {
+        self.bytes -= connection.incoming.take().map_or(0, |incoming| incoming.reserved);
     }
 }
 
@@ -80,27 +80,27 @@ impl Broker {
     /// follow. Pauses the connection if the packet has to wait.
     pub(super) fn on_publish(
         &mut self,
-        first: u8,
+        first_byte: u8,
         mut body: Reader<'_>,
         missing: usize,
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
-        let qos = first >> 1 & QOS;
+        let qos = first_byte >> 1 & QOS;
         let subject = body.text()?;
         let id = if qos > 0 { body.id()? } else { 0 };
-        let Properties(properties) = body.properties(from.is_v5, packet::OF_PUBLISH)?;
+        let Properties(properties) = body.properties(from.is_v5, packet::PUBLISH_PROPERTIES)?;
         // Wait for an upload on the same topic, which must not be overtaken. A large packet also waits for
         // the previous upload of its connection.
-        let is_before = |other: &Upload| {
+        let must_come_first = |other: &Upload| {
             other.incoming.message.topic == subject || missing > 0 && other.connection == from.number
         };
-        from.is_paused = self.uploads.waiting.iter().any(is_before);
+        from.is_paused = self.uploads.waiting.iter().any(must_come_first);
         if from.is_paused {
             return Ok(());
         }
         let bytes = if missing > 0 { &[] } else { body.0 };
-        let message = self.validate_message(&Value { subject, qos, properties, bytes }, first & 1 != 0)?;
+        let message = self.validate_message(&Value { subject, qos, properties, bytes }, first_byte & 1 != 0)?;
         let mut incoming = Incoming { message, id, missing, payload: None, reserved: 0 };
         if missing == 0 {
             return self.on_complete(incoming, false, slot, from);
@@ -114,9 +114,9 @@ impl Broker {
             && self.sessions[slot].queue.permissions.may_write(subject)
         {
             let mut payload = Vec::new();
-            let max = if self.allowance.is_tight { size } else { largest + limits::MQTT_INPUT_BYTES };
+            let max = if self.allowance.is_memory_short { size } else { largest + limits::MQTT_INPUT_BYTES };
             if self.uploads.bytes + size > max {
-                let deadline = *from.waits_until.get_or_insert(self.now.after(MQTT_UPLOAD_WAIT));
+                let deadline = *from.upload_wait_deadline.get_or_insert(self.now.after(MQTT_UPLOAD_WAIT));
                 from.is_paused = self.now < deadline;
             } else if payload.try_reserve_exact(size).is_ok() {
                 payload.extend_from_slice(body.0);
@@ -127,7 +127,7 @@ impl Broker {
         }
         if !from.is_paused {
             from.incoming = Some(incoming);
-            from.waits_until = None;
+            from.upload_wait_deadline = None;
         }
         Ok(())
     }
@@ -142,7 +142,7 @@ impl Broker {
             payload.extend_from_slice(part);
         }
         incoming.missing -= part.len();
-        from.heard = self.now;
+        from.last_packet_at = self.now;
         if let Some(incoming) = from.incoming.take_if(|incoming| incoming.missing == 0) {
             self.uploads.bytes -= incoming.reserved;
             self.on_complete(incoming, true, slot, from)?;
@@ -152,7 +152,7 @@ impl Broker {
 
     /// Publishes the messages whose large payloads the node has stored.
     pub(in crate::app::frontend::mqtt) fn poll_uploads(&mut self) {
-        self.uploads.ended.clear();
+        self.uploads.finished_this_turn.clear();
         for mut upload in std::mem::take(&mut self.uploads.waiting) {
             let Poll::Ready(result) = self.bodies.poll(&mut upload.request) else {
                 self.uploads.waiting.push(upload);
@@ -164,13 +164,13 @@ impl Broker {
                     let value = Value { bytes: &bytes, ..message.value() };
                     let message = Publication::new(&value, message.is_retained, Duration::ZERO, self.now);
                     let is_kept = self.publish_packet(&message, id, slot, &mut 0);
-                    self.outbox.hold(body);
+                    self.outbox.hold_body(body);
                     if is_kept { SUCCESS } else { QUOTA_EXCEEDED }
                 }
-                Err(_) => self.refuse(&message),
+                Err(_) => self.refuse_too_large(&message),
             };
             let code = self.receipt_code(code, id, slot, upload.is_v5);
-            self.uploads.ended.push((upload.connection, self.outbox.latest(), code));
+            self.uploads.finished_this_turn.push((upload.connection, self.outbox.latest_number(), code));
             self.uploads.bytes -= reserved;
             self.work += 1;
         }
@@ -178,7 +178,7 @@ impl Broker {
 
     /// Writes the receipts that are due, in the order of their messages (4.6).
     pub(super) fn send_receipts(&mut self, to: &mut Connection) {
-        let mut ended = self.uploads.ended.iter().find(|(connection, ..)| *connection == to.number);
+        let mut ended = self.uploads.finished_this_turn.iter().find(|(connection, ..)| *connection == to.number);
         let mut is_due = true;
         // A message that lingers, waiting briefly for others to share its envelope, is acknowledged at once.
         let lingers = self.outbox.lingers_until().is_some();
@@ -187,19 +187,19 @@ impl Broker {
                 && let Some((_, envelope, code)) = ended.take()
             {
                 receipt.envelope = Some(*envelope);
-                receipt.commit = self.commits.wanted;
+                receipt.commit = self.commits.latest_requested;
                 receipt.code = *code;
             }
-            if receipt.envelope.is_some_and(|envelope| self.outbox.unstored.contains(&envelope)) {
+            if receipt.envelope.is_some_and(|envelope| self.outbox.unstored_envelopes.contains(&envelope)) {
                 if !to.is_v5 {
-                    to.unstored.get_or_insert(self.now.after(limits::MQTT_UNSTORED));
+                    to.unstored_disconnect_at.get_or_insert(self.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT));
                     continue;
                 }
-                receipt.commit = self.commits.wanted;
+                receipt.commit = self.commits.latest_requested;
                 receipt.code = receipt.code.max(NOT_STORED);
             }
             // After a refusal the client may use the identifier again, so the journal should no longer have it.
-            let finished = if receipt.code == SUCCESS { self.commits.stored } else { self.commits.passed() };
+            let finished = if receipt.code == SUCCESS { self.commits.latest_stored } else { self.commits.latest_released() };
             is_due &= receipt.commit <= finished;
             is_due &= receipt.envelope.is_some_and(|envelope| lingers || self.outbox.is_answered(envelope));
             if is_due {
@@ -220,21 +220,21 @@ impl Broker {
         }
     }
 
-    /// Publishes the message of a PUBLISH with the packet identifier `id`. For `added` and the result, see
-    /// [`Self::publish`].
+    /// Publishes the message of a PUBLISH with the packet identifier `id`. For `added_retained_bytes` and the
+    /// result, see [`Self::publish`].
     fn publish_packet(
         &mut self,
         message: &Arc<Publication>,
         id: u16,
         slot: usize,
-        added: &mut usize,
+        added_retained_bytes: &mut usize,
     ) -> bool {
         // This adds the property by which other brokers recognise a client with a will (see `wills.rs`).
-        let announced = self.announce(message, slot);
-        let is_kept = self.publish(announced, slot, added);
+        let marked = self.mark_if_needed(message, slot);
+        let is_kept = self.publish(marked, slot, added_retained_bytes);
         if message.qos == 2 && !message.topic.starts_with(SYSTEM) {
             let commit = self.demand_commit(slot);
-            self.outbox.note_exchange(slot, id, commit);
+            self.outbox.note_qos2_exchange(slot, id, commit);
         }
         is_kept
     }
@@ -270,7 +270,7 @@ impl Broker {
                 self.uploads.waiting.push(Upload { incoming, request, slot, connection: from.number, is_v5 });
                 None
             }
-            _ if is_large => Some(self.refuse(&message)),
+            _ if is_large => Some(self.refuse_too_large(&message)),
             _ => {
                 let is_kept = self.publish_packet(&message, id, slot, &mut from.retained_bytes);
                 Some(if is_kept { SUCCESS } else { QUOTA_EXCEEDED })
@@ -278,9 +278,9 @@ impl Broker {
         };
         if message.qos > 0 {
             let kind = if message.qos == 1 { PUBACK } else { PUBREC };
-            let envelope = code.map(|_| self.outbox.latest());
+            let envelope = code.map(|_| self.outbox.latest_number());
             let code = code.unwrap_or(SUCCESS);
-            let commit = self.commits.wanted;
+            let commit = self.commits.latest_requested;
             let code = self.receipt_code(code, id, slot, is_v5);
             from.receipts.push(Receipt { envelope, commit, kind, id, code });
         }
@@ -289,7 +289,7 @@ impl Broker {
 
     /// Drops a message that is too large, and returns the reason code. If the message has the retain flag,
     /// the topic's retained message is out of date, and is deleted.
-    pub(super) fn refuse(&mut self, message: &Publication) -> u8 {
+    pub(super) fn refuse_too_large(&mut self, message: &Publication) -> u8 {
         self.losses.add(Loss::TooLarge, 1, &message.topic);
         if message.is_retained {
             self.delete_retained(&message.topic);

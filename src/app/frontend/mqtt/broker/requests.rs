@@ -26,7 +26,7 @@ use crate::{
 
 /// A session's subscriptions may use the budget for retained messages divided by this, if that is more than
 /// their fixed limit. All sessions together may use twice as much.
-const MQTT_SUBSCRIPTION_SHARE: usize = 8;
+const SUBSCRIPTION_BUDGET_DIVISOR: usize = 8;
 
 // Reason codes that do not end a connection (2.4).
 const NO_SUBSCRIPTION: u8 = 0x11;
@@ -38,22 +38,22 @@ const NOT_SHARED: u8 = 0x9e;
 const DUPLICATE: u8 = 0x08;
 
 impl Broker {
-    /// Handles any packet but CONNECT and PUBLISH. `first` is the packet's first byte.
+    /// Handles any packet but CONNECT and PUBLISH.
     pub(super) fn on_packet(
         &mut self,
-        first: u8,
+        first_byte: u8,
         mut body: Reader<'_>,
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
         // MQTT 3.1 sets the DUP flag on every packet that it repeats, not only on a PUBLISH.
-        let first = if from.is_v31 { first & !DUPLICATE } else { first };
+        let first_byte = if from.is_v31 { first_byte & !DUPLICATE } else { first_byte };
         let session = &mut self.sessions[slot];
-        match first {
+        match first_byte {
             PUBACK | PUBREC | PUBCOMP => {
                 let id = body.id()?;
                 // A PUBREC that refuses the message ends the exchange (4.3.3).
-                let kind = if body.byte().is_ok_and(|code| code >= FAILURE) { PUBCOMP } else { first };
+                let kind = if body.byte().is_ok_and(|code| code >= FAILURE) { PUBCOMP } else { first_byte };
                 session.queue.acknowledge(kind, id);
                 if kind == PUBREC {
                     from.reply(PUBREL, id);
@@ -67,7 +67,7 @@ impl Broker {
                 self.hold_output(slot, from);
             }
             PINGREQ if body.0.is_empty() => packet::write(&mut from.output, PINGRESP, &[]),
-            SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first == SUBSCRIBE, body, slot, from)?,
+            SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first_byte == SUBSCRIBE, body, slot, from)?,
             DISCONNECT => self.on_disconnect(body, slot, from.is_v5)?,
             _ => return Err(Reason::Protocol),
         }
@@ -157,7 +157,7 @@ impl Broker {
             } else {
                 let existed = self.sessions[slot].subscriptions.set(filter, None);
                 if existed {
-                    self.sessions[slot].saved.on_filter(filter);
+                    self.sessions[slot].journal_state.on_filter(filter);
                     self.sessions[slot].queue.deferred.on_unsubscribe(filter);
                 }
                 // Stop sending the retained messages that this filter was still to get.
@@ -177,7 +177,7 @@ impl Broker {
     /// Adds a subscription, and schedules the retained messages that match it. Returns the granted QoS.
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
-        let share = self.retained.budget / MQTT_SUBSCRIPTION_SHARE;
+        let share = self.retained.budget / SUBSCRIPTION_BUDGET_DIVISOR;
         let max = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
             limits::MQTT_SUBSCRIPTION_BYTES.max(share)
         } else {
@@ -188,8 +188,8 @@ impl Broker {
         }
         let elapsed = self.elapsed();
         let session = &mut self.sessions[slot];
-        session.subscribed.get_or_insert(elapsed);
-        session.saved.on_filter(new.filter.as_str());
+        session.first_subscribed_at.get_or_insert(elapsed);
+        session.journal_state.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         if is_new
             && (session.subscriptions.bytes > max

@@ -35,7 +35,7 @@ impl Restorer {
     /// Sends the next request if one is needed, and handles the node's answer.
     pub(in crate::app::frontend::mqtt) fn poll(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         while self.request.is_none()
-            && let Some(topic) = broker.next_lacking()
+            && let Some(topic) = broker.take_topic_to_fetch()
         {
             let Some(messages) = broker.retained.wanted(&topic) else { continue };
             let hash = |message: &Arc<Publication>| broker.retained.subject_hash(&message.topic).unwrap_or(0);
@@ -65,8 +65,8 @@ impl Restorer {
 impl Broker {
     /// Takes the next topic whose shed payload a session is waiting for: either the message is owed to
     /// sessions from before a restart, or it is to be sent to a new subscription (a replay).
-    fn next_lacking(&mut self) -> Option<String> {
-        let of_replay = || self.sessions.iter_mut().find_map(|session| session.queue.replays.lacking.take());
+    fn take_topic_to_fetch(&mut self) -> Option<String> {
+        let of_replay = || self.sessions.iter_mut().find_map(|session| session.queue.replays.awaited_topic.take());
         self.retained.owed.pop().or_else(of_replay)
     }
 }

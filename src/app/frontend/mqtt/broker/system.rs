@@ -24,14 +24,14 @@ use crate::{
 
 /// Interval at which the statistics under `$SYS` are published while a client subscribes to them. It is
 /// mosquitto's `sys_interval`.
-const MQTT_FIGURES: Duration = Duration::from_secs(10);
+const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum number of other brokers of the room whose state is published under `$SYS`.
-const MQTT_HOMES: usize = 64;
+const MAX_OTHER_BROKERS: usize = 64;
 
 /// Number of values under `$SYS` beyond which the state of a further bridge is dropped. Each has at most 400
 /// bytes.
-const MQTT_SYSTEM_VALUES: usize = 256;
+const MAX_SYSTEM_VALUES: usize = 256;
 
 /// The names of the statistics under `$SYS/broker/`: first those of `Counts` in their order, and then those
 /// that [`Broker::update_statistics`] computes.
@@ -67,7 +67,7 @@ impl SystemTopics {
         !topic.starts_with(SYSTEM)
             || name.is_some_and(|name| !name.contains('/') && find_link(&self.links, name).is_none())
                 && !self.is_broker_topic(topic)
-                && (self.values.len() < MQTT_SYSTEM_VALUES
+                && (self.values.len() < MAX_SYSTEM_VALUES
                     || self.values.iter().any(|value| value.topic == topic))
     }
 
@@ -122,7 +122,7 @@ impl Broker {
                 self.set_system(&former, b"", 1);
             }
         }
-        if self.system.brokers.len() < MQTT_HOMES && packet::is_topic(&topic) {
+        if self.system.brokers.len() < MAX_OTHER_BROKERS && packet::is_topic(&topic) {
             self.system.brokers.push((peer, topic));
             self.on_presence(&peer, is_online);
         }
@@ -164,20 +164,20 @@ impl Broker {
 
     /// Publishes the statistics that have changed.
     pub(super) fn update_statistics(&mut self) {
-        self.system.due = self.now.after(MQTT_FIGURES);
+        self.system.due = self.now.after(STATISTICS_INTERVAL);
         let mut connected = 0;
-        let mut away = 0;
+        let mut disconnected = 0;
         let mut subscriptions = 0;
         for session in self.sessions.iter().filter(|session| !session.name.is_empty()) {
-            if session.offline.is_none() {
+            if session.offline_since.is_none() {
                 connected += 1;
             } else {
-                away += 1;
+                disconnected += 1;
             }
             subscriptions += session.subscriptions.iter().count();
         }
         let retained = self.retained.count();
-        let present = [connected, connected, away, away, connected + away, subscriptions, retained];
+        let gauges = [connected, connected, disconnected, disconnected, connected + disconnected, subscriptions, retained];
         let counts = self.counts.0;
         let now = self.now;
         let mut set =
@@ -187,7 +187,7 @@ impl Broker {
         for (at, name) in STATISTICS.split(',').enumerate() {
             let value = match counts.get(at) {
                 Some(count) => *count,
-                None => present[at - counts.len()] as u64,
+                None => gauges[at - counts.len()] as u64,
             };
             set(name, &value.to_string());
         }

@@ -17,7 +17,7 @@ pub(super) struct MemoryAllowance {
     /// The size that the queues may keep under memory pressure.
     floor_bytes: Option<usize>,
     /// Whether memory is short. Large payloads are then read one at a time.
-    pub(super) is_tight: bool,
+    pub(super) is_memory_short: bool,
 }
 
 impl MemoryAllowance {
@@ -35,8 +35,8 @@ impl Broker {
         if let Some(bytes) = self.allowance.share.follow(usage, SESSIONS, &held) {
             self.allowance.backlog_bytes = Some(bytes).filter(|bytes| *bytes < limits::MQTT_QUEUE_BYTES_ALL);
             self.allowance.floor_bytes = Some(usage.floor(SESSIONS));
-            self.allowance.is_tight = usage.pressure() != Pressure::None;
-            if self.allowance.is_tight {
+            self.allowance.is_memory_short = usage.pressure() != Pressure::None;
+            if self.allowance.is_memory_short {
                 self.retained.shed();
             }
             self.trim();
@@ -74,5 +74,5 @@ impl Broker {
 /// reading never has any, because publishers wait for it.
 fn backlog(session: &Session) -> usize {
     let spared = limits::MQTT_CONGESTED_BYTES + 2 * limits::MQTT_TURN_BYTES;
-    session.queue.bytes.saturating_sub(if session.offline.is_none() { spared } else { 0 })
+    session.queue.bytes.saturating_sub(if session.offline_since.is_none() { spared } else { 0 })
 }

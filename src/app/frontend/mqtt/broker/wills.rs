@@ -29,12 +29,12 @@ impl Broker {
         let has_moved = self.has_moved(slot);
         let session = &mut self.sessions[slot];
         let Some(will) = session.will.take() else { return false };
-        session.saved.is_head_changed = true;
-        let Device { id, heard, elsewhere, .. } = std::mem::take(&mut session.device);
+        session.journal_state.is_head_changed = true;
+        let Device { id, last_packet_at, published_elsewhere_at, .. } = std::mem::take(&mut session.device);
         if !has_moved && self.may_publish(slot, &will.topic) {
             // If a packet has arrived here after the ID was seen elsewhere, two devices have this ID. A mark
             // would then make the other broker dispute the will.
-            let is_id_shared = elsewhere.is_some_and(|elsewhere| elsewhere < heard);
+            let is_id_shared = published_elsewhere_at.is_some_and(|published_elsewhere_at| published_elsewhere_at < last_packet_at);
             let id = if is_id_shared { None } else { id };
             // The will's expiry counts from now on.
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
@@ -46,21 +46,21 @@ impl Broker {
 
     /// Drops a will that is waiting for its delay if the device has moved, since a restart would forget the
     /// move.
-    pub(super) fn review_will(&mut self, slot: usize) {
-        if self.sessions[slot].offline.is_some() && self.has_moved(slot) {
+    pub(super) fn drop_will_if_moved(&mut self, slot: usize) {
+        if self.sessions[slot].offline_since.is_some() && self.has_moved(slot) {
             self.publish_will(slot);
         }
     }
 
     /// Notes that a packet of a session's client has arrived.
-    pub(super) fn on_heard(&mut self, slot: usize) {
-        self.sessions[slot].device.heard = self.now;
+    pub(super) fn on_client_packet(&mut self, slot: usize) {
+        self.sessions[slot].device.last_packet_at = self.now;
         self.republish_state(slot);
     }
 
     /// Returns a client's message as the room is to get it. If the client has a will, its first message gets
     /// a mark, and so does every message on the will's topic.
-    pub(super) fn announce(&mut self, message: &Arc<Publication>, slot: usize) -> Arc<Publication> {
+    pub(super) fn mark_if_needed(&mut self, message: &Arc<Publication>, slot: usize) -> Arc<Publication> {
         let session = &self.sessions[slot];
         let Some(will) = &session.will else { return message.clone() };
         let Some(id) = &session.device.id else { return message.clone() };
@@ -94,22 +94,22 @@ impl Broker {
         let session = &mut self.sessions[slot];
         let device = &mut session.device;
         if kind == MarkKind::Alive {
-            let said = self.now.0.checked_sub(age.as_millis() as u64).map(Uptime);
-            device.elsewhere = device.elsewhere.max(said.filter(|said| *said >= device.connected));
-            self.review_will(slot);
+            let published_at = self.now.0.checked_sub(age.as_millis() as u64).map(Uptime);
+            device.published_elsewhere_at = device.published_elsewhere_at.max(published_at.filter(|published_at| *published_at >= device.connected_at));
+            self.drop_will_if_moved(slot);
             return false;
         }
-        if session.offline.is_some() || device.state.as_ref().is_none_or(|state| state.is_expired(self.now)) {
+        if session.offline_since.is_some() || device.state.as_ref().is_none_or(|state| state.is_expired(self.now)) {
             return false;
         }
         device.is_overwritten |= !is_superseded;
         // If the device has also published elsewhere, the will may be right, and only the device's next
         // packet shows that it is still here.
-        let is_late = device.elsewhere.is_none() && !self.outbox.is_full();
-        if is_late {
+        let is_stale_will = device.published_elsewhere_at.is_none() && !self.outbox.is_full();
+        if is_stale_will {
             self.republish_state(slot);
         }
-        is_late
+        is_stale_will
     }
 
     /// Whether a device has published at another broker since its last packet here.
@@ -117,11 +117,11 @@ impl Broker {
     /// Two brokers whose marks have crossed would both believe that. So the answer is no if the state that
     /// the device published here is the retained message.
     fn has_moved(&self, slot: usize) -> bool {
-        let Device { heard, elsewhere, state, .. } = &self.sessions[slot].device;
+        let Device { last_packet_at, published_elsewhere_at, state, .. } = &self.sessions[slot].device;
         let is_retained = |state: &Arc<Publication>| {
-            self.retained.get(&state.topic).is_some_and(|last| Arc::ptr_eq(&last.message, state))
+            self.retained.get(&state.topic).is_some_and(|entry| Arc::ptr_eq(&entry.message, state))
         };
-        *elsewhere >= Some(*heard) && !state.as_ref().is_some_and(is_retained)
+        *published_elsewhere_at >= Some(*last_packet_at) && !state.as_ref().is_some_and(is_retained)
     }
 
     /// Publishes a device's state again, if a will has overwritten it.
@@ -138,7 +138,7 @@ impl Broker {
     /// Returns a copy of a message with a mark, or `None` if the copy would be too large for the room.
     fn marked(&self, message: &Publication, kind: MarkKind, id: &DeviceId) -> Option<Arc<Publication>> {
         let value = Value { properties: &mark::add(kind, id, &message.properties), ..message.value() };
-        (value.size() <= limits::MQTT_PACKET_BYTES && self.fits_room(&value))
+        (value.size() <= limits::MQTT_PACKET_BYTES && self.fits_envelope(&value))
             .then(|| Publication::new(&value, message.is_retained, Duration::ZERO, self.now))
     }
 }

@@ -78,11 +78,11 @@ pub(in crate::app::frontend::mqtt) fn read(key: &Keypair, file: &[u8]) -> (Vec<V
         return (Vec::new(), file != FIRST_LINE);
     };
     let commits: Vec<_> = std::iter::from_fn(|| frames.open(all)).collect();
-    let is_whole = |body: &[u8]| !body.is_empty() && !body.windows(HOLE.len()).any(|bytes| bytes == HOLE);
+    let is_fully_written = |body: &[u8]| !body.is_empty() && !body.windows(HOLE.len()).any(|bytes| bytes == HOLE);
     // A completely written frame at or after the one that failed to decrypt shows that this is damage, and
     // not just an interrupted write.
     let is_damaged =
-        commits.is_empty() || (frames.bytes..all.len()).filter_map(|at| body(&all[at..])).any(is_whole);
+        commits.is_empty() || (frames.bytes..all.len()).filter_map(|at| body(&all[at..])).any(is_fully_written);
     (commits, is_damaged)
 }
 

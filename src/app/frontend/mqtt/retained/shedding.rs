@@ -16,7 +16,7 @@ use crate::{
 const MQTT_SHED_BYTES: usize = 2 * limits::MQTT_REFERENCE_BYTES;
 
 /// Maximum number of shed payloads that are fetched from the room at once: 256 KiB at most.
-const MQTT_RESTORED: usize = 16;
+const MAX_PAYLOADS_PER_FETCH: usize = 16;
 
 /// The state of a retained message whose payload is replaced by its hash.
 #[derive(Clone, Copy)]
@@ -67,7 +67,7 @@ impl Retained {
 
     /// Schedules a topic's shed payload to be fetched for restored sessions. [`Self::restore`] then reports
     /// the message as owed. Returns `false` if the payload is not shed.
-    pub(in crate::app::frontend::mqtt) fn owe(&mut self, topic: &str) -> bool {
+    pub(in crate::app::frontend::mqtt) fn schedule_for_restored_sessions(&mut self, topic: &str) -> bool {
         let Some(shed) = self.find(topic).ok().and_then(|at| self.entries[at].shed.as_mut()) else {
             return false;
         };
@@ -84,7 +84,7 @@ impl Retained {
     pub(in crate::app::frontend::mqtt) fn wanted(&self, topic: &str) -> Option<Vec<Arc<Publication>>> {
         let first = self.find(topic).ok().filter(|at| self.entries[*at].is_fetchable())?;
         let shed = self.entries[first..].iter().filter(|entry| entry.is_fetchable());
-        Some(shed.take(MQTT_RESTORED).map(|entry| entry.message.clone()).collect())
+        Some(shed.take(MAX_PAYLOADS_PER_FETCH).map(|entry| entry.message.clone()).collect())
     }
 
     /// Puts back the payload that the room has returned for a [wanted](Self::wanted) message. Returns the
@@ -129,7 +129,7 @@ mod tests {
         put(&mut retained, "unsent", 1, Version::Pending(0));
         let bytes = retained.bytes;
         retained.shed();
-        assert!(retained.owe("a") && !retained.owe("unsent"));
+        assert!(retained.schedule_for_restored_sessions("a") && !retained.schedule_for_restored_sessions("unsent"));
         let Some([a, b, c]) = retained.wanted("a").and_then(|all| <[_; 3]>::try_from(all).ok()) else {
             panic!("three are wanted");
         };

@@ -30,7 +30,7 @@ use crate::app::frontend::mqtt::{
 
 /// Maximum number of changed subscriptions that are tracked for a commit: two full packets. With more, the
 /// commit contains the whole session.
-const MQTT_CHANGED_FILTERS: usize = 1024;
+const MAX_CHANGED_FILTERS: usize = 1024;
 
 /// How a session differs from what the journal has.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl JournalState {
     /// Notes that the subscription for a filter has changed. After too many changes, the whole session is
     /// written instead.
     pub(in crate::app::frontend::mqtt) fn on_filter(&mut self, filter: &str) {
-        self.is_known &= self.filters.len() < MQTT_CHANGED_FILTERS;
+        self.is_known &= self.filters.len() < MAX_CHANGED_FILTERS;
         if self.is_known {
             self.filters.push(filter.into());
         }
@@ -65,7 +65,7 @@ impl Session {
     }
 
     pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
-        let JournalState { is_known, is_head_changed, filters } = &self.saved;
+        let JournalState { is_known, is_head_changed, filters } = &self.journal_state;
         !is_known
             || *is_head_changed
             || !filters.is_empty()
@@ -79,11 +79,11 @@ impl Session {
         &mut self,
         out: &mut Vec<u8>,
         unreleased: &[u32],
-        written: &mut MessageIndices,
+        message_indices: &mut MessageIndices,
         now: Uptime,
     ) {
-        let JournalState { is_known, is_head_changed, mut filters } = std::mem::take(&mut self.saved);
-        self.saved.is_known = true;
+        let JournalState { is_known, is_head_changed, mut filters } = std::mem::take(&mut self.journal_state);
+        self.journal_state.is_known = true;
         let has_head = is_head_changed || !is_known || self.queue.deferred.is_changed();
         let deferred = if has_head { self.queue.deferred.to_string() } else { String::new() };
         self.queue.deferred.on_saved();
@@ -94,9 +94,9 @@ impl Session {
         if has_head {
             // The will of a connected client is not stored. After a crash, it would be published at an
             // arbitrary later time.
-            let will = if self.offline.is_some() { self.will.as_ref() } else { None };
+            let will = if self.offline_since.is_some() { self.will.as_ref() } else { None };
             let [expiry, delay] = self.seconds_left(now);
-            let numbers = [expiry, delay, self.offline.is_some().into(), will.is_some().into()];
+            let numbers = [expiry, delay, self.offline_since.is_some().into(), will.is_some().into()];
             put(out, &[self.name.as_bytes(), self.user.as_bytes()], &numbers);
             if let Some(will) = will {
                 put_value(out, &will.value(), will.is_retained);
@@ -114,7 +114,7 @@ impl Session {
                 None => put(out, &[filter.as_bytes()], &[0]),
             }
         }
-        self.queue.write_changes(out, is_known, written, now);
+        self.queue.write_changes(out, is_known, message_indices, now);
     }
 
     /// Applies changes that were written `age` ago. `messages` are the messages that were read from this
@@ -126,7 +126,7 @@ impl Session {
         age: Duration,
         now: Uptime,
     ) -> Result<(), Reason> {
-        self.offline = Some(now);
+        self.offline_since = Some(now);
         self.is_restored = true;
         for head in 0..from.number_u32()? {
             self.name = from.string()?.into();
@@ -175,15 +175,15 @@ impl Queue {
         &mut self,
         out: &mut Vec<u8>,
         is_known: bool,
-        written: &mut MessageIndices,
+        message_indices: &mut MessageIndices,
         now: Uptime,
     ) {
         if !is_known {
-            self.ended = Vec::new();
+            self.ended_serials = Vec::new();
             self.latest_serial = 0;
         }
-        put(out, &[], &[self.ended.len() as u32]);
-        put(out, &[], &std::mem::take(&mut self.ended));
+        put(out, &[], &[self.ended_serials.len() as u32]);
+        put(out, &[], &std::mem::take(&mut self.ended_serials));
         let all = self.in_flight.iter_mut().chain(&mut self.waiting);
         let changed: Vec<_> =
             all.filter(|each| each.options.qos > 0 && !(is_known && each.is_saved)).collect();
@@ -197,8 +197,8 @@ impl Queue {
             *is_saved = true;
             put(out, &[], &[*serial, (*id).into(), (*is_released).into()]);
             if is_new {
-                let next = written.len() as u32;
-                let index = *written.entry(Arc::as_ptr(message)).or_insert(next);
+                let next = message_indices.len() as u32;
+                let index = *message_indices.entry(Arc::as_ptr(message)).or_insert(next);
                 put(out, &[&options.properties], &[options.qos.into(), options.is_retained.into(), index]);
                 if index == next {
                     put_queued(out, message, now);

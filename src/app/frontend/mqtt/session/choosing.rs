@@ -26,14 +26,14 @@ use crate::{
 };
 
 /// Delay before the body of a retained message is requested again.
-const MQTT_REFETCH: Duration = Duration::from_secs(5);
+const REFETCH_DELAY: Duration = Duration::from_secs(5);
 
 /// Maximum number of topics of one connection that wait for a body while other topics proceed.
-const MQTT_FETCHES: usize = 64;
+const MAX_FETCHING_TOPICS: usize = 64;
 
 /// Maximum number of queued messages that may be overtaken while their topics wait for a body. Each is
 /// examined for every message that is sent.
-const MQTT_OVERTAKEN: usize = 1024;
+const MAX_OVERTAKEN_MESSAGES: usize = 1024;
 
 /// A client is sent more retained messages only up to this many unacknowledged bytes, so that publishers
 /// never wait for retained messages.
@@ -56,8 +56,8 @@ impl Queue {
     /// Schedules the retained messages for a subscription, behind the messages that are already waiting.
     pub(in crate::app::frontend::mqtt) fn replay(&mut self, subscription: Subscription, retained: &Retained) {
         if self.replays.is_empty() {
-            for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.options.is_ahead) {
-                delivery.options.is_ahead = true;
+            for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.options.precedes_replays) {
+                delivery.options.precedes_replays = true;
             }
         }
         self.replays.push(subscription, retained);
@@ -71,19 +71,19 @@ impl Queue {
     ) -> Option<(usize, Payload)> {
         let is_full = self.in_flight.len() >= to.max_in_flight;
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
-        for at in 0..MQTT_OVERTAKEN {
+        for at in 0..MAX_OVERTAKEN_MESSAGES {
             // Continue a replay, unless the message at this index was sent before or precedes the replay
-            // (`is_ahead`), or earlier messages have yet to be read from the room (`holds_replays`).
+            // (`precedes_replays`), or earlier messages have yet to be read from the room (`holds_replays`).
             if !self.replays.is_empty()
                 && !self.deferred.holds_replays()
-                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.options.is_ahead)
+                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.options.precedes_replays)
             {
                 if is_full || self.in_flight.iter().map(Delivery::size).sum::<usize>() > MQTT_REPLAY_BYTES {
                     return None;
                 }
                 match self.replays.next(context.retained, &self.permissions, context.work) {
                     Some(message) => {
-                        let mut options = DeliveryOptions { is_ahead: true, ..DeliveryOptions::default() };
+                        let mut options = DeliveryOptions { precedes_replays: true, ..DeliveryOptions::default() };
                         options.add(self.replays.subscription()?, &message);
                         let delivery = Delivery::new(message, options);
                         self.bytes += delivery.size();
@@ -99,14 +99,14 @@ impl Queue {
             }
             if is_full && next.options.qos > 0 {
                 // The node cannot drop a body while it is held here, and the client may never accept it.
-                for delivery in self.waiting.iter_mut().take(MQTT_OVERTAKEN) {
+                for delivery in self.waiting.iter_mut().take(MAX_OVERTAKEN_MESSAGES) {
                     delivery.release_body(context.bodies);
                 }
                 return None;
             }
-            match next.poll_payload(to, context, blocked.len() < MQTT_FETCHES / 2) {
+            match next.poll_payload(to, context, blocked.len() < MAX_FETCHING_TOPICS / 2) {
                 Poll::Ready(payload) => return Some((at, payload)),
-                Poll::Pending if blocked.len() < MQTT_FETCHES => blocked.push(next.message.clone()),
+                Poll::Pending if blocked.len() < MAX_FETCHING_TOPICS => blocked.push(next.message.clone()),
                 Poll::Pending => return None,
             }
         }
@@ -115,9 +115,9 @@ impl Queue {
 }
 
 impl Delivery {
-    /// Fetches the message's large payload, if it has one. If `may_stay`, a message that is still the
-    /// retained one of its topic keeps retrying for as long as no member provides the payload.
-    fn poll_payload(&mut self, to: &Connection, context: &SendContext<'_>, may_stay: bool) -> Poll<Payload> {
+    /// Fetches the message's large payload, if it has one. If `may_keep_retrying`, a message that is still
+    /// the retained one of its topic keeps retrying for as long as no member provides the payload.
+    fn poll_payload(&mut self, to: &Connection, context: &SendContext<'_>, may_keep_retrying: bool) -> Poll<Payload> {
         if self.is_released {
             return Poll::Ready(Ok(None));
         }
@@ -131,22 +131,21 @@ impl Delivery {
         let options = &mut self.options;
         let is_current = retained
             .get(&self.message.topic)
-            .is_some_and(|last| last.message.payload == self.message.payload);
+            .is_some_and(|entry| entry.message.payload == self.message.payload);
         let mut pause = Duration::ZERO;
-        // `is_overdue` means that an earlier request for the body has failed.
-        while !options.is_overdue || is_current && may_stay {
+        while !options.has_body_request_failed || is_current && may_keep_retrying {
             let request = options.body.get_or_insert_with(|| bodies.fetch(&large, pause));
             let result = std::task::ready!(bodies.poll(request));
             options.body = None;
             match result {
                 Ok((body, _)) => {
-                    options.is_overdue = false;
+                    options.has_body_request_failed = false;
                     return Poll::Ready(Ok(Some(body)));
                 }
                 Err(Refusal::TooLarge { .. }) => return Poll::Ready(Err(Loss::TooLarge)),
                 Err(Refusal::NoBody(_)) => {
-                    options.is_overdue = true;
-                    pause = MQTT_REFETCH;
+                    options.has_body_request_failed = true;
+                    pause = REFETCH_DELAY;
                 }
                 Err(_) => break,
             }

@@ -72,16 +72,16 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     /// Whether the last span may grow.
     is_open: bool,
     /// The offset of the latest envelope that was offered to the session.
-    offered: Option<u64>,
+    latest_offered_offset: Option<u64>,
     /// The first message of this node's clients that the session gets by way of the room.
     first_own: Option<SeriesPosition>,
     /// The filters that were added while there were spans, each with the first offset that it applies to.
     new_filters: HashMap<String, u64>,
     /// The end of the log at the latest SUBSCRIBE. The retained messages for that subscription wait for the
     /// messages before this offset.
-    subscribed: u64,
+    subscribe_offset: u64,
     /// The end of the log at the latest CONNECT. Messages with QoS 0 before this offset are dropped.
-    connected: u64,
+    connect_offset: u64,
     /// Retained messages that have overtaken the spans, which may have older messages on the same topics.
     overtaking: Vec<Arc<Publication>>,
     /// Whether the record differs from the one in the journal, the file in which sessions survive a crash.
@@ -142,7 +142,7 @@ impl Deferred {
     /// The offset 0 stands for a new history. Any other offset within a span means that a crash has truncated
     /// the log. The node fetches those messages again, and they get about the offsets that they had.
     pub(in crate::app::frontend::mqtt) fn rebase(&mut self, offset: u64) -> usize {
-        for since in self.new_filters.values_mut().chain([&mut self.subscribed, &mut self.connected]) {
+        for since in self.new_filters.values_mut().chain([&mut self.subscribe_offset, &mut self.connect_offset]) {
             *since = offset.min(*since);
         }
         let Some(first_cut) = self.spans.iter().position(|span| span.end > offset) else { return 0 };
@@ -164,11 +164,11 @@ impl Deferred {
 
     /// Notes that the broker has offered the session a message of the envelope at an offset.
     pub(super) fn on_offered(&mut self, offset: u64) {
-        self.offered = Some(offset);
+        self.latest_offered_offset = Some(offset);
     }
 
     pub(in crate::app::frontend::mqtt) fn was_offered(&self, offset: u64) -> bool {
-        self.offered == Some(offset)
+        self.latest_offered_offset == Some(offset)
     }
 
     pub(in crate::app::frontend::mqtt) fn is_open(&self) -> bool {
@@ -219,7 +219,7 @@ impl Deferred {
 
     /// Whether the session has yet to get a message of this node's clients. A different series belongs to a
     /// later start of the broker.
-    pub(in crate::app::frontend::mqtt) fn lacks_own(&self, position: SeriesPosition) -> bool {
+    pub(in crate::app::frontend::mqtt) fn awaits_own_message(&self, position: SeriesPosition) -> bool {
         self.first_own.is_some_and(|first| {
             let envelopes_later = position.envelope.number.wrapping_sub(first.envelope.number).cast_signed();
             position.envelope.series != first.envelope.series
@@ -236,11 +236,11 @@ impl Deferred {
 
     /// Notes a CONNECT. `log_end` is how far the broker has read the log.
     pub(in crate::app::frontend::mqtt) fn on_connect(&mut self, log_end: u64) {
-        self.connected = log_end;
+        self.connect_offset = log_end;
     }
 
     pub(super) fn was_connected_at(&self, offset: u64) -> bool {
-        self.connected <= offset
+        self.connect_offset <= offset
     }
 
     /// Notes a subscription. A filter that `is_new` does not apply to the messages that are deferred already.
@@ -248,7 +248,7 @@ impl Deferred {
         if !self.is_behind() {
             return;
         }
-        self.subscribed = log_end;
+        self.subscribe_offset = log_end;
         if is_new {
             self.new_filters.insert(filter.into(), log_end);
             self.is_changed = true;
@@ -267,7 +267,7 @@ impl Deferred {
     }
 
     pub(super) fn precedes_subscription(&self, offset: u64) -> bool {
-        offset < self.subscribed
+        offset < self.subscribe_offset
     }
 
     /// Whether the retained messages for new subscriptions have to wait for earlier messages.

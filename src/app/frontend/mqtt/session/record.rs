@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         let flags = self.number_u32()?;
         let large = if flags & 2 != 0 { Large::decode(bytes).map(|large| large.to_bytes()) } else { None };
         let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
-        Properties::new(properties, packet::OF_PUBLISH)?;
+        Properties::new(properties, packet::PUBLISH_PROPERTIES)?;
         let message = Publication::new(&value, flags & 1 != 0, age, now);
         packet::is_topic(subject).then_some(message).ok_or(Reason::Topic)
     }
@@ -91,7 +91,7 @@ impl Session {
 
     /// Returns the seconds that are left of the session's expiry, and of its will's delay.
     pub(super) fn seconds_left(&self, now: Uptime) -> [u32; 2] {
-        let away = ((now.0 - self.offline.unwrap_or(now).0) / 1000) as u32;
+        let away = ((now.0 - self.offline_since.unwrap_or(now).0) / 1000) as u32;
         [self.expiry, self.will_delay].map(|seconds| seconds.saturating_sub(away))
     }
 
@@ -129,7 +129,7 @@ impl Session {
         age: Duration,
         now: Uptime,
     ) -> Result<Self, Reason> {
-        let mut session = Session { offline: Some(now), is_restored: true, ..Session::default() };
+        let mut session = Session { offline_since: Some(now), is_restored: true, ..Session::default() };
         session.name = from.string()?.into();
         session.user = from.string()?.into();
         let seconds = age.as_secs().min(u32::MAX.into()) as u32;

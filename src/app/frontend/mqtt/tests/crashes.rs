@@ -22,9 +22,9 @@ struct Home {
 }
 
 impl Home {
-    fn start(series: u32, began: BootTime, journal: &[Vec<u8>]) -> Self {
+    fn start(series: u32, started_at: BootTime, journal: &[Vec<u8>]) -> Self {
         let mut home = Home { broker: broker(series), journal: Vec::new(), unsynced: None };
-        (home.broker.commits.is_on, home.broker.began) = (true, began);
+        (home.broker.commits.is_on, home.broker.started_at) = (true, started_at);
         home.broker.recover(&"den".parse().expect("a room"), journal).expect("a journal");
         home.sync();
         home
@@ -53,7 +53,7 @@ impl Home {
 
     /// One turn: what the server writes after these bytes.
     fn talk(&mut self, client: &mut Connection, bytes: &[u8]) -> Vec<u8> {
-        let is_released = client.commit.take_if(|commit| *commit <= self.broker.commits.passed()).is_some();
+        let is_released = client.commit.take_if(|commit| *commit <= self.broker.commits.latest_released()).is_some();
         let mut got = if is_released { std::mem::take(&mut client.output) } else { Vec::new() };
         let output = talk(&mut self.broker, client, bytes).expect("a connection");
         if client.commit.is_some() { &mut client.output } else { &mut got }.extend(output);
@@ -144,7 +144,7 @@ fn what_is_not_stored_is_neither_acknowledged_nor_sent_again() {
     broker.on_unstored();
     assert_eq!((talk(broker, old, &[]), talk(broker, new, &[])), (Ok(vec![]), Ok(vec![0x40, 3, 0, 1, 0x80])));
     assert!(broker.outbox.is_empty());
-    broker.now = broker.now.after(limits::MQTT_UNSTORED);
+    broker.now = broker.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT);
     assert_eq!(talk(broker, old, &[]), Err(Reason::NotStored));
     let again = &mut connect(broker, &[hello("p"), publish(QOS_2 | 8, "t", b"x")]);
     store(broker, 0);
@@ -239,7 +239,7 @@ fn in_a_thousand_stories_of_power_cuts_qos_2_is_neither_lost_nor_doubled() {
                     is_synced = true;
                 }
                 _ => {
-                    let data = home.broker.outbox.next(home.broker.commits.passed());
+                    let data = home.broker.outbox.next(home.broker.commits.latest_released());
                     sent = data.map(|data| Message { author, ..envelope(Content::Data(data), 0) });
                     sent.iter().for_each(|sent| arrive(far, sent, Duration::ZERO, false));
                 }

@@ -19,7 +19,7 @@ pub(super) const PRESENT: [u8; 4] = [0x20, 2, 1, 0];
 
 fn record(broker: &mut Broker, clients: &mut [&mut Connection], max: usize) -> Vec<u8> {
     broker.begin_turn(broker.now, WALL_MS);
-    broker.began = BootTime { boot: 1, seconds: 100 - (broker.now.0 / 1000) as u32 };
+    broker.started_at = BootTime { boot: 1, seconds: 100 - (broker.now.0 / 1000) as u32 };
     broker.begin_stop((broker.now, 0), true);
     clients.iter_mut().for_each(|client| broker.close(client, Reason::Stopping));
     broker.sessions_record(&"den".parse().expect("a room"), &Cursor::default(), max).expect("sessions")
@@ -30,9 +30,9 @@ fn restored(record: &[u8], seconds: u32) -> Broker {
     restored_at(record, BootTime { boot: 1, seconds: 100 + seconds }, WALL_MS)
 }
 
-fn restored_at(record: &[u8], began: BootTime, wall_ms: u64) -> Broker {
+fn restored_at(record: &[u8], started_at: BootTime, wall_ms: u64) -> Broker {
     let mut broker = broker(3);
-    broker.began = began;
+    broker.started_at = started_at;
     broker.begin_turn(broker.now, wall_ms);
     assert!(matches!(broker.restore(&"den".parse().expect("a room"), record), Ok(Some(_))));
     broker
@@ -190,7 +190,7 @@ fn of_a_late_envelope_only_qos_0_that_is_not_retained_is_dropped() {
         (publish(0, "t", b"open"), publish(QOS_1, "t", b"x"), publish(0, "t", b"21"));
     connect(far, &[hello("p"), command.clone(), event.clone(), publish(RETAIN, "t", b"21")]);
     let envelopes = [store(far, 0), store(far, 0)];
-    for (age, first) in [(limits::MQTT_STALE, vec![]), (limits::MQTT_STALE / 2, command)] {
+    for (age, first) in [(limits::MQTT_STALE_AGE, vec![]), (limits::MQTT_STALE_AGE / 2, command)] {
         let broker = &mut broker(1);
         let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
         envelopes.iter().for_each(|envelope| arrive(broker, envelope, age, false));

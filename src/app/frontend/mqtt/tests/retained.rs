@@ -87,7 +87,7 @@ fn a_deletion_from_the_history_reaches_those_that_may_have_the_value() {
     assert_eq!(talk(broker, client, &[]), Ok([publish(0, "t", &[0]), publish(0, "t", b"")].concat()));
     broker.on_retained(&later(4), 4, Duration::ZERO, true);
     let (mut evicted, other) = (Vec::new(), "u".parse::<Subject>().expect("a subject").hash());
-    broker.retained.keep_only(&[other], broker.retained.serial, &mut |topic| evicted.push(topic.to_owned()));
+    broker.retained.remove_evicted(&[other], broker.retained.serial, &mut |topic| evicted.push(topic.to_owned()));
     broker.on_retained(&deletion(5), 5, Duration::ZERO, false);
     assert_eq!((evicted, talk(broker, client, &[])), (vec!["t".into()], Ok(publish(0, "t", b""))));
 }

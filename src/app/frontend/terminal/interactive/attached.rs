@@ -35,10 +35,10 @@ const ATTACH_RETRY: Duration = Duration::from_millis(250);
 
 /// Maximum number of typed lines in flight to the node. A pasted email with an invitation fits, and a socket
 /// holds twice as many.
-const ATTACH_LINES: usize = 128;
+const MAX_LINES_IN_FLIGHT: usize = 128;
 
 /// How long to wait for an answer of the node. A node that is starting opens its history first.
-const ATTACH_PATIENCE: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A terminal that is attached to a node in another process.
 pub(crate) struct Attached {
@@ -66,7 +66,7 @@ struct Link {
     input: Lines,
     output: Output,
     /// How many of the lines in [`Attached::lines`] have been sent.
-    sent: usize,
+    sent_lines: usize,
     /// How many lines the node has handled on this connection.
     done: usize,
     /// The parts of a long text that have arrived so far.
@@ -79,7 +79,7 @@ enum Input {
     /// A line from the node, or `None` if the node has stopped.
     Node(Option<JsonValue>),
     /// The node is running again.
-    Back(Box<Link>),
+    Reconnected(Box<Link>),
 }
 
 impl Attached {
@@ -108,7 +108,7 @@ impl Attached {
         };
         let result = future::or(stop, self.chat(&mut screen)).await;
         let unsent =
-            self.lines.range(if let Connection::Linked(link) = &self.node { link.sent } else { 0 }..);
+            self.lines.range(if let Connection::Linked(link) = &self.node { link.sent_lines } else { 0 }..);
         let is_complete = unsent.len() == 0;
         for line in unsent {
             screen.draw(&format!("! not sent: {}", printable(line))).await?;
@@ -132,7 +132,7 @@ impl Attached {
             let node = async {
                 match &mut self.node {
                     Connection::Linked(link) => Ok(Input::Node(link.receive().await)),
-                    Connection::Lost(back) => back.await.map(|link| Input::Back(Box::new(link))),
+                    Connection::Lost(reconnecting) => reconnecting.await.map(|link| Input::Reconnected(Box::new(link))),
                 }
             };
             match future::race(node, keys).await? {
@@ -140,7 +140,7 @@ impl Attached {
                 Input::Node(Some(line)) if line.has("end") => break,
                 Input::Node(Some(line)) => self.on_line(line, screen).await?,
                 Input::Node(None) => self.on_lost(screen).await?,
-                Input::Back(link) => {
+                Input::Reconnected(link) => {
                     self.node = Connection::Linked(link);
                     screen.draw("* the node is back").await?;
                 }
@@ -180,9 +180,9 @@ impl Attached {
         link.text += line.text("text");
         screen.history.append(line.text("keep"));
         if let Some(done) = line.number("done") {
-            let count = (done as usize).saturating_sub(link.done).min(link.sent);
+            let count = (done as usize).saturating_sub(link.done).min(link.sent_lines);
             self.lines.drain(..count);
-            link.sent -= count;
+            link.sent_lines -= count;
             link.done += count;
         } else if line.has("forget") {
             screen.forget(line.text("forget"));
@@ -207,7 +207,7 @@ impl Attached {
         let peer = self.peer;
         let hello =
             hello().text("room", self.state.text("room")).flag_if("private", self.state.has("private"));
-        let back = Box::pin(async move {
+        let reconnecting = Box::pin(async move {
             loop {
                 Delay::new(ATTACH_RETRY).await;
                 if let Some(link) = Link::open(&sockets, peer, &hello).await? {
@@ -217,7 +217,7 @@ impl Attached {
         });
         screen.status = "[node stopped] ".into();
         // Drop the unsent lines, too: after an unconfirmed `/join`, they must not go to the previous room.
-        if matches!(std::mem::replace(&mut self.node, Connection::Lost(back)), Connection::Linked(link) if link.sent > 0)
+        if matches!(std::mem::replace(&mut self.node, Connection::Lost(reconnecting)), Connection::Linked(link) if link.sent_lines > 0)
         {
             for line in self.lines.drain(..) {
                 screen
@@ -232,15 +232,15 @@ impl Attached {
     /// to read.
     async fn send_lines(&mut self) {
         let Connection::Linked(link) = &mut self.node else { return };
-        while let Some(line) = self.lines.get(link.sent) {
-            let bytes: usize = self.lines.range(..link.sent).map(String::len).sum();
-            if link.sent >= ATTACH_LINES
+        while let Some(line) = self.lines.get(link.sent_lines) {
+            let bytes: usize = self.lines.range(..link.sent_lines).map(String::len).sum();
+            if link.sent_lines >= MAX_LINES_IN_FLIGHT
                 || bytes >= TEXT_BYTES
                 || !link.send(Object::new().text("line", line)).await
             {
                 return;
             }
-            link.sent += 1;
+            link.sent_lines += 1;
         }
         if self.is_ending {
             // It may be shut already.
@@ -256,7 +256,7 @@ impl Link {
             socket.set_nonblocking(true)?;
             let input = Lines::new(socket.try_clone()?.into());
             let output = Output::non_blocking(socket.try_clone()?.into());
-            let mut link = Link { socket, input, output, sent: 0, done: 0, text: String::new() };
+            let mut link = Link { socket, input, output, sent_lines: 0, done: 0, text: String::new() };
             let me = link.ask(Object::command("whoami").number("id", 0)).await;
             if me.is_some_and(|me| me.text("peerId") == peer.to_base58())
                 && let Some(answer) = link.ask(hello.clone()).await
@@ -286,7 +286,7 @@ impl Link {
                 }
             }
         };
-        timeout(ATTACH_PATIENCE, answer).await?
+        timeout(ANSWER_TIMEOUT, answer).await?
     }
 
     /// Sends a line. Returns `false` if the node has stopped, which [`Self::receive`] then notices.
@@ -311,6 +311,6 @@ fn hello() -> Object {
 
 /// Whether a line is `/quit`. It is handled here, since it has to work while the node is stopped.
 fn is_quit(line: &str) -> bool {
-    let order = line.trim_end().strip_prefix('/').and_then(|line| chat::parse(line, None).ok());
-    order.is_some_and(|order| matches!(order.command, Command::Quit))
+    let user_command = line.trim_end().strip_prefix('/').and_then(|line| chat::parse(line, None).ok());
+    user_command.is_some_and(|user_command| matches!(user_command.command, Command::Quit))
 }

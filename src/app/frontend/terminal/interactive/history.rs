@@ -39,7 +39,7 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     // The directory of `--history` may be on a disk of its own that hangs. A link to /dev/null keeps its effect.
     let examined = former.clone();
     let is_file =
-        errands::within(DISK_PATIENCE, move || fs::metadata(examined).is_ok_and(|there| !there.is_dir()));
+        errands::within(DISK_PATIENCE, move || fs::metadata(examined).is_ok_and(|metadata| !metadata.is_dir()));
     // After a downgrade both files exist, and neither may replace the other.
     let is_taken_over = is_file == Some(true) && !path.exists();
     if is_taken_over && files::durable::rename(&former, &path).is_err() && !path.exists() {
@@ -75,15 +75,15 @@ pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Fut
 
 /// Whether a typed line may reveal a withdrawn text: the line has sent it, or may refer to it by one of its
 /// words.
-pub(super) fn reveals(line: &str, text: &str) -> bool {
+pub(super) fn may_reveal(line: &str, text: &str) -> bool {
     let line = line.trim();
     let text = text.trim();
     let is_command = ["/me ", "/reply ", "/edit ", "//"].iter().any(|command| line.starts_with(command));
-    line == text || is_command && line.ends_with(text) || names_own_line(line)
+    line == text || is_command && line.ends_with(text) || may_quote_own_message(line)
 }
 
 /// Whether a line is a command that may select one of the user's messages by a word from its text.
-fn names_own_line(line: &str) -> bool {
+fn may_quote_own_message(line: &str) -> bool {
     line.starts_with("/delete ") || line.starts_with("/edit ^")
 }
 
@@ -95,7 +95,7 @@ fn forget(path: &Path, text: &str) -> io::Result<()> {
     }
     let bytes = fs::read(path)?;
     let before = String::from_utf8_lossy(&bytes);
-    let after: String = before.split_inclusive('\n').filter(|line| !reveals(line, text)).collect();
+    let after: String = before.split_inclusive('\n').filter(|line| !may_reveal(line, text)).collect();
     if after == before { Ok(()) } else { files::write_atomically(&path.canonicalize()?, after.as_bytes()) }
 }
 
@@ -141,7 +141,7 @@ impl LineHistory {
         let line = line.trim_end_matches('\n');
         if !line.trim().is_empty()
             && !line.contains('\n')
-            && !names_own_line(line)
+            && !may_quote_own_message(line)
             && Invitation::hide_secrets(line) == line
             && let Some(path) = self.path.clone()
         {

@@ -19,7 +19,7 @@ use async_channel::{Receiver, Sender};
 use smol::future;
 use tinyjson::JsonValue;
 
-use super::{mark_typing, view::View, withdrawn};
+use super::{mark_typing, view::View, withdrawn_text};
 use crate::{
     app::frontend::{
         commands::chat,
@@ -68,24 +68,24 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
     events.want_chat();
     events.want_history();
     events.listen();
-    host.view.room = match enter(hello, node).await {
+    host.view.room = match join_requested_rooms(hello, node).await {
         Ok(room) => room,
         Err(why) => return host.send(json::error(Some("upgrade"), Some("0"), "closed", &why)).await,
     };
     host.send(json::answer_line("upgrade", Some("0"), &Ok(Answer::Done))).await?;
     host.greet().await?;
-    let guest = AttachedTerminal { room: host.view.room.clone(), dir: hello.text("dir").into() };
-    let (replies, shown) = async_channel::bounded(limits::COMMANDS);
+    let attached = AttachedTerminal { room: host.view.room.clone(), dir: hello.text("dir").into() };
+    let (replies, updates) = async_channel::bounded(limits::COMMANDS);
     let (typed, lines) = async_channel::bounded(limits::COMMANDS);
     let notice = report_no_members(style, replies.clone());
-    let obey =
-        future::or(receive(input, typed, node), read(style, Source::Editor(lines), replies, Some(&guest)));
-    future::or(host.run(events, shown), future::or(obey, notice)).await
+    let execute_input =
+        future::or(receive(input, typed, node), read(style, Source::Editor(lines), replies, Some(&attached)));
+    future::or(host.run(events, updates), future::or(execute_input, notice)).await
 }
 
 /// Joins the rooms that a terminal names, and returns the first, to which its lines will go. The error is a
 /// message for the user.
-async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String> {
+async fn join_requested_rooms(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String> {
     let mut names = hello.texts("join");
     let mut first = None;
     if let Ok(room) = hello.text("room").parse::<Room>() {
@@ -98,9 +98,9 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
         names = vec![hello.text("room")];
     }
     for name in names {
-        let order = chat::parse(&format!("join {name}"), None).map_err(|bad| bad.message)?;
+        let user_command = chat::parse(&format!("join {name}"), None).map_err(|bad| bad.message)?;
         if let Answer::Joined { room, .. } =
-            node.request(order.command).await.map_err(|why| why.to_string())?
+            node.request(user_command.command).await.map_err(|why| why.to_string())?
         {
             first.get_or_insert(room);
         }
@@ -111,7 +111,7 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
 /// Whether a room is the lobby (the default public room) and the node's first room. A terminal does not
 /// select that room on its own, since it would then name the lobby with each line, and rejoin it after a
 /// restart of the node.
-fn is_left_to_node(room: &Room, node: &Handle) -> bool {
+fn is_implicit_lobby(room: &Room, node: &Handle) -> bool {
     is_lobby(room) && node.room(None) == Some((room.clone(), false))
 }
 
@@ -150,10 +150,10 @@ impl Host<'_> {
             let Ok((room, messages)) = node.history(room, limit, Earlier::Conversation, page).await else {
                 continue;
             };
-            let written =
+            let last_written_ms =
                 messages.iter().rfind(|message| message.author == own).map(|message| message.time_ms);
-            if best.as_ref().is_none_or(|(rank, _)| *rank < (info.is_private, written)) {
-                best = Some(((info.is_private, written), room.clone()));
+            if best.as_ref().is_none_or(|(rank, _)| *rank < (info.is_private, last_written_ms)) {
+                best = Some(((info.is_private, last_written_ms), room.clone()));
             }
             events.push(Event::History(messages));
             for (peer, nick) in info.members {
@@ -161,7 +161,7 @@ impl Host<'_> {
             }
         }
         self.view.room =
-            self.view.room.take().or(best.map(|(_, room)| room).filter(|room| !is_left_to_node(room, node)));
+            self.view.room.take().or(best.map(|(_, room)| room).filter(|room| !is_implicit_lobby(room, node)));
         if let Ok(lines) = node.outbox().await {
             for line in lines {
                 events.push(Event::Line(Box::new(line)));
@@ -191,10 +191,10 @@ impl Host<'_> {
             let written = match future::or(reply, async { Next::Event(events.recv().await) }).await {
                 Next::Event(None) => return Ok(()),
                 Next::Reply(None) => return self.send(Object::new().flag("end", true).line()).await,
-                Next::Reply(Some(ScreenUpdate::Keep(line))) => {
+                Next::Reply(Some(ScreenUpdate::SaveLine(line))) => {
                     self.send(Object::new().text("keep", &line).line()).await
                 }
-                Next::Reply(Some(ScreenUpdate::Done(count))) => {
+                Next::Reply(Some(ScreenUpdate::LinesHandled(count))) => {
                     self.send(Object::new().number("done", count).line()).await
                 }
                 Next::Reply(Some(reply)) => {
@@ -212,7 +212,7 @@ impl Host<'_> {
     }
 
     async fn on_item(&mut self, item: Item) -> io::Result<()> {
-        if let Some(text) = withdrawn(&item) {
+        if let Some(text) = withdrawn_text(&item) {
             self.send(Object::new().text("forget", text).line()).await?;
         }
         // A node that runs as a service keeps a direct message unread until a person has seen it. Reading the
@@ -236,7 +236,7 @@ impl Host<'_> {
         let view = &self.view;
         let joined = view.style.node.room(view.room.as_ref());
         let first =
-            joined.as_ref().map(|(room, _)| room).filter(|room| !is_left_to_node(room, view.style.node));
+            joined.as_ref().map(|(room, _)| room).filter(|room| !is_implicit_lobby(room, view.style.node));
         let mut state = Object::new()
             .text("status", &view.status())
             .text("prompt", &view.prompt())

@@ -40,13 +40,13 @@ pub(super) struct KeyDecoder {
     /// Whether the input is within a bracketed paste, where no key edits or sends the line.
     is_pasting: bool,
     /// The first byte of the latest key.
-    last: u8,
+    previous_first_byte: u8,
 }
 
 const ESCAPE: u8 = 0x1b;
 
 /// Maximum length of the escape sequence that a terminal sends for a key.
-const SEQUENCE: usize = 16;
+const MAX_SEQUENCE_BYTES: usize = 16;
 
 impl KeyDecoder {
     pub(super) fn push(&mut self, bytes: &[u8]) {
@@ -67,14 +67,14 @@ impl KeyDecoder {
                 _ => (1, control(first)),
             };
             self.bytes.drain(..length);
-            let last = std::mem::replace(&mut self.last, first);
+            let previous_first_byte = std::mem::replace(&mut self.previous_first_byte, first);
             // Without bracketed paste, a tab between a line break and more text is pasted indentation.
-            let is_indentation = matches!(last, b'\r' | b'\n') && !self.bytes.is_empty();
+            let is_indentation = matches!(previous_first_byte, b'\r' | b'\n') && !self.bytes.is_empty();
             return Some(match key {
                 Some(Keystroke::Tab) if self.is_pasting || is_indentation => Keystroke::Pasted('\t'),
                 Some(key) if !self.is_pasting => key,
                 Some(Keystroke::Char(c)) => Keystroke::Pasted(c),
-                Some(Keystroke::Enter) if (last, first) != (b'\r', b'\n') => Keystroke::Pasted('\n'),
+                Some(Keystroke::Enter) if (previous_first_byte, first) != (b'\r', b'\n') => Keystroke::Pasted('\n'),
                 _ => continue,
             });
         }
@@ -84,16 +84,16 @@ impl KeyDecoder {
     /// Decodes a character, and returns its length in bytes with the key. Invalid UTF-8 becomes the
     /// replacement character. Returns `None` if more bytes are needed.
     fn char(&self) -> Option<(usize, Option<Keystroke>)> {
-        let of_char = match self.bytes[0] {
+        let char_bytes = match self.bytes[0] {
             0..0x80 => 1,
             0x80..0xe0 => 2,
             0xe0..0xf0 => 3,
             0xf0.. => 4,
         };
-        let bytes = &self.bytes[..self.bytes.len().min(of_char)];
+        let bytes = &self.bytes[..self.bytes.len().min(char_bytes)];
         match std::str::from_utf8(bytes) {
-            Ok(text) => text.chars().next().map(|c| (of_char, Some(Keystroke::Char(c)))),
-            Err(e) if e.error_len().is_none() && bytes.len() < of_char => None,
+            Ok(text) => text.chars().next().map(|c| (char_bytes, Some(Keystroke::Char(c)))),
+            Err(e) if e.error_len().is_none() && bytes.len() < char_bytes => None,
             Err(_) => Some((1, Some(Keystroke::Char(char::REPLACEMENT_CHARACTER)))),
         }
     }
@@ -112,14 +112,14 @@ impl KeyDecoder {
             };
             return Some((2, key));
         }
-        let Some(last) = self.bytes[2..].iter().position(|byte| (0x40..=0x7e).contains(byte)) else {
+        let Some(final_index) = self.bytes[2..].iter().position(|byte| (0x40..=0x7e).contains(byte)) else {
             // No terminal sends so long a sequence, so treat the rest as text.
-            return (self.bytes.len() > SEQUENCE).then_some((2, None));
+            return (self.bytes.len() > MAX_SEQUENCE_BYTES).then_some((2, None));
         };
-        let parameters = &self.bytes[2..2 + last];
-        let last = 2 + last;
+        let parameters = &self.bytes[2..2 + final_index];
+        let final_index = 2 + final_index;
         let is_modified = parameters.contains(&b';');
-        let key = match (self.bytes[last], parameters) {
+        let key = match (self.bytes[final_index], parameters) {
             (b'A', _) => Some(Keystroke::Up),
             (b'B', _) => Some(Keystroke::Down),
             (b'C', _) if is_modified => Some(Keystroke::WordRight),
@@ -140,7 +140,7 @@ impl KeyDecoder {
             }
             _ => None,
         };
-        Some((last + 1, key))
+        Some((final_index + 1, key))
     }
 }
 

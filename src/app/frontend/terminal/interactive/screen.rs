@@ -5,7 +5,7 @@ use std::{io, path::PathBuf};
 
 use super::{
     editor::{Edit, Editor},
-    history::{LineHistory, reveals},
+    history::{LineHistory, may_reveal},
     keys::{KeyDecoder, Keystroke},
     terminal::Terminal,
     words::Completions,
@@ -45,7 +45,7 @@ impl Screen {
     pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.keys.push(bytes);
         // Return to raw mode if the shell has reset the terminal.
-        self.terminal.keep()
+        self.terminal.restore_raw_mode()
     }
 
     /// Handles the buffered keys up to the end of a line or of the input. Returns `None` if more keys are
@@ -76,7 +76,7 @@ impl Screen {
     /// Removes the lines that may reveal `text` from the editor's history. It is the text of a message that
     /// the user has edited or deleted.
     pub(super) fn forget(&mut self, text: &str) {
-        self.editor.forget(&|line| reveals(line, text));
+        self.editor.forget(&|line| may_reveal(line, text));
     }
 
     /// Returns the name of the peer to which a direct message is being typed.

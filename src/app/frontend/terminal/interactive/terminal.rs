@@ -20,12 +20,12 @@ use crate::app::frontend::qr;
 pub(super) struct Terminal {
     terminal: OwnedFd,
     /// The mode to restore.
-    before: Termios,
+    original_mode: Termios,
 }
 
 /// Turn bracketed paste on and off. With it, the terminal puts marks around pasted text.
-const MARK_PASTES: &str = "\x1b[?2004h";
-const MARK_NO_PASTES: &str = "\x1b[?2004l";
+const BRACKETED_PASTE_ON: &str = "\x1b[?2004h";
+const BRACKETED_PASTE_OFF: &str = "\x1b[?2004l";
 
 /// Goes to the beginning of the line, and clears it.
 const CLEAR_LINE: &str = "\r\x1b[K";
@@ -39,15 +39,15 @@ impl Terminal {
     /// Switches the terminal at standard input to raw mode. Fails if standard input is not a terminal.
     pub(super) fn open() -> io::Result<Self> {
         let terminal = io::stdin().as_fd().try_clone_to_owned()?;
-        let before = termios::tcgetattr(&terminal)?;
-        let terminal = Terminal { terminal, before };
+        let original_mode = termios::tcgetattr(&terminal)?;
+        let terminal = Terminal { terminal, original_mode };
         terminal.enter()?;
         Ok(terminal)
     }
 
     /// Switches to raw mode, and turns bracketed paste on.
     fn enter(&self) -> io::Result<()> {
-        let mut modes = self.before.clone();
+        let mut modes = self.original_mode.clone();
         modes.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN;
         modes.input_modes -= InputModes::ICRNL | InputModes::IXON;
         modes.special_codes[SpecialCodeIndex::VMIN] = 1;
@@ -55,22 +55,22 @@ impl Terminal {
         // Ctrl-Z is a key, since the terminal has to be restored first. Ctrl-C still is a signal.
         modes.special_codes[SpecialCodeIndex::VSUSP] = 0;
         termios::tcsetattr(&self.terminal, OptionalActions::Drain, &modes)?;
-        self.write(MARK_PASTES);
+        self.write(BRACKETED_PASTE_ON);
         Ok(())
     }
 
     /// Switches to raw mode again if the shell has reset it, as after a signal other than Ctrl-Z has stopped
     /// this process.
-    pub(super) fn keep(&self) -> io::Result<()> {
+    pub(super) fn restore_raw_mode(&self) -> io::Result<()> {
         let is_lost = |modes: Termios| modes.local_modes.contains(LocalModes::ICANON);
         if termios::tcgetattr(&self.terminal).is_ok_and(is_lost) { self.enter() } else { Ok(()) }
     }
 
     /// Undoes `enter`.
     fn leave(&self) {
-        self.write(&format!("{CLEAR_LINE}{MARK_NO_PASTES}"));
+        self.write(&format!("{CLEAR_LINE}{BRACKETED_PASTE_OFF}"));
         // Nothing can be done about a terminal that is gone.
-        let _ = termios::tcsetattr(&self.terminal, OptionalActions::Drain, &self.before);
+        let _ = termios::tcsetattr(&self.terminal, OptionalActions::Drain, &self.original_mode);
     }
 
     /// Stops this process as Ctrl-Z does, until the shell continues it.

@@ -14,7 +14,7 @@ use crate::{
     app::frontend::{
         commands::outbox,
         json, local_time,
-        terminal::{ScreenUpdate, Style, render, shown},
+        terminal::{ScreenUpdate, Style, render, format_item},
         text,
     },
     base::{features, model::Room},
@@ -58,7 +58,7 @@ impl<'a> View<'a> {
             ScreenUpdate::Text(text) => return text,
             ScreenUpdate::Room(room) => self.room = room,
             ScreenUpdate::Asking(is_asking) => self.is_asking = is_asking,
-            ScreenUpdate::Keep(_) | ScreenUpdate::Done(_) => {}
+            ScreenUpdate::SaveLine(_) | ScreenUpdate::LinesHandled(_) => {}
         }
         String::new()
     }
@@ -69,7 +69,7 @@ impl<'a> View<'a> {
             Item::Missed(_) => {
                 // The dropped events may include delivery receipts.
                 self.waiting.clear();
-                Some(shown(item, self.style))
+                Some(format_item(item, self.style))
             }
         }
     }
@@ -78,7 +78,7 @@ impl<'a> View<'a> {
     /// changed.
     pub(super) fn on_event(&mut self, event: &Event) -> Option<String> {
         let text = match event {
-            _ if self.is_repeated_typing(event) => None,
+            _ if self.note_typing_and_check_repeat(event) => None,
             Event::Line(line) => Some(self.on_line(line, event)),
             Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
                 self.on_transfer(transfer);
@@ -154,7 +154,7 @@ impl<'a> View<'a> {
 
     /// Records typing notifications, and returns whether this event repeats the previous one. A printed
     /// notification stays on the screen, so one for each message is enough.
-    fn is_repeated_typing(&mut self, event: &Event) -> bool {
+    fn note_typing_and_check_repeat(&mut self, event: &Event) -> bool {
         let Event::Mail(event) = event else { return false };
         let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
         let previous = std::mem::replace(&mut self.typist, typist);
