@@ -26,7 +26,7 @@ use crate::{
         frontend::{
             display::{self, View},
             json::{BadLine, Fields, Reading},
-            text::only_copies,
+            text::messages_only_here,
         },
     },
     base::{
@@ -130,7 +130,7 @@ pub(super) static TABLE: &[Row] = &[
         .takes(&[ROOM])
         .or_current_room()
         .shell(Group::Rooms, "leave", "Leave a room.")
-        .answer_lines(|view| view.answer.number("dropped").map(|count| only_copies(count as u64)).into_iter().collect())
+        .answer_lines(|view| view.answer.number("dropped").map(|count| messages_only_here(count as u64)).into_iter().collect())
         .answer_template("left {room}, and deleted {@lines}|left {room}")
         .chat("leave", "leave a room")
         .chat_answer_template("you left {room}, and deleted {@lines}|you left {room}"),
