@@ -149,13 +149,13 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     // Warn about names that look mistyped. A node does that itself for each room that it joins.
     let unjoined_rooms = if is_check { &config.rooms[..] } else { &[] };
     for room in unjoined_rooms.iter().chain(&config.batch_texts) {
-        if let Some(doubt) = spelling::doubt("room", room.as_str()) {
+        if let Some(doubt) = spelling::misspelling_warning("room", room.as_str()) {
             print_error(&doubt);
         }
     }
     if let Some(nick) = &config.nick
         && nick.as_str().starts_with(spelling::is_quote)
-        && let Some(doubt) = spelling::doubt("nickname", nick.as_str())
+        && let Some(doubt) = spelling::misspelling_warning("nickname", nick.as_str())
     {
         print_error(&doubt);
     }
@@ -443,7 +443,7 @@ fn spawn_web(
 /// token that an older version has created keeps the fewer permissions that it had then.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
-    let handle = handle.clone().granting(has_grants);
+    let handle = handle.clone().with_may_grant(has_grants);
     let Some(kept) = &config.kept else { return handle };
     let rights = token_rights::of(kept);
     let is_limited = rights == TokenRights::Limited && !has_grants;
@@ -454,7 +454,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
             kept.web_token.display()
         );
     }
-    handle.limited(is_limited).editing(rights == TokenRights::Editing)
+    handle.limited(is_limited).with_may_edit(rights == TokenRights::Editing)
 }
 
 /// Starts the MQTT server, if there is one.

@@ -212,7 +212,7 @@ pub(crate) fn load_or_create_for(
     match load_for(path, faults) {
         Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => {
             let key = generate();
-            save_by(files::write_atomically, &key, path)?;
+            save_with(files::write_atomically, &key, path)?;
             logs::info!("made a new identity in '{}'", path.display());
             Ok(key)
         }
@@ -230,10 +230,10 @@ fn is_being_restored(key: &Path) -> bool {
 /// Writes an identity to `path` atomically. Only the file's owner can read it.
 pub fn save(key: &Keypair, path: &Path) -> Result<(), IdentityError> {
     // When root copies a key, the copy must stay owned by root, whoever owns the directory.
-    save_by(|path, bytes| files::replace_with(path, &mut |file, _| file.write_all(bytes), None), key, path)
+    save_with(|path, bytes| files::replace_with(path, &mut |file, _| file.write_all(bytes), None), key, path)
 }
 
-fn save_by(
+fn save_with(
     write: fn(&Path, &[u8]) -> io::Result<()>,
     key: &Keypair,
     path: &Path,

@@ -121,13 +121,13 @@ pub fn set(config: LogConfig) {
     *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));
     // This fails from the second call on, when `CURRENT` is installed already.
     let is_first = log::set_logger(&CURRENT).is_ok();
-    if is_first && let Some(target) = missing(&filter) {
+    if is_first && let Some(target) = omitted_target(&filter) {
         warn!("RUST_LOG names '{target}', whose lines this build leaves out; --features libp2p-log has them");
     }
 }
 
 /// Returns the first target in a filter whose log lines this build leaves out.
-fn missing(filter: &str) -> Option<&str> {
+fn omitted_target(filter: &str) -> Option<&str> {
     let targets = filter.split(',').map(|rule| rule.split('=').next().unwrap_or_default().trim());
     let is_traced =
         |target: &&str| ["libp2p", "multistream_select", "quinn"].iter().any(|name| target.starts_with(name));
@@ -220,9 +220,9 @@ mod tests {
     #[test]
     fn a_filter_for_lines_that_are_left_out_is_noticed() {
         let named = |filter| if cfg!(feature = "libp2p-log") { None } else { Some(filter) };
-        assert_eq!(missing("warren=debug,libp2p_swarm::handler=trace"), named("libp2p_swarm::handler"));
-        assert_eq!(missing("libp2p"), named("libp2p"));
-        assert_eq!(missing("info,warren::libp2p=debug"), None);
+        assert_eq!(omitted_target("warren=debug,libp2p_swarm::handler=trace"), named("libp2p_swarm::handler"));
+        assert_eq!(omitted_target("libp2p"), named("libp2p"));
+        assert_eq!(omitted_target("info,warren::libp2p=debug"), None);
     }
 
     #[test]

@@ -5,10 +5,10 @@
 /// `a`, `b` or `c`. If `is_word` is set, spaces and non-ASCII bytes are special too.
 pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> usize {
     // 0x0101…01: multiplying a byte by it repeats that byte in all eight positions.
-    const EACH: u64 = u64::MAX / 255;
-    let a = EACH * u64::from(a);
-    let b = EACH * u64::from(b);
-    let c = EACH * u64::from(c);
+    const EACH_BYTE: u64 = u64::MAX / 255;
+    let a = EACH_BYTE * u64::from(a);
+    let b = EACH_BYTE * u64::from(b);
+    let c = EACH_BYTE * u64::from(c);
     let mut rest = bytes;
     let high = if is_word { u64::MAX } else { 0 };
     loop {
@@ -18,14 +18,14 @@ pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> u
             None => (rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)), rest),
         };
         // Sets the high bit of the first byte that is below `bound`, and of no earlier byte.
-        let below = |word: u64, bound: u64| word.wrapping_sub(EACH * bound) & !word;
+        let below = |word: u64, bound: u64| word.wrapping_sub(EACH_BYTE * bound) & !word;
         let found = below(word, 0x20 + u64::from(is_word))
             | below(word ^ a, 1)
             | below(word ^ b, 1)
             | below(word ^ c, 1)
             | word & high;
-        if found & EACH << 7 != 0 {
-            return bytes.len() - rest.len() + (found & EACH << 7).trailing_zeros() as usize / 8;
+        if found & EACH_BYTE << 7 != 0 {
+            return bytes.len() - rest.len() + (found & EACH_BYTE << 7).trailing_zeros() as usize / 8;
         }
         rest = later;
     }

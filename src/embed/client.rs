@@ -98,7 +98,7 @@ impl RoomClient {
     /// this client's own and earlier ones. While it exists, other clients can send to this room without a peer.
     pub(crate) fn envelopes(&self) -> EventReader {
         let events = self.node.subscribe();
-        events.attend(self.room.clone());
+        events.become_broker(self.room.clone());
         events
     }
 

@@ -425,8 +425,8 @@ impl Warren {
             return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
         }
         let name = model::Room::read(name).map_err(Error::invalid)?;
-        let is_new = !self.new_client().is_founded(name.clone()).await?;
-        let mut room = self.joined(self.new_client().found(name).await?);
+        let is_new = !self.new_client().has_private_room(name.clone()).await?;
+        let mut room = self.joined(self.new_client().create_private(name).await?);
         room.is_new = is_new;
         Ok(room)
     }

@@ -235,13 +235,13 @@ impl Handle {
     }
 
     /// Sets whether the client, a web page, may edit and delete the node's messages.
-    pub(crate) fn editing(self, may_edit: bool) -> Self {
+    pub(crate) fn with_may_edit(self, may_edit: bool) -> Self {
         Handle { may_edit, ..self }
     }
 
     /// Lets the client, a web page, pair and grant permissions if `may_grant` and the handle is not limited.
     /// This never revokes that permission.
-    pub(crate) fn granting(self, may_grant: bool) -> Self {
+    pub(crate) fn with_may_grant(self, may_grant: bool) -> Self {
         Handle { may_grant: self.may_grant || may_grant && !self.is_limited, ..self }
     }
 
@@ -291,14 +291,14 @@ impl Handle {
             Some(refusal) => Err(refusal),
             // Some commands need slow work first, such as hashing a body. This client's task does that work,
             // so that the node is not blocked.
-            None if features::HAS_LARGE && command.is_large() => self.prepare(command, mode, is_remote).await,
+            None if features::HAS_LARGE && command.needs_preparation() => self.prepare(command, mode, is_remote).await,
             None => Ok(Prepared::Command(command)),
         };
         let client = self.requests.client();
         let queued = match prepared {
             Ok(Prepared::Command(command)) => {
                 // A client that may grant permissions counts as local for the commands that grant them.
-                let is_remote = is_remote && !(self.may_grant && command.grants());
+                let is_remote = is_remote && !(self.may_grant && command.changes_permissions());
                 Queued::Command(Request { command, mode, answer, client, is_remote })
             }
             // No further check is needed: remote clients may publish large payloads, and `prepare` has rejected
@@ -325,7 +325,7 @@ impl Handle {
                     "operators cannot turn the mainline DHT on or off; do that on the node's machine",
                 ))
             }
-            Command::Revise(wish) if matches!(wish.deed, revising::ReviseAction::Reply(_)) => None,
+            Command::Revise(request) if matches!(request.action, revising::ReviseAction::Reply(_)) => None,
             Command::Revise(_) | Command::Unsend { .. } if features::HAS_EDITING && !self.may_edit => {
                 let why = if self.is_operator {
                     "operators cannot edit or delete messages; do that on the node's machine"

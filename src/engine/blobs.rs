@@ -36,7 +36,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
-pub(crate) use self::disk::is_sound;
+pub(crate) use self::disk::is_intact_file;
 use self::{
     cache::{Cache, Draft, Expiry, Rank, Search},
     disk::{Folder, Survey},
@@ -66,7 +66,7 @@ use crate::{
 };
 
 /// Maximum number of retained values with the same body that are tracked to keep it from being evicted.
-const BODY_CLAIMS: usize = 16;
+const MAX_CLAIMS: usize = 16;
 
 /// Maximum number of streams that are served at once. Each needs memory for two pieces.
 const BODY_STREAMS: usize = 16;
@@ -96,7 +96,7 @@ pub(crate) struct Blobs {
     /// Schedules the scans of the folder, which measure the free space and find stored bodies.
     surveys: Surveys,
     /// The time from which the age of bodies from earlier starts is counted.
-    opened: Option<Steady>,
+    age_origin: Option<Steady>,
     /// Answers to publishing clients that have not been passed on yet.
     receipts: Vec<Receipt>,
     /// Whether a task is writing a body from memory to disk. Only one does so at a time.
@@ -104,7 +104,7 @@ pub(crate) struct Blobs {
     protocol: Protocol<Outcome>,
     streams: Streams,
     /// The peer of each stream that this node has opened.
-    called: Vec<PeerId>,
+    open_calls: Vec<PeerId>,
     /// Peers that have failed to answer properly, each with the time until which it is not asked again.
     shunned: Vec<(PeerId, Instant)>,
     /// Bodies that clients want to publish, and that wait for space in the budget.
@@ -172,15 +172,15 @@ impl Blobs {
             Some(history) if budget > 0 => Some(Folder::new(history, faults)),
             _ => None,
         };
-        let all = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
+        let total_budget = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
         Blobs {
             failure: String::new(),
             is_lazy,
             surveys: Surveys::new(now),
-            opened: None,
+            age_origin: None,
             receipts: Vec::new(),
             retry: None,
-            cache: Cache { entries: Vec::new(), budget: all, withheld: 0 },
+            cache: Cache { entries: Vec::new(), budget: total_budget, withheld: 0 },
             memory_budget: budget,
             memory_allowed: budget,
             share: Share::default(),
@@ -189,7 +189,7 @@ impl Blobs {
             is_writing: false,
             protocol: Protocol::new(streams, wire::PROTOCOL, BODY_STREAMS, budget > 0),
             streams: streams.clone(),
-            called: Vec::new(),
+            open_calls: Vec::new(),
             shunned: Vec::new(),
             pending: Vec::new(),
             confirmations: Vec::new(),
@@ -211,12 +211,12 @@ impl Blobs {
 
     /// Returns the size of the largest body that a client may publish. Such a body has to fit in memory.
     pub(crate) fn largest(&self) -> usize {
-        (self.memory_budget / limits::BODY_SHARE).min(LARGE_BYTES)
+        (self.memory_budget / limits::BODY_BUDGET_DIVISOR).min(LARGE_BYTES)
     }
 
     /// Whether this node has the complete body.
     pub(crate) fn has(&self, room: &Room, id: BodyId) -> bool {
-        self.cache.find(room, id).is_some_and(|at| self.cache.entries[at].is_whole())
+        self.cache.find(room, id).is_some_and(|at| self.cache.entries[at].is_complete())
     }
 
     pub(crate) fn has_disk(&self) -> bool {
@@ -246,7 +246,7 @@ impl Blobs {
 
     pub(crate) fn on_event(&mut self, Event(event): Event, view: &View<'_>) {
         match *event {
-            StreamEvent::Inbound(caller, stream) => return self.listen(caller, *stream, None),
+            StreamEvent::Inbound(caller, stream) => return self.read_next_message(caller, *stream, None),
             StreamEvent::Done(Outcome::Received(caller, stream, None, hello)) => {
                 return self.on_hello(caller, stream, &hello, view);
             }
@@ -302,13 +302,13 @@ impl Blobs {
             entry.base_rank = entry.base_rank.max(Rank::Transient);
         } else if view.rooms.is_current(&room, &claim) {
             entry.claims.retain(|other| other.subject != claim.subject);
-            entry.claims.truncate(BODY_CLAIMS - 1);
+            entry.claims.truncate(MAX_CLAIMS - 1);
             entry.claims.push(claim);
         }
         if own.is_some() {
             // Without neighbours, only this node's clients read the value, so there is no fetch to wait for.
-            entry.unshared = if view.neighbours(&room).is_empty() { None } else { own };
-            entry.since = view.now;
+            entry.unshared_message = if view.neighbours(&room).is_empty() { None } else { own };
+            entry.progress_at = view.now;
         }
         self.serial += 1;
         entry.serial = self.serial;
@@ -319,9 +319,9 @@ impl Blobs {
     }
 
     /// Handles a message that was edited or deleted. Its body expires unless another message refers to it.
-    pub(crate) fn on_replaced(&mut self, room: &Room, line: Referrer, now: Instant) {
+    pub(crate) fn on_replaced(&mut self, room: &Room, referrer: Referrer, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
-            if entry.remove_referrer(line) {
+            if entry.remove_referrer(referrer) {
                 entry.expiry = Expiry::Immediate;
                 entry.base_rank = Rank::Spare;
                 entry.search.due = None;
@@ -374,7 +374,7 @@ impl Blobs {
         self.due = None;
         self.shunned.retain(|(_, until)| now < *until);
         self.poll_budget(view);
-        self.tidy(view);
+        self.expire_and_evict(view);
         self.poll_pending(view);
         self.poll_searches(view);
         self.poll_offers(view);
@@ -383,7 +383,7 @@ impl Blobs {
         self.poll_disk(now);
         self.losses.report(Some(now), &self.faults);
         if !self.cache.entries.is_empty() || self.losses.is_pending() {
-            self.wake_at(now + limits::BODY_TIDY);
+            self.wake_at(now + limits::BODY_CLEANUP_INTERVAL);
         }
     }
 
@@ -395,10 +395,10 @@ impl Blobs {
 impl cache::Entry {
     /// Starts searching for a peer that has the body, unless the body is complete or a peer is being asked.
     fn start_search(&mut self, now: Instant) {
-        if !self.is_whole() && !self.search.is_asking {
+        if !self.is_complete() && !self.search.is_asking {
             self.search =
                 Search { due: Some(now), is_reported: self.search.is_reported, ..Search::default() };
-            self.since = now;
+            self.progress_at = now;
         }
     }
 

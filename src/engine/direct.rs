@@ -9,8 +9,7 @@
 //!
 //! `store` holds the letters within their limits, and `route` decides when to retry; neither does I/O.
 //! `journal` is the state file, which also stores the nicknames and mailboxes of seen peers. [`Mail`]
-//! connects
-//! these to the node.
+//! connects these to the node.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

@@ -60,12 +60,12 @@ pub(crate) struct Directory<'a> {
 enum PeerSet<'a> {
     /// The members of one room, or of all rooms.
     Members(Option<&'a Room>),
-    /// All seen peers if `is_any`, and otherwise only the addressed ones.
-    Seen { is_any: bool },
+    /// All seen peers if `includes_unaddressed`, and otherwise only the addressed ones.
+    Seen { includes_unaddressed: bool },
     /// The authors of the latest messages. They may have left.
     Authors,
     /// The devices in the rosters, with their last nicknames.
-    Listed,
+    InRosters,
     /// The muted peers.
     Muted,
 }
@@ -91,8 +91,8 @@ impl<'a> Directory<'a> {
         {
             return Ok(peer);
         }
-        let among = |is_any| [PeerSet::Members(None), PeerSet::Seen { is_any }];
-        self.find(name, &[&among(false), &among(true), &[PeerSet::Listed]]).map_err(Refusal::PeerName)
+        let among = |includes_unaddressed| [PeerSet::Members(None), PeerSet::Seen { includes_unaddressed }];
+        self.find(name, &[&among(false), &among(true), &[PeerSet::InRosters]]).map_err(Refusal::PeerName)
     }
 
     /// Like [`Self::recipient`], but the name of a person resolves to all of that person's devices.
@@ -139,13 +139,13 @@ impl<'a> Directory<'a> {
         let mut peers = Vec::new();
         for roster in self.rooms.rosters().iter().filter(|one| room.is_none_or(|room| *room == one.room)) {
             peers.append(&mut people::candidates(roster, word));
-            peers.append(&mut self.called(word, PeerSet::Members(Some(&roster.room))));
+            peers.append(&mut self.peers_called(word, PeerSet::Members(Some(&roster.room))));
         }
         peers
     }
 
     /// Returns the peers of a set that have a word as their nickname, or as the end of their ID.
-    fn called(&self, word: &Nick, set: PeerSet<'_>) -> Vec<PeerId> {
+    fn peers_called(&self, word: &Nick, set: PeerSet<'_>) -> Vec<PeerId> {
         let mut peers = Vec::new();
         self.visit(set, &mut |peer, nick| {
             if people::answers_to(word, peer, nick) {
@@ -161,10 +161,10 @@ impl<'a> Directory<'a> {
         let PeerName::Word(word) = name else { return Ok(None) };
         let Some(leaf) = self.leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
         let rosters = self.rooms.rosters();
-        refuse_namesakes(word, &leaf, &self.called(word, PeerSet::Members(None)))?;
+        refuse_namesakes(word, &leaf, &self.peers_called(word, PeerSet::Members(None)))?;
         refuse_namesakes(word, &leaf, &people::addressed(&rosters, self.seen, word))?;
         if rosters.iter().any(|roster| people::was_person(roster, word)) {
-            return Err(reserved(word, &leaf));
+            return Err(reserved_name_refusal(word, &leaf));
         }
         Ok(Some(leaf.peer))
     }
@@ -181,14 +181,14 @@ impl<'a> Directory<'a> {
         contacts: &ContactList,
     ) -> Result<Option<(PeerId, Vec<Naming>)>, Refusal> {
         let leaf = self.leaf(name, None, &[LeafState::Enrolled])?;
-        let namings = self.namings(name);
+        let namings = self.roster_names_of(name);
         let (Some(leaf), PeerName::Word(word)) = (leaf, name) else {
             let namings = namings?;
             return Ok(namings.first().map(|naming| naming.peer).map(|peer| (peer, namings)));
         };
         let was_contact = contacts.once_called(word).is_some_and(|peer| peer != leaf.peer);
         if was_contact || self.rooms.rosters().iter().any(|roster| people::is_reserved(roster, word)) {
-            return Err(reserved(word, &leaf));
+            return Err(reserved_name_refusal(word, &leaf));
         }
         // The leaf may be a member of another room under the same name.
         Ok(Some((leaf.peer, namings?)))
@@ -218,12 +218,12 @@ impl<'a> Directory<'a> {
 
     /// Returns the single device that has this name in the rosters, unless a contact has the name.
     fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
-        only(name, &self.devices(name)?)
+        single_device(name, &self.devices(name)?)
     }
 
     /// Returns the roster names of the device that `name` means, one for each room in which it means that
     /// device. The result is empty if the name means no device.
-    fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
+    fn roster_names_of(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
         rosters.retain(|roster| people::in_one(roster, word, false).is_ok_and(|found| found.contains(&peer)));
@@ -259,7 +259,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Returns the single removed device that a word means, unless a leaf has that name now.
-    pub(crate) fn removed(&self, word: &Nick) -> Option<PeerId> {
+    pub(crate) fn removed_device(&self, word: &Nick) -> Option<PeerId> {
         if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
             return None;
         }
@@ -293,7 +293,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Resolves the peer for the command `mute`.
-    pub(crate) fn to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+    pub(crate) fn peer_to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(leaf);
         }
@@ -310,7 +310,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Resolves the peer for the command `unmute`.
-    pub(crate) fn to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+    pub(crate) fn peer_to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.muted_leaf(name)? {
             return Ok(leaf);
         }
@@ -349,14 +349,14 @@ impl<'a> Directory<'a> {
         entries.retain(|entry| is_muted(entry.peer));
         let states = [LeafState::Enrolled, LeafState::Removed];
         let Some(leaf) = leaves::find(entries, name, None, &states)? else { return Ok(None) };
-        let mut others = [self.members_called(word, None), self.called(word, PeerSet::Muted)].concat();
+        let mut others = [self.members_called(word, None), self.peers_called(word, PeerSet::Muted)].concat();
         others.retain(is_muted);
         refuse_namesakes(word, &leaf, &others)?;
         Ok(Some(leaf.peer))
     }
 
     /// Resolves the devices to remove from a private room.
-    pub(crate) fn to_remove(&self, room: &Room, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+    pub(crate) fn devices_to_remove(&self, room: &Room, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         self.in_roster(&self.rooms.roster(room)?, name, &[false])
     }
 
@@ -448,13 +448,13 @@ impl<'a> Directory<'a> {
                     }
                 }
             }
-            PeerSet::Seen { is_any } => {
-                for known in self.seen.all.iter().filter(|known| is_any || known.is_addressed) {
+            PeerSet::Seen { includes_unaddressed } => {
+                for known in self.seen.all.iter().filter(|known| includes_unaddressed || known.is_addressed) {
                     visit(&known.peer, known.nick.as_ref());
                 }
             }
-            PeerSet::Listed if !features::PRIVATE.is_built => {}
-            PeerSet::Listed => {
+            PeerSet::InRosters if !features::PRIVATE.is_built => {}
+            PeerSet::InRosters => {
                 for roster in self.rooms.rosters() {
                     for device in
                         roster.devices.iter().filter(|device| !device.is_removed && !device.is_local)
@@ -482,7 +482,7 @@ fn refuse_namesakes(word: &Nick, leaf: &FoundLeaf, others: &[PeerId]) -> Result<
 }
 
 /// Returns the refusal for a name that a leaf has chosen, and that the user has given to another device.
-fn reserved(word: &Nick, leaf: &FoundLeaf) -> Refusal {
+fn reserved_name_refusal(word: &Nick, leaf: &FoundLeaf) -> Refusal {
     Refusal::Contact(format!(
         "a leaf calls itself '{}', but '{word}' is also the name of a former contact, a removed member or an invited guest; \
          if you mean the leaf, give its peer ID, {}",
@@ -491,7 +491,7 @@ fn reserved(word: &Nick, leaf: &FoundLeaf) -> Refusal {
 }
 
 /// Returns the single device, for a command that accepts only one. Refuses a name that means several.
-pub(crate) fn only(name: &PeerName, devices: &[PeerId]) -> Result<Option<PeerId>, Refusal> {
+pub(crate) fn single_device(name: &PeerName, devices: &[PeerId]) -> Result<Option<PeerId>, Refusal> {
     match (name, devices) {
         (PeerName::Word(word), [_, _, ..]) => Err(Refusal::PeerName(match people::several(word, devices) {
             PeerNameError::Several(word, list) => {
@@ -563,7 +563,7 @@ mod tests {
             (Directory::new(&rooms, &NoLeaves, &mut seen), rooms.membership().local());
         assert_eq!(directory.address(&PeerName::Id(peer)), Ok(peer));
         assert_eq!(directory.address(&PeerName::Id(local)), Err(Refusal::Itself(local)));
-        assert_eq!(directory.to_mute(&PeerName::Id(local)), Err(MuteError::Itself(local).into()));
+        assert_eq!(directory.peer_to_mute(&PeerName::Id(local)), Err(MuteError::Itself(local).into()));
         assert!(seen.all.is_empty());
     }
 
@@ -572,8 +572,8 @@ mod tests {
         let (rooms, mut seen) = (rooms(), Seen::default());
         let (bob, den) = (see(&mut seen, "bob"), "den".parse().expect("a room"));
         let directory = Directory::new(&rooms, &NoLeaves, &mut seen);
-        assert_eq!(directory.to_mute(&name("bob")), Ok(bob));
-        assert_eq!(directory.to_unmute(&name("bob")), Err(MuteError::NotMuted("bob".into()).into()));
-        assert_eq!(directory.to_remove(&den, &name("bob")), Err(Refusal::NotPrivate(den)));
+        assert_eq!(directory.peer_to_mute(&name("bob")), Ok(bob));
+        assert_eq!(directory.peer_to_unmute(&name("bob")), Err(MuteError::NotMuted("bob".into()).into()));
+        assert_eq!(directory.devices_to_remove(&den, &name("bob")), Err(Refusal::NotPrivate(den)));
     }
 }

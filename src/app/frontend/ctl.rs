@@ -260,11 +260,11 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     }
     let is_private = args.private || args.leaf || args.ephemeral;
     let terms = Terms { is_leaf: args.leaf, is_ephemeral: args.ephemeral, ..terms };
-    if args.revoke && terms.are_chosen() {
+    if args.revoke && terms.differ_from_default() {
         return Err(CtlError::Usage("--revoke makes no invitation; leave --once and --for out".into()));
     }
     let mut client = connect(args.control)?;
-    if terms.are_chosen() {
+    if terms.differ_from_default() {
         check_terms(
             &mut client,
             if args.leaf { "have leaves" } else { "honour --ephemeral, --once or --for" },

@@ -224,9 +224,9 @@ async fn submit<'a>(
             break;
         }
     }
-    if let Ok(Parsed { command: Command::Follow { is_joined, .. }, .. }) = &parsed {
+    if let Ok(Parsed { command: Command::Follow { joins_batches, .. }, .. }) = &parsed {
         state.follows.fetch_add(1, Ordering::Relaxed);
-        state.is_joined.store(*is_joined, Ordering::Relaxed);
+        state.is_joined.store(*joins_batches, Ordering::Relaxed);
     }
     // `parts` handles searches and the transfer of large payloads itself, and returns any other command.
     let step = match parsed {

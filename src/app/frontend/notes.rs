@@ -23,7 +23,7 @@ pub(super) fn of_issue(IssuedInvitation { role, terms, older_owners, .. }: &Issu
         (terms.is_once, "may admit more than one device by this invitation"),
         (terms.is_ephemeral, "makes lasting members of the holders of this invitation"),
         // The invitation is valid for longer than older versions allow.
-        (terms.are_long(), "shortens this invitation to 7 days"),
+        (terms.exceed_default_lifetime(), "shortens this invitation to 7 days"),
     ] {
         if applies && !older_owners.is_empty() {
             notes.push(format!(
@@ -32,7 +32,7 @@ pub(super) fn of_issue(IssuedInvitation { role, terms, older_owners, .. }: &Issu
             ));
         }
     }
-    if terms.are_long() && !terms.is_leaf {
+    if terms.exceed_default_lifetime() && !terms.is_leaf {
         notes
             .push("a guest with warren 0.4 or older can use this invitation only in its first 7 days".into());
     }

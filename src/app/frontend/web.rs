@@ -1,7 +1,7 @@
 //! The server behind `--web`: a web page that shows and controls a node.
 //!
 //! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries the JSON
-//! lines of the other frontends, one object per text frame. `Command::is_open` in `engine/api/command.rs` lists what a
+//! lines of the other frontends, one object per text frame. `Command::is_allowed_remotely` in `engine/api/command.rs` lists what a
 //! client may do. That is most of what the node's user can, so the handshake requires a secret *token*, which
 //! is part of the page's URL. A browser must also send the page's own `Origin` and no foreign `Host` (DNS
 //! rebinding). A program that sends the token as `Authorization`, which no page can, is exempt from these two
@@ -275,7 +275,7 @@ impl Site {
                     let is_local =
                         stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
                     // Only a local user's page may pair and grant permissions by default.
-                    let handle = handle.granting(is_local && trusts_loopback);
+                    let handle = handle.with_may_grant(is_local && trusts_loopback);
                     task::spawn(&executor, socket::serve(stream, early, handle, slot)).detach();
                 });
                 Outcome::Upgrade(response, upgrade)

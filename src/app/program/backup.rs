@@ -137,8 +137,8 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         may_replace: args.replace,
     };
     let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
-    // `lasting` lists the backup's files with data that a node never deletes.
-    if contents.lasting.contains(&"leaves") {
+    // Permanent files are those with data that a node never deletes.
+    if contents.permanent_files.contains(&"leaves") {
         print_error(
             "this hub may repeat lines of its leaves, and has forgotten the removals since the backup; repeat those",
         );
@@ -220,8 +220,8 @@ fn possible_loss(earlier: &File, new: &Contents, source: &Source) -> Option<Stri
         }
         old => {
             let is_lost =
-                |name: &&str| !new.lasting.contains(name) && (source.with_history || *name != "history.db");
-            old.lasting
+                |name: &&str| !new.permanent_files.contains(name) && (source.with_history || *name != "history.db");
+            old.permanent_files
                 .into_iter()
                 .find(is_lost)
                 .map(|name| format!("the earlier backup has '{name}', and the node has lost it"))

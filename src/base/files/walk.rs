@@ -20,7 +20,7 @@ use crate::base::limits;
 
 /// The beginning of the state file `clock`, which every node writes at startup. It identifies a state
 /// directory.
-const CLOCK_MARK: &[u8] = b"# warren clock ";
+const CLOCK_FILE_PREFIX: &[u8] = b"# warren clock ";
 
 /// A depth-first traversal of a folder.
 pub(crate) struct Walk {
@@ -42,9 +42,9 @@ impl Walk {
 
     /// Returns the header of the next entry, or `None` at the end.
     pub(crate) fn next_head(&mut self) -> io::Result<Option<Head>> {
-        while let Some((entries, folder, traits)) = self.folders.last_mut() {
+        while let Some((entries, folder, metadata)) = self.folders.last_mut() {
             let mut path = folder.clone();
-            let traits = *traits;
+            let metadata = *metadata;
             let found = match entries.next() {
                 Some(Ok(entry)) => {
                     path.push(entry.file_name());
@@ -58,7 +58,7 @@ impl Walk {
                 }
                 None => {
                     self.folders.pop();
-                    Ok((!self.folders.is_empty()).then_some((Entry::Present(traits), 0)))
+                    Ok((!self.folders.is_empty()).then_some((Entry::Present(metadata), 0)))
                 }
             };
             if let Some((entry, size)) =
@@ -104,9 +104,9 @@ impl Walk {
         if self.folders.len() >= limits::FOLDER_DEPTH {
             return Ok(Some((Entry::LeftOut(Reason::TooDeep), 0)));
         }
-        let traits = FileMetadata::of(&fs::metadata(entry.path())?);
-        self.folders.push((fs::read_dir(entry.path())?, path.into(), traits));
-        Ok(Some((Entry::Present(FileMetadata { modified: None, ..traits }), 0)))
+        let metadata = FileMetadata::of(&fs::metadata(entry.path())?);
+        self.folders.push((fs::read_dir(entry.path())?, path.into(), metadata));
+        Ok(Some((Entry::Present(FileMetadata { modified: None, ..metadata }), 0)))
     }
 }
 
@@ -119,8 +119,8 @@ fn is_working_file(path: &Path) -> bool {
     // The names of state files are `DIR/NAME` or `KEY.NAME`.
     let is_state = |start: &str| {
         let clock = super::open(&os_text::decode(format!("{start}clock")));
-        let mut mark = [0; CLOCK_MARK.len()];
-        clock.and_then(|mut file| file.read_exact(&mut mark)).is_ok() && mark == CLOCK_MARK
+        let mut mark = [0; CLOCK_FILE_PREFIX.len()];
+        clock.and_then(|mut file| file.read_exact(&mut mark)).is_ok() && mark == CLOCK_FILE_PREFIX
     };
     locked::check(&os_text::decode(text.strip_suffix("-wal").unwrap_or(&text))).is_err()
         || text.strip_suffix("transfers").is_some_and(is_state)

@@ -16,7 +16,7 @@ use crate::base::model::{Room, limits};
 #[derive(Default)]
 pub struct Metrics {
     /// Boxed, since a full table has 5 kB.
-    rooms: Box<LinearMap<Room, RoomSnapshot, { limits::ROOMS }>>,
+    rooms: Box<LinearMap<Room, RoomCounters, { limits::ROOMS }>>,
     /// Dials, indexed by their outcome.
     dials: [u64; DialOutcome::WORDS.len()],
     rtt: Histogram,
@@ -29,7 +29,7 @@ pub struct Metrics {
 
 /// The counters that are stored for one room. `RoomCounts` describes most of them.
 #[derive(Default)]
-struct RoomSnapshot {
+struct RoomCounters {
     published: u64,
     published_bytes: u64,
     validations: [u64; VALIDATIONS.len()],
@@ -102,7 +102,7 @@ impl Histogram {
 impl Metrics {
     pub fn joined(&mut self, room: &Room) {
         // The table has a slot for each room that the node may be in, and a room is joined once.
-        let _ = self.rooms.insert(room.clone(), RoomSnapshot::default());
+        let _ = self.rooms.insert(room.clone(), RoomCounters::default());
     }
 
     pub fn left(&mut self, room: &Room) {
@@ -153,7 +153,7 @@ impl Metrics {
     /// Returns the counters of a room. `received` is the number and total size of the copies that peers sent,
     /// which gossipsub counts.
     pub fn room(&self, room: &Room, received: (u64, u64)) -> RoomCounts {
-        let zero = RoomSnapshot::default();
+        let zero = RoomCounters::default();
         let counted = self.rooms.get(room).unwrap_or(&zero);
         RoomCounts {
             received: received.0,

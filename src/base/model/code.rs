@@ -1,9 +1,9 @@
 //! Pairing codes such as `K7QD-M2XW-9HTF-4BNR`: 75 random bits and a check character, in Crockford's base32.
 //! One user gives such a code to another, and their two nodes use it once to become each other's contacts.
 //!
-//! The characters are the coefficients of a polynomial over GF(32), whose value at a generator is [`SUM`].
-//! Each position is weighted with a different power of the generator, so one wrong character or two swapped
-//! characters change the value.
+//! The characters are the coefficients of a polynomial over GF(32), whose value at a generator is
+//! [`VALID_CHECKSUM`]. Each position is weighted with a different power of the generator, so one wrong
+//! character or two swapped characters change the value.
 
 use std::{fmt, str::FromStr};
 
@@ -18,17 +18,17 @@ const LENGTH: usize = 16;
 pub(super) const GROUP: usize = 4;
 
 /// The checksum of a valid code. It is not 0, so that a row of zeros is invalid.
-const SUM: u8 = 26;
+const VALID_CHECKSUM: u8 = 26;
 
 /// A code that one user gives to another to pair their nodes. Each byte is the value of one character.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Code([u8; LENGTH]);
 
 impl Code {
-    /// Creates a code from random bytes. The last character is adjusted so that the checksum is `SUM`.
+    /// Creates a code from random bytes. The last character is adjusted to make the checksum valid.
     pub(crate) fn new(random: [u8; LENGTH]) -> Self {
         let mut values = random.map(|byte| byte % 32);
-        values[LENGTH - 1] ^= sum(&values) ^ SUM;
+        values[LENGTH - 1] ^= checksum(&values) ^ VALID_CHECKSUM;
         Code(values)
     }
 
@@ -81,7 +81,7 @@ fn has_shape(word: &str) -> bool {
 }
 
 /// Computes the checksum by Horner's rule in GF(32), modulo x⁵ + x² + 1.
-fn sum(values: &[u8]) -> u8 {
+fn checksum(values: &[u8]) -> u8 {
     values.iter().fold(0, |sum, value| (sum << 1) ^ ((sum >> 4) * 0b10_0101) ^ value)
 }
 
@@ -112,7 +112,7 @@ impl Code {
             values.push(value as u8);
         }
         match <[u8; LENGTH]>::try_from(&values[..]) {
-            Ok(values) if sum(&values) == SUM => Ok(Code(values)),
+            Ok(values) if checksum(&values) == VALID_CHECKSUM => Ok(Code(values)),
             Ok(_) => Err("the pairing code is mistyped; compare it with the one at the other end".into()),
             Err(_) => Err(format!("a pairing code has {LENGTH} letters and digits, not {}", values.len())),
         }

@@ -34,7 +34,7 @@ use super::{Timestamp, dating::Steady, limits};
 
 /// While a cursor has fewer positions than this in total, one author may have more than
 /// [`limits::CURSOR_RUNS`] positions. The remaining positions stay free for other authors.
-const CURSOR_SPARE: usize = limits::CURSOR_AUTHORS / 4;
+const SPARE_POSITIONS: usize = limits::CURSOR_AUTHORS / 4;
 
 /// A short ID of an author: 62 bits of its peer ID, too many to find a second key that matches. The lowest
 /// two bits are 0, so that the text form can use them to tag the kind of word.
@@ -153,7 +153,7 @@ impl Cursor {
             visit(position);
             let log = author & !0b11;
             match author - log {
-                1 => cursor.reach(Mark { log, offset: next.run }),
+                1 => cursor.advance_mark(Mark { log, offset: next.run }),
                 2 => {
                     cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() });
                     cursor.is_partial = next.number != 0;
@@ -216,7 +216,7 @@ impl Cursor {
     /// Returns how many positions an author can have before its earliest is evicted, assuming that other
     /// authors add `taken` more.
     pub(crate) fn capacity_for(&self, author: Author, taken: usize) -> usize {
-        let spare = CURSOR_SPARE.saturating_sub(self.positions.len() + taken);
+        let spare = SPARE_POSITIONS.saturating_sub(self.positions.len() + taken);
         limits::CURSOR_RUNS.max(self.of_author(author).count() + spare)
     }
 
@@ -224,7 +224,7 @@ impl Cursor {
     /// called.
     pub(crate) fn pin(&mut self, run: (Author, u64)) {
         if !self.pinned.contains(&run) {
-            self.pinned.truncate(CURSOR_SPARE - 1);
+            self.pinned.truncate(SPARE_POSITIONS - 1);
             self.pinned.insert(0, run);
         }
     }
@@ -260,7 +260,7 @@ impl Cursor {
     /// dated after `now` are evicted first and leave `start` alone, since `start` would otherwise pass
     /// messages that are yet to be written.
     pub(crate) fn advance(&mut self, position: Position, now: Timestamp) {
-        self.reach(position.mark);
+        self.advance_mark(position.mark);
         let author = position.author;
         let positions = &self.positions;
         let same =
@@ -277,15 +277,15 @@ impl Cursor {
             positions.remove(at);
         } else if positions.len() >= limits::CURSOR_AUTHORS {
             let rank = |read: &Position| if read.time > now { Timestamp::default() } else { read.time };
-            let loose = (0..positions.len()).filter(|at| !is_pinned(&positions[*at]));
-            let earliest = loose.min_by_key(|at| rank(&positions[*at])).unwrap_or(0);
+            let unpinned = (0..positions.len()).filter(|at| !is_pinned(&positions[*at]));
+            let earliest = unpinned.min_by_key(|at| rank(&positions[*at])).unwrap_or(0);
             self.start = self.start.max(rank(&positions.remove(earliest)));
         }
         positions.push(Position::new(author, position.time, position.next));
     }
 
     /// Advances the mark of a log, or adds a mark for a new log.
-    fn reach(&mut self, mark: Mark) {
+    fn advance_mark(&mut self, mark: Mark) {
         if let Some(known) = self.marks.iter_mut().find(|known| known.log == mark.log) {
             known.offset = known.offset.max(mark.offset);
         } else if mark.log != 0 {

@@ -111,18 +111,18 @@ impl Invitation {
 
     /// Removes the mark (the address that is only a peer ID) from `addrs`, and returns its peer.
     pub(crate) fn take_mark(addrs: &mut Vec<Multiaddr>) -> Option<PeerId> {
-        let at = addrs.iter().position(|addr| marked(addr).is_some())?;
-        marked(&addrs.remove(at))
+        let at = addrs.iter().position(|addr| peer_of_mark(addr).is_some())?;
+        peer_of_mark(&addrs.remove(at))
     }
 
     /// Whether the inviting node can be found in the mainline DHT.
     pub(crate) fn has_mark(&self) -> bool {
-        self.addrs.iter().any(|addr| marked(addr).is_some())
+        self.addrs.iter().any(|addr| peer_of_mark(addr).is_some())
     }
 }
 
 /// Returns the peer if an address is a mark. A build without the mainline DHT recognizes no marks.
-fn marked(addr: &Multiaddr) -> Option<PeerId> {
+fn peer_of_mark(addr: &Multiaddr) -> Option<PeerId> {
     if !features::MAINLINE.is_built {
         return None;
     }
@@ -133,7 +133,7 @@ fn marked(addr: &Multiaddr) -> Option<PeerId> {
 }
 
 /// Returns the length of the longest prefix that consists of base64url characters.
-fn letters(text: &str) -> usize {
+fn base64url_length(text: &str) -> usize {
     text.find(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))).unwrap_or(text.len())
 }
 
@@ -194,7 +194,7 @@ impl fmt::Display for Invitation {
         }
         for (number, addr) in self.addrs.iter().enumerate() {
             let separator = if number == 0 && self.secret.is_none() { '?' } else { '&' };
-            let name = if marked(addr).is_some() { 'm' } else { 'a' };
+            let name = if peer_of_mark(addr).is_some() { 'm' } else { 'a' };
             write!(f, "{separator}{name}={}", encode_url(addr.as_ref()))?;
         }
         if features::PRIVATE.is_built

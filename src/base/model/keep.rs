@@ -10,7 +10,7 @@ use std::time::Duration;
 ///
 /// A router then has 3 MB for retained messages, of which an MQTT server holds a copy. A machine with 512 MB
 /// has 12 MB or more: 2,800 messages that a private room pads to 4 kB.
-const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
+const MAX_UNRETAINED_RESERVE_BYTES: usize = 1024 * 1024;
 
 /// Limits on the age and total size of the messages that a node keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +58,6 @@ pub(crate) struct HistoryExtent {
 impl Keep {
     /// Returns the maximum total size of the retained messages of all rooms. One room may use all of it.
     pub fn retained_bytes(&self) -> usize {
-        self.bytes - (self.bytes / 4).min(RETAINED_SPARED_BYTES)
+        self.bytes - (self.bytes / 4).min(MAX_UNRETAINED_RESERVE_BYTES)
     }
 }

@@ -44,8 +44,8 @@ pub(crate) fn list(names: &[&str], count: usize) -> String {
 const VERSION_CHARS: usize = 24;
 
 /// Reduces the version that a peer has reported to one word that is safe in a file, a terminal and a metric.
-pub(crate) fn version(told: &str) -> Option<String> {
-    let word: String = told
+pub(crate) fn version(reported: &str) -> Option<String> {
+    let word: String = reported
         .chars()
         .take_while(|c| c.is_ascii_alphanumeric() || ".-+".contains(*c))
         .take(VERSION_CHARS)

@@ -72,7 +72,7 @@ impl Large {
 
     /// Returns the in-memory form, which [`Self::of`] decodes. It is meaningless to another process.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        [&mark().to_ne_bytes()[..], &self.encode()].concat()
+        [&process_marker().to_ne_bytes()[..], &self.encode()].concat()
     }
 
     pub(crate) fn id(&self) -> BodyId {
@@ -141,11 +141,11 @@ pub(crate) fn reference_in(bytes: &[u8]) -> Option<&[u8]> {
         return None;
     }
     let (first, rest) = bytes.split_first_chunk()?;
-    (u128::from_ne_bytes(*first) == mark()).then_some(rest)
+    (u128::from_ne_bytes(*first) == process_marker()).then_some(rest)
 }
 
 /// Returns the random marker of this process.
-fn mark() -> u128 {
+fn process_marker() -> u128 {
     static MARK: OnceLock<u128> = OnceLock::new();
     // `RandomState` is seeded by the operating system.
     let half = || u128::from(RandomState::new().hash_one(0_u8));

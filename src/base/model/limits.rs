@@ -93,4 +93,4 @@ pub(crate) const CURSOR_MARKS: usize = 64;
 pub(crate) const CLOCKS_AGREE: Duration = Duration::from_secs(60);
 
 /// If an author's timestamps go back by this much, its clock is assumed to have been set back.
-pub(crate) const SET_BACK: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const CLOCK_SET_BACK: Duration = Duration::from_secs(24 * 60 * 60);

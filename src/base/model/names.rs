@@ -155,13 +155,13 @@ pub(crate) fn look_of(nick: &Nick) -> Look {
 
 /// Pairs of a confusable character (in lower case) and the Latin letter that it resembles. The web page has
 /// the same table.
-const TWINS: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
+const CONFUSABLES: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
 
 /// Returns the *look* of a nickname: a normal form that is equal for names which are easily confused.
 pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
     for c in nick.chars().map(plain_form).flat_map(char::to_lowercase).filter(|c| !is_ignored(*c)) {
-        let mut pairs = TWINS.chars();
+        let mut pairs = CONFUSABLES.chars();
         look.push(loop {
             match (pairs.next(), pairs.next()) {
                 (Some(twin), Some(latin)) if twin == c => break latin,

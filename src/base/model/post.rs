@@ -33,7 +33,7 @@ pub(crate) struct Post {
     /// Whether the author has crashed, and does not know if the run had more lines.
     pub(crate) is_cut: bool,
     /// When the post was written, by this node's monotonic clock.
-    pub(crate) said: Dating,
+    pub(crate) written: Dating,
     /// Seconds by which `time` is ahead of the time to display.
     pub(crate) lead: u32,
     /// Milliseconds from the beginning of the run to this post.
@@ -83,11 +83,11 @@ pub(crate) struct Appended {
     /// Number of lines just before the post for which the node has stopped waiting.
     pub(crate) gap: u32,
     /// The lines of the run up to this post were written no later than this time.
-    pub(crate) said_by: Steady,
+    pub(crate) written_by: Steady,
     /// Whether an earlier post of the run has been appended, so that nothing but `gap` is missing.
     pub(crate) is_continued: bool,
     /// Whether the missing lines of the run were written while this node was in the room.
-    pub(crate) is_heard: bool,
+    pub(crate) was_listening: bool,
     /// Set if this is the node's first post of a run that began before the node listened. The lines before
     /// the post are the run's **unseen start**, and may have been written until this time.
     pub(crate) unseen_until: Option<Steady>,
@@ -110,7 +110,7 @@ impl Post {
             origin: Origin::Earlier,
             is_goodbye: false,
             is_cut: false,
-            said: Dating::default(),
+            written: Dating::default(),
             lead: 0,
             pause: None,
             standing: Standing::default(),
@@ -121,7 +121,7 @@ impl Post {
 
     /// Returns when the first line of the post's run was written.
     pub(crate) fn began(&self) -> Steady {
-        self.said.at - self.run_age
+        self.written.at - self.run_age
     }
 
     /// Whether the post has not come from a history.
@@ -159,13 +159,13 @@ impl Appended {
 
 impl From<Post> for Appended {
     fn from(post: Post) -> Self {
-        let said_by = post.said.at;
+        let written_by = post.written.at;
         Appended {
             post,
             gap: 0,
-            said_by,
+            written_by,
             is_continued: false,
-            is_heard: false,
+            was_listening: false,
             unseen_until: None,
             offset: None,
             is_late: false,

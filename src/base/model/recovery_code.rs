@@ -80,7 +80,7 @@ impl RecoveryCode {
 
     /// Whether a typed line contains a code or a mistyped code, which would reveal nearly all of the secret.
     pub(crate) fn is_in(line: &str) -> bool {
-        let is_near = |text: &str| {
+        let resembles_code = |text: &str| {
             let groups = || text.split(['-', ' ']).filter(|group| group.len() == GROUP);
             let is_mixed = |group: &str| {
                 group.contains(|c: char| c.is_ascii_digit())
@@ -90,7 +90,7 @@ impl RecoveryCode {
                 && groups().count() >= GROUPS - 3
                 && groups().any(is_mixed)
         };
-        Self::find(line).is_some() || is_near(line) || line.split(' ').any(is_near)
+        Self::find(line).is_some() || resembles_code(line) || line.split(' ').any(resembles_code)
     }
 
     /// Replaces each code in a text with an ellipsis.

@@ -74,7 +74,7 @@ pub(crate) fn ambiguity(text: &str) -> &'static str {
 pub(crate) fn may_be_thousands(text: &str) -> bool {
     let text = bare(text);
     let (whole, fraction) =
-        take(&text, |c| c.is_ascii_digit() || c == '.').0.split_once('.').unwrap_or_default();
+        split_leading(&text, |c| c.is_ascii_digit() || c == '.').0.split_once('.').unwrap_or_default();
     fraction.len() == 3 && (1..=3).contains(&whole.len()) && whole != "0"
 }
 
@@ -88,17 +88,17 @@ fn may_be_months(text: &str) -> bool {
     matches!(text.trim().strip_suffix('M').map(|number| number.trim().parse::<u64>()), Some(Ok(1..=12)))
 }
 
-/// Parses a sum of numbers with decreasing units, and rounds it down. `plain` is the factor for a single
+/// Parses a sum of numbers with decreasing units, and rounds it down. `default_unit` is the factor for a single
 /// number without a unit.
-fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
+fn quantity(text: &str, units: &[(&str, u64)], default_unit: u64) -> Option<u64> {
     let text = keyword(text);
     let mut rest = text.strip_prefix('+').unwrap_or(&text);
     let mut sum = 0u64;
     let mut previous_unit = u64::MAX;
     loop {
         let (number, word);
-        (number, rest) = take(rest, |c| c.is_ascii_digit() || c == '.' || c == ',');
-        (word, rest) = take(rest, |c| c.is_ascii_alphabetic());
+        (number, rest) = split_leading(rest, |c| c.is_ascii_digit() || c == '.' || c == ',');
+        (word, rest) = split_leading(rest, |c| c.is_ascii_alphabetic());
         let (whole, fraction) = number.split_once(['.', ',']).unwrap_or((number, ""));
         if number.is_empty() || number.contains(',') && fraction.len() == 3 && whole != "0" {
             return None;
@@ -107,7 +107,7 @@ fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
         let is_alone = word.is_empty() && rest.is_empty() && previous_unit == u64::MAX;
         let unit = match units.iter().find(|(names, _)| names.split(' ').any(|name| name == singular)) {
             Some((_, factor)) => *factor,
-            None if is_alone && (plain > 0 || number == "0") => plain,
+            None if is_alone && (default_unit > 0 || number == "0") => default_unit,
             None => return None,
         };
         if unit >= previous_unit {
@@ -125,7 +125,7 @@ fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
 }
 
 /// Splits off the leading characters that match, and trims white space from the start of the rest.
-fn take(text: &str, is_of_kind: fn(char) -> bool) -> (&str, &str) {
+fn split_leading(text: &str, is_of_kind: fn(char) -> bool) -> (&str, &str) {
     let rest = text.trim_start_matches(is_of_kind);
     (&text[..text.len() - rest.len()], rest.trim_start())
 }
@@ -137,11 +137,11 @@ pub(crate) fn peer(text: &str) -> Option<PeerId> {
     let (before, id) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphanumeric()).len());
     let before = keyword(before);
     // After any other prefix, the ID may be the last of a list, whose other entries would be lost.
-    let is_one = ["", "@", "peer id", "peer id:"].contains(&before.as_str())
+    let is_single_id = ["", "@", "peer id", "peer id:"].contains(&before.as_str())
         || (before.ends_with("p2p/") || before.ends_with("ipfs/")) && !before.contains([' ', ','])
         || before.ends_with('(') && before.len() < limits::NICK_BYTES + 16;
     // The time to decode base58 grows with the square of the length.
-    if is_one && id.len() <= limits::PEER_ID_CHARS { id.parse().ok() } else { None }
+    if is_single_id && id.len() <= limits::PEER_ID_CHARS { id.parse().ok() } else { None }
 }
 
 /// Parses an IP address and a port. The host defaults to loopback, so that nothing is exposed by mistake.
@@ -156,7 +156,7 @@ pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
 
 /// Returns a warning if a name looks like a mistyped or badly pasted form of another name. The name is not
 /// corrected, since a room of either name may be in use. `what` is the kind of name, for the warning's text.
-pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
+pub(crate) fn misspelling_warning(what: &str, name: &str) -> Option<String> {
     let mut meant = String::new();
     // An emoji may contain the invisible variation selector U+FE0F, which `bare` would remove.
     let plain = if name.contains('\u{fe0f}') { name.into() } else { bare(name) };
@@ -165,7 +165,7 @@ pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
         if letter.is_some() {
             meant.pop();
         }
-        meant.push(letter.or(narrow(c)).unwrap_or(c));
+        meant.push(letter.or(ascii_of_full_width(c)).unwrap_or(c));
     }
     let has_accents =
         |name: &str| name.contains(|c| matches!(c, '\u{300}'..='\u{36f}' | '\u{3099}' | '\u{309a}'));
@@ -181,7 +181,7 @@ pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
 }
 
 /// Returns the ASCII form of a full-width letter or digit, as Chinese and Japanese keyboards write them.
-fn narrow(c: char) -> Option<char> {
+fn ascii_of_full_width(c: char) -> Option<char> {
     char::from_u32(u32::from(c).checked_sub(0xfee0)?).filter(char::is_ascii_alphanumeric)
 }
 

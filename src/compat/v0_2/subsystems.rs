@@ -181,7 +181,7 @@ impl Rooms {
 
     /// Removes a member of a private room.
     pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
-        let peers = Directory::new(self, &NoLeaves, &mut Seen::default()).to_remove(name, peer);
+        let peers = Directory::new(self, &NoLeaves, &mut Seen::default()).devices_to_remove(name, peer);
         convert(peers.and_then(|peers| self.edit_rosters().remove_devices(name, &peers, false)))
     }
 
@@ -192,13 +192,13 @@ impl Rooms {
 
     /// Hides the messages of a peer.
     pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &NoLeaves, &mut Seen::default()).to_mute(name);
+        let peer = Directory::new(self, &NoLeaves, &mut Seen::default()).peer_to_mute(name);
         convert(peer.and_then(|peer| self.membership_mut().mute_peer(peer)))
     }
 
     /// Shows the messages of a muted peer again.
     pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &NoLeaves, &mut Seen::default()).to_unmute(name);
+        let peer = Directory::new(self, &NoLeaves, &mut Seen::default()).peer_to_unmute(name);
         convert(peer.and_then(|peer| self.membership_mut().unmute_peer(peer)))
     }
 

@@ -82,10 +82,10 @@ impl Picture<'_> {
         match (&self.own, self.room) {
             (Some(own), _) if self.is_relay => format!("others use this relay with --bootstrap {own}"),
             _ if self.is_relay => "this relay does not listen yet".into(),
-            _ if self.members > 0 => self.reach(),
+            _ if self.members > 0 => self.reachability_advice(),
             (_, None) => "this node is in no room: join one".into(),
             (own, Some(room)) => match self.named.iter().filter(is_peer).find(is_in(HostState::Trying)) {
-                Some(host) => being_dialled(host),
+                Some(host) => advice_while_dialling(host),
                 None if self.peers > 0 => format!(
                     "{} connected, but nobody else is in room '{room}': compare its name, or invite others to it",
                     if self.peers == 1 { "one peer is".into() } else { format!("{} peers are", self.peers) }
@@ -103,7 +103,7 @@ impl Picture<'_> {
     }
 
     /// Returns the advice for a node that has found other members.
-    fn reach(&self) -> String {
+    fn reachability_advice(&self) -> String {
         match self.verdict {
             Reachability::Unreachable if self.reservations == 0 => {
                 "others cannot dial this node, and no relay helps them: name one with --relay ADDRESS".into()
@@ -153,7 +153,7 @@ impl WaysIn<'_> {
             (None, None) => "it has no open port and no relay".into(),
         };
         if let Some(host) = peer_in(HostState::Trying) {
-            return Some(being_dialled(host));
+            return Some(advice_while_dialling(host));
         }
         let may_offer_dht = features::MAINLINE.is_built && self.mainline.is_none();
         let dht = if may_offer_dht { ", or turn on BitTorrent's DHT with 'warren mainline on'" } else { "" };
@@ -164,7 +164,7 @@ impl WaysIn<'_> {
 }
 
 /// Returns the advice for a named host that the node is still trying to reach.
-fn being_dialled(host: &NamedHost) -> String {
+fn advice_while_dialling(host: &NamedHost) -> String {
     format!("{} {} is being dialled: wait", host.kind.option(), host.addr)
 }
 

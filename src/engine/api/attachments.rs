@@ -61,26 +61,26 @@ impl Handle {
                     )));
                 }
                 ClientTask::Download { transfer, offset } => {
-                    let all = self.transfers().await?;
-                    on_thread::run(move || read_received_part(&all, transfer, offset))
+                    let transfers = self.transfers().await?;
+                    on_thread::run(move || read_received_part(&transfers, transfer, offset))
                         .await
                         .map_err(no_thread)??
                 }
                 ClientTask::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
                 ClientTask::Attach { room, path } => {
-                    // `hold` below turns the file into a body that the node stores, and that is yet to be
+                    // `hold_as_body` below turns the file into a body that the node stores, and that is yet to be
                     // published.
                     let most = self.largest_body;
                     let command =
                         on_thread::run(move || attach(room, &path, most)).await.map_err(no_thread)??;
-                    return self.hold(command).await;
+                    return self.hold_as_body(command).await;
                 }
                 ClientTask::Save { room, name, dir } => {
                     let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);
                     let page = Paging { has_attachments: true, is_exact: true };
-                    let (room, all) = self.history(room, usize::MAX, wanted, page).await?;
-                    let found = all.iter().rev().find_map(|message| {
+                    let (room, messages) = self.history(room, usize::MAX, wanted, page).await?;
+                    let found = messages.iter().rev().find_map(|message| {
                         let large = message.content.attachment()?;
                         (name.is_empty() || name == message.handle() || name == name::safe(&large.name))
                             .then_some(large)
@@ -108,7 +108,7 @@ fn no_thread(why: io::Error) -> Refusal {
 fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
     let file = files::locked::check(&os_text::decode(path)).and_then(files::open).map_err(|e| refuse(&e))?;
-    let size = file.metadata().map_or(0, |about| about.len()).try_into().unwrap_or(usize::MAX);
+    let size = file.metadata().map_or(0, |metadata| metadata.len()).try_into().unwrap_or(usize::MAX);
     if size > most {
         return Err(Refusal::TooLarge { size, most });
     }
@@ -137,29 +137,29 @@ fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
             file => file?,
         };
         // Report the write error even if removing the partial file fails, too.
-        fill(file, &path, body).inspect_err(|_| drop(fs::remove_file(&path)))?;
+        write_body(file, &path, body).inspect_err(|_| drop(fs::remove_file(&path)))?;
         return Ok(text);
     }
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
 /// Copies a body into a new file, and syncs the file to disk.
-fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
+fn write_body(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
     for offset in (0..body.len()).step_by(limits::PART_BYTES) {
         file.write_all(&smol::block_on(body.read(offset, limits::PART_BYTES))?)?;
     }
     durable::settle(&file, path)
 }
 
-/// Reads one part of the received file `number`, from `offset` on. `all` lists the node's transfers.
-fn read_received_part(all: &[Transfer], number: u64, offset: u64) -> Result<Answer, Refusal> {
+/// Reads one part of the received file `number`, from `offset` on. `transfers` lists the node's transfers.
+fn read_received_part(transfers: &[Transfer], number: u64, offset: u64) -> Result<Answer, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot read file {number}: {why}"));
     let found =
-        all.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
+        transfers.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
     let transfer = found.ok_or_else(|| refuse(&"this node has not received it whole"))?;
     let path = os_text::decode(&transfer.path);
     // Symbolic links are rejected, because one could lead to any file of the node's user.
-    if !fs::symlink_metadata(&path).is_ok_and(|about| about.is_file() && about.len() == transfer.size) {
+    if !fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_file() && metadata.len() == transfer.size) {
         return Err(refuse(&"it is a folder, or was moved or changed; look on the node's machine"));
     }
     let mut bytes = vec![0; transfer.size.saturating_sub(offset).min(limits::PART_BYTES as u64) as usize];

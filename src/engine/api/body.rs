@@ -72,14 +72,14 @@ impl Body {
         self.key.is_some()
     }
 
-    /// Reads `most` bytes of plaintext from `offset` on, or fewer at the end of the body.
+    /// Reads `max_bytes` bytes of plaintext from `offset` on, or fewer at the end of the body.
     /// Reading is fastest in multiples of [`limits::BODY_PIECE_BYTES`].
     ///
     /// # Errors
     /// Fails if the body's file cannot be read, or was damaged since it was verified.
-    pub(crate) fn read(&self, offset: usize, most: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
+    pub(crate) fn read(&self, offset: usize, max_bytes: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
         let Body { pieces, key } = self.clone();
-        let wanted = most.min(self.len().saturating_sub(offset));
+        let wanted = max_bytes.min(self.len().saturating_sub(offset));
         Box::pin(async move {
             let mut bytes = Vec::with_capacity(wanted);
             while bytes.len() < wanted {
@@ -106,8 +106,8 @@ impl fmt::Debug for Body {
 impl Pieces {
     /// Creates a body that has no pieces yet. Returns `None` if `hashes` does not match `id`.
     pub(crate) fn new(id: BodyId, hashes: Vec<u8>) -> Option<Self> {
-        let is_right = hashes.len() == Self::hash_bytes(id) && sha256(&hashes) == id.hash;
-        is_right.then_some(Pieces { id, hashes, bytes: Vec::new(), file: None })
+        let hashes_match = hashes.len() == Self::hash_bytes(id) && sha256(&hashes) == id.hash;
+        hashes_match.then_some(Pieces { id, hashes, bytes: Vec::new(), file: None })
     }
 
     /// Returns the total size of the hashes of a body's pieces.

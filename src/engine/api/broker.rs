@@ -14,7 +14,7 @@ use super::{
     Handle,
     event_bus::{EventBus, EventReader},
     log_page::{LogPage, LogRequest},
-    queue::Hold,
+    queue::ShutdownWait,
 };
 use crate::base::{
     model::{Room, leaf::LinkState},
@@ -25,15 +25,15 @@ impl EventBus {
     /// Announces that the node is about to stop. Returns whether the node must wait for a reader. That reader
     /// asks the node to stop again when it has finished.
     pub(crate) fn announce_end(&self) -> bool {
-        let mut is_held = false;
+        let mut must_wait = false;
         self.each(&mut |reader| {
-            if reader.queue.hold != Hold::None {
-                reader.queue.hold = Hold::Waiting;
-                is_held = true;
+            if reader.queue.shutdown_wait != ShutdownWait::None {
+                reader.queue.shutdown_wait = ShutdownWait::Waiting;
+                must_wait = true;
                 reader.queue.wake();
             }
         });
-        is_held
+        must_wait
     }
 
     /// Returns the request of [`EventReader::read_log`], if there is one.
@@ -60,10 +60,10 @@ impl Handle {
 impl EventReader {
     /// Makes this the broker's reader for `room`. Once it follows the room, it receives each message as a
     /// `WholeEnvelope`, including those of its own client.
-    pub(crate) fn attend(&self, room: Room) {
+    pub(crate) fn become_broker(&self, room: Room) {
         let queue = &mut self.0.lock().queue;
         queue.is_listening = true;
-        queue.has_own = true;
+        queue.wants_own = true;
         queue.is_live = false;
         queue.room = Some(room);
         queue.is_broker = true;
@@ -72,11 +72,11 @@ impl EventReader {
     /// Whether the node wants to stop and is waiting for this reader. From the first call on, the node does not
     /// stop before [`Self::release`].
     pub(crate) fn is_awaited(&self) -> bool {
-        let hold = &mut self.0.lock().queue.hold;
-        if *hold == Hold::None {
-            *hold = Hold::Wanted;
+        let shutdown_wait = &mut self.0.lock().queue.shutdown_wait;
+        if *shutdown_wait == ShutdownWait::None {
+            *shutdown_wait = ShutdownWait::Wanted;
         }
-        *hold == Hold::Waiting
+        *shutdown_wait == ShutdownWait::Waiting
     }
 
     /// Whether the room's retained messages may have changed without an event since the previous call.
@@ -95,6 +95,6 @@ impl EventReader {
 
     /// Lets the node stop without waiting for this reader.
     pub(crate) fn release(&self) {
-        self.0.lock().queue.hold = Hold::None;
+        self.0.lock().queue.shutdown_wait = ShutdownWait::None;
     }
 }

@@ -1,8 +1,8 @@
 //! The commands that users and programs give to a node, and the answers to them.
 //!
 //! Frontends build a [`Command`] and send it through a `Handle`, and `node/commands.rs` dispatches it.
-//! [`Command::is_open`] and [`Command::grants`] decide which commands remote clients may give: the web page,
-//! and *operators*, which are peers that may control this node.
+//! [`Command::is_allowed_remotely`] and [`Command::changes_permissions`] decide which commands remote clients
+//! may give: the web page, and *operators*, which are peers that may control this node.
 //!
 //! A *leaf* is a device that takes part in a room through one member, its *hub*. A *roster* is the member
 //! list of a private room. An *envelope* is a signed message as it travels, and a *large payload* is one that
@@ -171,10 +171,10 @@ pub(crate) enum Command {
     /// Receive the messages and gaps of a room, or of the first room joined, as `Event::At`, at the client's
     /// own pace.
     ///
-    /// With `has_last`, the client also receives the retained messages from before `start`: first those that
-    /// the node has, and others as they arrive. With `is_joined`, the messages of one envelope may be one event
-    /// in JSON.
-    Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
+    /// With `wants_retained`, the client also receives the retained messages from before `start`: first those
+    /// that the node has, and others as they arrive. With `joins_batches`, the messages of one envelope may be
+    /// one event in JSON.
+    Follow { room: Option<Room>, start: Start, wants_retained: bool, joins_batches: bool },
     /// Wait until the neighbours in a room (the members that are connected to this node) have the latest
     /// `lines` messages that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
@@ -202,7 +202,7 @@ impl Command {
     /// Whether the command changes contacts, permissions or roster names, which operators may never do.
     ///
     /// This is true for every removal, because only the node can tell which ones do: the removals of owners.
-    pub(crate) fn grants(&self) -> bool {
+    pub(crate) fn changes_permissions(&self) -> bool {
         match self {
             Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
             Command::Pair(_) => true,
@@ -224,10 +224,10 @@ impl Command {
 
     /// Whether the web page and operators may give the command. Commands that are not listed here are
     /// restricted to clients on the node's machine.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_allowed_remotely(&self) -> bool {
         if let Command::Contact(_) | Command::Accept(_) | Command::Invite { .. } | Command::Roster(..) = self
         {
-            return !self.grants();
+            return !self.changes_permissions();
         }
         matches!(
             self,
@@ -382,7 +382,7 @@ pub(crate) enum Answer {
     /// that since the last choice, a room was joined by an invitation that may need the DHT. `is_local` means
     /// that this node's invitations work only in the local network.
     Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
-    /// To `Command::Join`, `Command::Accept` and `InternalRequest::Found`: the room's name at this node.
+    /// To `Command::Join`, `Command::Accept` and `InternalRequest::CreatePrivate`: the room's name at this node.
     Joined { room: Room, is_private: bool },
     /// To `Command::Leave`: how many of the deleted messages no other member had.
     Left(u64),

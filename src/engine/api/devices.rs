@@ -70,7 +70,7 @@ pub(crate) struct LeafAlerts {
 
 /// Maximum number of leaves of one kind that `status` lists by name. Five names of usual length fit on one
 /// line.
-const NAMED_LEAVES: usize = 5;
+const MAX_LISTED_LEAVES: usize = 5;
 
 /// A number of leaves, and the names of the first few.
 #[derive(Clone, Debug, Default)]
@@ -82,7 +82,7 @@ pub(crate) struct LeafNames {
 impl LeafNames {
     pub(crate) fn add(&mut self, name: Nick) {
         self.count += 1;
-        if self.names.len() < NAMED_LEAVES {
+        if self.names.len() < MAX_LISTED_LEAVES {
             self.names.push(name);
         }
     }

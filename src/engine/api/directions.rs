@@ -13,7 +13,7 @@ use crate::net::{
 
 /// Maximum number of `--bootstrap` options. A person may have to type them, but a second one helps if the first
 /// peer is not a relay.
-const MOST_PEERS: usize = 2;
+const MAX_PEER_OPTIONS: usize = 2;
 
 /// The places at which a node can be met.
 #[derive(Clone, Copy, Default)]
@@ -74,7 +74,7 @@ impl Directions<'_> {
                 }
             }
         }
-        options.truncate(MOST_PEERS);
+        options.truncate(MAX_PEER_OPTIONS);
         options
     }
 }
@@ -85,17 +85,17 @@ pub(crate) fn bootstrap_option(addr: &Multiaddr) -> Option<String> {
     let text = addr.to_string();
     let is_own_machine = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
         || text.split('/').any(|part| part == "localhost");
-    (is_plain(&text) && !is_own_machine && !scope::is_circuit(addr)).then(|| format!("--bootstrap {text}"))
+    (is_shell_safe(&text) && !is_own_machine && !scope::is_circuit(addr)).then(|| format!("--bootstrap {text}"))
 }
 
 /// Returns the options for the mainline DHT. A DHT that this node enters through `hosts` may be separate from
 /// the public one, so the other machine needs those hosts, too.
 fn mainline_options(hosts: &[String]) -> Vec<String> {
     let mut options = Vec::new();
-    for host in hosts.iter().take(MOST_PEERS) {
-        if is_plain(host) {
+    for host in hosts.iter().take(MAX_PEER_OPTIONS) {
+        if is_shell_safe(host) {
             options.push(format!("--mainline-node {host}"));
-        } else if is_plain(&host.replace(['[', ']'], "")) {
+        } else if is_shell_safe(&host.replace(['[', ']'], "")) {
             options.push(format!("--mainline-node '{host}'"));
         }
     }
@@ -108,7 +108,7 @@ fn is_public(addr: &Multiaddr) -> bool {
 }
 
 /// Whether a word needs no quotes in a shell.
-fn is_plain(word: &str) -> bool {
+fn is_shell_safe(word: &str) -> bool {
     word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/.:-_%".contains(&byte))
 }
 

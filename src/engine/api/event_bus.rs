@@ -44,7 +44,7 @@ struct Readers {
     /// The node's rooms in order, each with whether it is private, which events do not say.
     rooms: Vec<(Room, bool)>,
     /// Why a command that names no room cannot use the first one.
-    no_default: Option<Refusal>,
+    default_room_refusal: Option<Refusal>,
     /// The user's nickname, and the user's name in the member list of a private room.
     own_names: [Option<Nick>; 2],
     /// This node's state as a leaf, if it is one.
@@ -65,7 +65,7 @@ pub(super) struct Reader {
     /// One feed for each room that the reader follows, or in which it is behind.
     feeds: Vec<Feed>,
     /// Wakes the node when the reader is ready for more of the history.
-    node: Option<Waker>,
+    node_waker: Option<Waker>,
 }
 
 impl EventBus {
@@ -87,14 +87,14 @@ impl EventBus {
             // Skipping history is not a loss, because the reader can request it later. It must not crowd out
             // events that cannot be requested.
             let is_skippable = matches!(*event, Event::History(_))
-                && (queue.is_live || queue.has_all || queue.bytes + size(&event) > queue.limit / 2);
-            let is_meant = match *event {
+                && (queue.is_live || queue.wants_all_earlier || queue.bytes + size(&event) > queue.limit / 2);
+            let is_for_reader = match *event {
                 Event::History(_) => !is_followed && !queue.is_broker(),
                 Event::Broker(..) => queue.is_broker(),
-                Event::Withdrawn(_) => queue.is_for_chat || queue.filter.is_some(),
+                Event::Withdrawn(_) => queue.wants_only_chat || queue.filter.is_some(),
                 _ => !is_followed,
             };
-            if is_meant && !is_skippable && (queue.has_own || Some(queue.client) != client) {
+            if is_for_reader && !is_skippable && (queue.wants_own || Some(queue.client) != client) {
                 queue.push(&event);
             }
         });
@@ -140,18 +140,18 @@ impl EventBus {
     /// Makes the readers that want all earlier messages read a room's history from `offset` on.
     pub(crate) fn rewind(&self, room: &Room, offset: u64) {
         self.each(&mut |Reader { queue, feeds, .. }| {
-            if queue.has_all && !queue.is_live && !feeds.iter().any(|feed| feed.room == *room) {
+            if queue.wants_all_earlier && !queue.is_live && !feeds.iter().any(|feed| feed.room == *room) {
                 feeds.push(Feed::new(room.clone(), offset));
             }
         });
     }
 
-    /// Calls `read_on` to refill the queue of each reader that is behind and has nearly emptied its queue.
-    pub(crate) fn catch_up(&self, read_on: &mut dyn FnMut(&mut Feed, &mut Queue)) {
+    /// Calls `refill` to refill the queue of each reader that is behind and has nearly emptied its queue.
+    pub(crate) fn catch_up(&self, refill: &mut dyn FnMut(&mut Feed, &mut Queue)) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.needs_refill() {
                 for feed in feeds.iter_mut().filter(|feed| feed.bookmark.is_some()) {
-                    read_on(feed, queue);
+                    refill(feed, queue);
                 }
                 feeds.retain(|feed| feed.is_follower() || feed.bookmark.is_some());
                 // Rotate the feeds, so that no room always comes first.
@@ -171,7 +171,7 @@ impl EventBus {
                     .feeds
                     .iter()
                     .any(|feed| feed.bookmark.is_some() && !feed.is_paused && !feed.is_waiting);
-                reader.node = is_behind.then(|| cx.waker().clone());
+                reader.node_waker = is_behind.then(|| cx.waker().clone());
                 if is_behind && reader.queue.needs_refill() {
                     result = Poll::Ready(());
                 }
@@ -189,7 +189,7 @@ impl EventBus {
     /// The number of events that were dropped because of slow readers.
     pub fn missed(&self) -> u64 {
         let mut missed = 0;
-        self.each(&mut |reader| missed += reader.queue.missed_ever);
+        self.each(&mut |reader| missed += reader.queue.missed_total);
         missed + self.0.lock().missed
     }
 
@@ -198,14 +198,14 @@ impl EventBus {
         let Readers { queues, missed, .. } = &mut *self.0.lock();
         queues.retain(|shared| {
             // If the bus holds the only reference, the `EventReader` was dropped.
-            let is_read = Arc::strong_count(shared) > 1;
+            let is_subscribed = Arc::strong_count(shared) > 1;
             let mut reader = shared.lock();
-            if is_read {
+            if is_subscribed {
                 visit(&mut reader);
             } else {
-                *missed += reader.queue.missed_ever;
+                *missed += reader.queue.missed_total;
             }
-            is_read
+            is_subscribed
         });
     }
 
@@ -219,14 +219,14 @@ impl EventBus {
     }
 
     /// Records the node's rooms, after it has joined, left or reordered some.
-    pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>, no_default: Option<Refusal>) {
+    pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>, default_room_refusal: Option<Refusal>) {
         let mut readers = self.0.lock();
         readers.rooms = rooms;
-        readers.no_default = no_default;
+        readers.default_room_refusal = default_room_refusal;
     }
 
     pub(super) fn check_default(&self) -> Result<(), Refusal> {
-        self.0.lock().no_default.clone().map_or(Ok(()), Err)
+        self.0.lock().default_room_refusal.clone().map_or(Ok(()), Err)
     }
 
     /// Returns a joined room (by default the first), and whether it is private.
@@ -295,13 +295,13 @@ impl EventBus {
     pub fn listen(&self, client: u32, own: bool) {
         self.change(client, &|queue| {
             queue.is_listening = true;
-            queue.has_own = own;
+            queue.wants_own = own;
         });
     }
 
     /// Sets whether a client counts as a receiver of its own messages.
-    pub(crate) fn set_keeps(&self, client: u32, keeps: bool) {
-        self.change(client, &|queue| queue.keeps = keeps);
+    pub(crate) fn set_own_receiver(&self, client: u32, is_own_receiver: bool) {
+        self.change(client, &|queue| queue.is_own_receiver = is_own_receiver);
     }
 
     /// Sets whether a client's readers skip earlier messages.
@@ -326,7 +326,7 @@ impl EventBus {
         let mut has_other = false;
         self.each(&mut |Reader { queue, .. }| {
             let is_here = queue.room.as_ref().map_or(!is_visited, |visited| visited == room);
-            has_other |= queue.is_listening && is_here && (queue.client != client || queue.keeps);
+            has_other |= queue.is_listening && is_here && (queue.client != client || queue.is_own_receiver);
         });
         has_other
     }
@@ -337,7 +337,7 @@ impl EventBus {
         let mut has_other = false;
         self.each(&mut |Reader { queue, .. }| {
             let is_here = queue.room.as_ref().is_none_or(|visited| visited == room);
-            has_other |= queue.is_listening && queue.has_all && is_here && queue.client != client;
+            has_other |= queue.is_listening && queue.wants_all_earlier && is_here && queue.client != client;
         });
         has_other
     }
@@ -362,7 +362,7 @@ impl EventBus {
             is_live: readers.is_live,
             ..Queue::default()
         };
-        let queue = Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node: None }));
+        let queue = Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node_waker: None }));
         readers.queues.push(queue.clone());
         EventReader(queue)
     }
@@ -381,18 +381,18 @@ impl EventReader {
 
     /// Requests all earlier messages instead of only the latest, if this reader receives earlier messages at all.
     pub(crate) fn want_all_history(&self) {
-        self.0.lock().queue.has_all = true;
+        self.0.lock().queue.wants_all_earlier = true;
     }
 
     /// Requests messages that share an envelope as one event, which the caller must
     /// [unpack](crate::base::model::Message::unpack).
     pub(crate) fn want_batches(&self) {
-        self.0.lock().queue.has_batches = true;
+        self.0.lock().queue.wants_batches = true;
     }
 
     /// Restricts this reader to chat and attachments, without other data.
     pub(crate) fn want_chat(&self) {
-        self.0.lock().queue.is_for_chat = true;
+        self.0.lock().queue.wants_only_chat = true;
     }
 
     /// Returns the next event; `None` when the node has ended and all events are read.
@@ -421,9 +421,9 @@ impl Reader {
     fn pop(&mut self) -> Option<Item> {
         let item = self.queue.pop();
         if self.queue.needs_refill()
-            && let Some(node) = self.node.take()
+            && let Some(node_waker) = self.node_waker.take()
         {
-            node.wake();
+            node_waker.wake();
         }
         item
     }

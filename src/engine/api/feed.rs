@@ -12,8 +12,8 @@
 //! A *cursor* records how far a reader has read. It has a *position* (the number of the next line) for each
 //! run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost lines. A *head* is a
 //! post without lines, which only says how far its author has counted. A line is *late* if it arrives after
-//! later lines of its author. A *retained* message, also called the *last* value, is the current value of its
-//! subject, and a *walk* is an iteration over those messages. The *broker* is the node's MQTT server.
+//! later lines of its author. A *retained* message is the current value of its subject, and a *walk* is an
+//! iteration over those messages. The *broker* is the node's MQTT server.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,7 +28,7 @@ use crate::base::model::{
     Room, Timestamp,
     cursor::{Author, Cursor, Mark, Position, SequenceNumber, SkippedRange, Step, author_of},
     dating::Steady,
-    limits::SET_BACK,
+    limits::CLOCK_SET_BACK,
     post::{Appended, Origin, Post},
 };
 
@@ -48,14 +48,14 @@ pub(crate) struct Feed {
     pub(crate) is_waiting: bool,
     /// A bookmark and a length of the log. They record that a search for late lines, made at that bookmark
     /// and up to that length, has given the reader nothing, so that the search is not repeated.
-    pub(crate) detoured: Option<(u64, u64)>,
+    pub(crate) fruitless_search: Option<(u64, u64)>,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) token: Arc<()>,
     /// The offset at which the reader fell behind.
     first_offset: u64,
     /// The number of lines since `first_offset` that the reader has yet to receive. For a follower, this counts
     /// only unnumbered lines, since line numbers reveal the loss of the others.
-    owed: u32,
+    owed_count: u32,
 }
 
 /// The additional state of a feed whose reader is a follower.
@@ -63,15 +63,15 @@ struct Follower {
     start_point: StartPoint,
 
     /// Number of offsets that the follower has just skipped, and that no gap has reported.
-    skipped: u64,
+    skipped_offsets: u64,
     /// Whether the follower has reached the end of the history, and was offered each post since.
     is_current: bool,
     /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
-    unreported: u32,
+    unreported_offsets: u32,
     /// The progress through the retained messages, if the follower wants them regardless of their age.
     walk: Option<Walk>,
     /// Whether another pass of `walk` may find retained messages for the follower.
-    is_owed_last: bool,
+    is_owed_retained: bool,
 }
 
 /// An appended post, with the values that are computed once for all readers.
@@ -121,7 +121,7 @@ impl Delivery<'_> {
     }
 
     /// Queues the post as one [`WholeEnvelope`], for the MQTT server.
-    fn push_whole(&self, position: Option<Step>, queue: &mut Queue) {
+    fn push_envelope(&self, position: Option<Step>, queue: &mut Queue) {
         let post = &self.appended.post;
         let Some(message) = post.message.as_deref().cloned() else { return };
 
@@ -149,10 +149,10 @@ impl Feed {
             is_paused: false,
             first_gap: None,
             is_waiting: false,
-            detoured: None,
+            fruitless_search: None,
             token: Arc::default(),
             first_offset,
-            owed: 0,
+            owed_count: 0,
         }
     }
 
@@ -163,10 +163,10 @@ impl Feed {
         let follower = Some(Follower {
             is_current: start_point.is_from_now,
             start_point,
-            skipped: 0,
-            unreported: 0,
+            skipped_offsets: 0,
+            unreported_offsets: 0,
             walk,
-            is_owed_last: false,
+            is_owed_retained: false,
         });
         Feed { cursor, follower, bookmark, ..Feed::new(room, next_offset) }
     }
@@ -176,18 +176,18 @@ impl Feed {
         let next_offset = start_point.mark().offset;
         *self = match self.follower.take() {
             Some(follower) => Feed::follow(self.room.clone(), start_point, follower.walk, next_offset),
-            None => Feed { owed: self.owed, ..Feed::new(self.room.clone(), next_offset) },
+            None => Feed { owed_count: self.owed_count, ..Feed::new(self.room.clone(), next_offset) },
         };
     }
 
     /// Returns the follower's walk through the retained messages, if a pass is under way or is due.
     pub(crate) fn walk(&mut self) -> Option<Walk> {
-        let Follower { walk, is_owed_last, .. } = self.follower.as_mut()?;
+        let Follower { walk, is_owed_retained, .. } = self.follower.as_mut()?;
         let walk = (*walk)?;
         if walk.bookmark.is_some() {
             return Some(walk);
         }
-        let is_due = std::mem::take(is_owed_last);
+        let is_due = std::mem::take(is_owed_retained);
         is_due.then_some(walk)
     }
 
@@ -200,15 +200,15 @@ impl Feed {
     }
 
     /// Queues a retained message from the follower's walk, unless the follower receives it as a line of the log.
-    /// `is_message` says whether the history also has it among its ordinary messages.
-    pub(crate) fn give_last(&self, post: &Post, line: &LineInfo, is_message: bool, queue: &mut Queue) {
+    /// `is_in_history` says whether the history also has it among its ordinary messages.
+    pub(crate) fn queue_retained(&self, post: &Post, line: &LineInfo, is_in_history: bool, queue: &mut Queue) {
         let Some(Follower { start_point, walk, .. }) = &self.follower else { return };
         let Some(message) = &post.message else { return };
-        let is_line = is_message
+        let comes_from_log = is_in_history
             && line.offset.is_none_or(|(offset, _)| offset >= start_point.offset)
             && start_point.wants(line);
         let is_first_pass = walk.is_some_and(|walk| walk.from.is_none());
-        if !is_line
+        if !comes_from_log
             && !post.is_outdated(0)
             && (is_first_pass || line.offset.is_none_or(|(_, origin)| origin == Origin::Earlier))
         {
@@ -235,15 +235,15 @@ impl Feed {
             return range.is_gap
                 || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(line));
         }
-        let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
+        let is_unread = self.next_number_in(line.end).is_none_or(|next| next < line.end.next.number);
         // Once the reader has received a line of a run, it wants all later lines, whatever their times.
         self.start_point()
-            .is_none_or(|start_point| is_unread && (self.has_begun(line.end) || start_point.wants(line)))
+            .is_none_or(|start_point| is_unread && (self.has_begun_run(line.end) || start_point.wants(line)))
     }
 
     /// Whether the reader has received a line of the run of `line`, or has to receive all further lines of
     /// that run for another reason.
-    fn has_begun(&self, line: Position) -> bool {
+    fn has_begun_run(&self, line: Position) -> bool {
         let run = self.cursor.position(line.author, line.next.run);
         run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
     }
@@ -251,26 +251,26 @@ impl Feed {
     /// Moves the cursor past an unwanted line, so that nothing up to there counts as missed. The position gets
     /// no time, which records that the reader has read nothing of the run.
     pub(crate) fn leave_out(&mut self, line: Position, now: Timestamp) {
-        self.pass(Position { time: Timestamp::default(), ..line }, now);
+        self.advance_cursor(Position { time: Timestamp::default(), ..line }, now);
     }
 
     /// Prepares for the cursor's first position in a run. If the reader wants late lines, the lines before
     /// `first` are recorded as skipped, because they may still arrive.
     fn enter_run(&mut self, first: Position) {
         if self.cursor.wants_late && self.has_read_nothing_of(first) {
-            self.skip(first, first.next.number, false);
+            self.record_skipped(first, first.next.number, false);
         }
     }
 
     /// Whether the cursor has no position in the run of a line, and cannot have lost one.
     fn has_read_nothing_of(&self, line: Position) -> bool {
-        self.next_in(line).is_none()
+        self.next_number_in(line).is_none()
             && !self.cursor.has_forgotten
             && self.cursor.horizon(line.author).is_none()
     }
 
     /// Records the `lines` lines before a position as skipped, if the reader wants late lines.
-    fn skip(&mut self, Position { author, next, .. }: Position, lines: u32, is_gap: bool) {
+    fn record_skipped(&mut self, Position { author, next, .. }: Position, lines: u32, is_gap: bool) {
         if self.cursor.wants_late && next.run != 0 {
             let numbers = next.before(lines).number..next.number;
             self.cursor.skipped.insert(SkippedRange { author, run: next.run, numbers, is_gap });
@@ -278,40 +278,40 @@ impl Feed {
     }
 
     /// Moves the cursor forwards in a run.
-    fn pass(&mut self, end: Position, now: Timestamp) {
-        if end.next.run != 0 && self.next_in(end).is_none_or(|next| next < end.next.number) {
+    fn advance_cursor(&mut self, end: Position, now: Timestamp) {
+        if end.next.run != 0 && self.next_number_in(end).is_none_or(|next| next < end.next.number) {
             self.cursor.advance(end, now);
         }
     }
 
-    /// Moves the bookmark to `end`, over offsets that the history lacks. Before the offset `forgotten`, the node
+    /// Moves the bookmark to `end`, over offsets that the history lacks. Before the offset `forgotten_before`, the node
     /// may not even know to which runs the skipped lines belonged.
-    pub(crate) fn skip_to(&mut self, end: u64, forgotten: u64) {
+    pub(crate) fn skip_to(&mut self, end: u64, forgotten_before: u64) {
         let previous = self.bookmark.replace(end);
         if let Some(start) = previous
             && let Some(follower) = &mut self.follower
         {
             let unknown =
-                if follower.start_point.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
-            follower.unreported = follower.unreported.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
-            follower.skipped = end - start;
+                if follower.start_point.is_native { end.min(forgotten_before).saturating_sub(start) } else { 0 };
+            follower.unreported_offsets = follower.unreported_offsets.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
+            follower.skipped_offsets = end - start;
         }
     }
 
     /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was written at
-    /// the time `said`.
-    pub(crate) fn has_heard(&self, head: &Post, offset: u64, said: Steady) -> bool {
+    /// the time `written_by`.
+    pub(crate) fn was_present_for(&self, head: &Post, offset: u64, written_by: Steady) -> bool {
         let line =
-            LineInfo { end: LineInfo::of(head, None).end, ..first_at(head, Some(offset)) }.said_by(said);
+            LineInfo { end: LineInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }.redated_to(written_by);
         self.start_point()
-            .is_some_and(|start_point| start_point.was_there(offset) && start_point.wants(&line))
+            .is_some_and(|start_point| start_point.had_begun_at(offset) && start_point.wants(&line))
     }
 
     /// Records that the follower was present for the run of `head` from line `number` on, so that missing lines
     /// from there on count as a loss.
-    pub(crate) fn on_heard(&mut self, head: &Post, number: u32, now: Timestamp) {
+    pub(crate) fn record_presence(&mut self, head: &Post, number: u32, now: Timestamp) {
         let first = LineInfo::first_of(head);
-        if !self.has_begun(first.end)
+        if !self.has_begun_run(first.end)
             && !self.start_point().is_some_and(|start_point| start_point.wants(&first))
         {
             let start = Position { next: SequenceNumber { number, ..head.place }, ..first.end };
@@ -323,16 +323,16 @@ impl Feed {
     /// Whether a follower may have missed an unknown number of lines at the start of a post's run, which this
     /// node did not see.
     pub(crate) fn misses_start(&self, post: &Post, unseen_until: Steady) -> bool {
-        let last = LineInfo::of(post, None).said_by(unseen_until);
+        let last = LineInfo::of(post, None).redated_to(unseen_until);
         self.start_point()
-            .is_some_and(|start_point| start_point.was_following(last.said) && start_point.wants(&last))
+            .is_some_and(|start_point| start_point.was_following(last.written) && start_point.wants(&last))
             && self.has_read_nothing_of(last.end)
             && self.missing(post) == 0
     }
 
     /// Reports a gap of unknown size before `first` to a follower, and moves the cursor there. `offset` is
     /// stored in the cursor's mark.
-    pub(crate) fn tell_of_unseen_start(
+    pub(crate) fn report_unseen_start(
         &mut self,
         first: &Post,
         offset: u64,
@@ -363,18 +363,18 @@ impl Feed {
     /// Finishes a [`Self::skip_to`], after all runs with lines at the skipped offsets have been handled.
     pub(crate) fn end_skip(&mut self) {
         if let Some(follower) = &mut self.follower {
-            follower.skipped = 0;
+            follower.skipped_offsets = 0;
         }
     }
 
     /// Returns how many lines of its run the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
         let is_skipped =
-            self.follower.as_ref().is_some_and(|follower| u64::from(post.place.number) <= follower.skipped);
-        let first = first_at(post, if is_skipped { self.bookmark } else { None });
+            self.follower.as_ref().is_some_and(|follower| u64::from(post.place.number) <= follower.skipped_offsets);
+        let first = first_line_at(post, if is_skipped { self.bookmark } else { None });
         // If the cursor has no position in a run, the reader may still have read the run, and the cursor has
         // forgotten it.
-        let mut next = self.next_in(first.end);
+        let mut next = self.next_number_in(first.end);
         if next.is_none()
             && (is_skipped || !self.cursor.has_forgotten)
             && let Some(start_point) = self.start_point()
@@ -384,10 +384,10 @@ impl Feed {
         next.map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
-    /// Passes a newly appended post to [`Self::give`] if the reader wants it. If the queue is full, the reader
+    /// Passes a newly appended post to [`Self::queue_post`] if the reader wants it. If the queue is full, the reader
     /// falls behind.
     fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let Appended { post, gap, said_by, is_continued, unseen_until, offset, .. } = delivery.appended;
+        let Appended { post, gap, written_by, is_continued, unseen_until, offset, .. } = delivery.appended;
         let line = LineInfo::of(post, *offset);
         let is_wanted = self.wants(&line);
         let offset = match *offset {
@@ -397,13 +397,13 @@ impl Feed {
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
         let is_new_run = || {
             post.place.run != 0
-                && self.next_in(line.end).is_none()
+                && self.next_number_in(line.end).is_none()
                 && self.cursor.skipped.find(line.end).is_none()
                 && !unseen_until.is_some_and(|until| self.misses_start(post, until))
         };
-        let is_meant =
-            if *gap > 0 { self.wants(&line.said_by(*said_by)) } else { is_wanted && post.lines > 0 };
-        if is_current && is_meant && is_new_run() {
+        let wants_post_or_gap =
+            if *gap > 0 { self.wants(&line.redated_to(*written_by)) } else { is_wanted && post.lines > 0 };
+        if is_current && wants_post_or_gap && is_new_run() {
             let number = match self.start_point() {
                 Some(_) if *is_continued || *gap > 0 => Some(post.place.before(*gap).number),
                 Some(start_point) => start_point.first_unread(&LineInfo::first_of(post)),
@@ -419,30 +419,30 @@ impl Feed {
             self.cursor.advance(first, delivery.now);
         }
         if self.bookmark.is_none() && queue.has_space_for(post) {
-            return self.give(delivery, queue);
+            return self.queue_post(delivery, queue);
         }
         self.fall_behind(offset.saturating_sub(delivery.appended.lost_offsets().into()));
-        self.owed = self.owed.saturating_add(self.owed_lines(post, queue));
+        self.owed_count = self.owed_count.saturating_add(self.owed_lines(post, queue));
     }
 
     /// Queues a post from the history. Returns `false`, without queueing it, if a loss had to be reported first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.appended.post;
         let missing = self.missing(post);
-        let lost = missing.min(self.owed);
+        let lost = missing.min(self.owed_count);
         if !self.is_follower() && lost > 0 && !post.is_earlier() {
-            self.owed -= lost;
-            self.pass(LineInfo::of(post, None).end.before(post.lines), delivery.now);
+            self.owed_count -= lost;
+            self.advance_cursor(LineInfo::of(post, None).end.before(post.lines), delivery.now);
             queue.miss(lost as usize);
             return false;
         }
         if delivery.appended.offset >= Some(self.first_offset) {
-            self.owed = self.owed.saturating_sub(self.owed_lines(post, queue));
+            self.owed_count = self.owed_count.saturating_sub(self.owed_lines(post, queue));
         }
         if missing > 0 || delivery.appended.offset >= Some(delivery.mark) {
             self.cursor.pin((author_of(&post.author), post.place.run));
         }
-        self.give(delivery, queue);
+        self.queue_post(delivery, queue);
         true
     }
 
@@ -455,15 +455,15 @@ impl Feed {
 
     /// Finishes catching up, and reports the owed lines that the reader did not receive as lost.
     pub(crate) fn on_end(&mut self, queue: &mut Queue) {
-        let owed = std::mem::take(&mut self.owed);
+        let owed_count = std::mem::take(&mut self.owed_count);
         let bookmark = self.bookmark.take();
-        let Some(follower) = &mut self.follower else { return queue.miss(owed as usize) };
-        if follower.is_owed_last {
+        let Some(follower) = &mut self.follower else { return queue.miss(owed_count as usize) };
+        if follower.is_owed_retained {
             self.bookmark = bookmark;
         }
         follower.is_current = true;
         self.cursor.unpin();
-        let count = owed.max(std::mem::take(&mut follower.unreported));
+        let count = owed_count.max(std::mem::take(&mut follower.unreported_offsets));
         if count > 0 {
             queue.push_at(
                 Event::Gap { room: self.room.clone(), peer: None, nick: None, count, is_of_leaf: false },
@@ -475,22 +475,22 @@ impl Feed {
     /// Reports to a follower how many lines it has missed before a post, and whether a crash has left the end of
     /// the post's run unknown.
     ///
-    /// `offset` is stored in the cursor's mark. If `is_heard`, the run may have continued until now, however
+    /// `offset` is stored in the cursor's mark. If `was_listening`, the run may have continued until now, however
     /// long ago it began.
     pub(crate) fn give_gap(
         &mut self,
         post: &Post,
-        is_heard: bool,
+        was_listening: bool,
         offset: u64,
         now: Timestamp,
         queue: &mut Queue,
     ) {
         let count = self.missing(post);
-        let first = first_at(post, Some(offset));
+        let first = first_line_at(post, Some(offset));
         if count == 0 && !post.is_cut {
             return;
         }
-        let Some(Follower { start_point, unreported, skipped, .. }) = &mut self.follower else { return };
+        let Some(Follower { start_point, unreported_offsets, skipped_offsets, .. }) = &mut self.follower else { return };
         let author = first.end.author;
         let mark = Mark { log: start_point.mark().log, offset };
         let read = self.cursor.position(author, post.place.run).copied();
@@ -501,24 +501,24 @@ impl Feed {
         position.next.number = position.next.number.max(post.place.number);
         // A position just after the run records that the crash was reported to the reader. If the cursor comes
         // from another node and may have lost that position, a position in a later run counts, too.
-        let behind = SequenceNumber { run: post.place.run.wrapping_add(1), number: 0 };
-        let was_told = self.cursor.of_author(author).any(|read| read.next == behind)
+        let after_run = SequenceNumber { run: post.place.run.wrapping_add(1), number: 0 };
+        let was_crash_reported = self.cursor.of_author(author).any(|read| read.next == after_run)
             || !start_point.is_native
                 && (start_point.cursor.is_partial
                     || read.is_none() && start_point.cursor.horizon(author).is_some())
-                && start_point.cursor.latest(author).is_some_and(|read| read.next.run > behind.run);
+                && start_point.cursor.latest(author).is_some_and(|read| read.next.run > after_run.run);
         let is_cut = post.is_cut
-            && !was_told
-            && (is_heard
+            && !was_crash_reported
+            && (was_listening
                 || read.is_some_and(|read| read.time > Timestamp::default())
                 || start_point.wants(&first)
                 || start_point.is_since_start(&first));
-        *unreported = unreported.saturating_sub(count);
-        *skipped = skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut));
-        self.skip(position, count, true);
+        *unreported_offsets = unreported_offsets.saturating_sub(count);
+        *skipped_offsets = skipped_offsets.saturating_sub(u64::from(count) + u64::from(post.is_cut));
+        self.record_skipped(position, count, true);
         // Up to two gaps follow: the counted lines, and then a gap of unknown size (0) for the crash.
         for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
-            let position = if count == 0 { Position { next: behind, ..position } } else { position };
+            let position = if count == 0 { Position { next: after_run, ..position } } else { position };
             self.cursor.advance(position, now);
             // A post has no nickname if its author is muted.
             if post.nick.is_some() {
@@ -532,15 +532,15 @@ impl Feed {
         let Appended { post, is_late, offset, .. } = delivery.appended;
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
         let is_data = post.message.as_ref().is_some_and(|message| message.content.data().is_some());
-        follower.is_owed_last |= follower.walk.is_some() && is_data;
-        let is_owed_last = follower.is_owed_last;
+        follower.is_owed_retained |= follower.walk.is_some() && is_data;
+        let is_owed_retained = follower.is_owed_retained;
         if queue.is_broker() && *is_late && follower.start_point.wants(line) {
-            delivery.push_whole(None, queue);
+            delivery.push_envelope(None, queue);
         }
         if self.bookmark.is_none() && offset.is_some() {
             self.leave_out(line.end, delivery.now);
         }
-        if is_owed_last {
+        if is_owed_retained {
             self.fall_behind(delivery.mark);
         }
     }
@@ -555,24 +555,24 @@ impl Feed {
 
     /// Queues the events of a post, and moves the cursor. For `sub`, the queue is read by `write` in
     /// `app/frontend/json_lines.rs`.
-    fn give(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
+    fn queue_post(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let post = &delivery.appended.post;
         let now = delivery.now;
         let line = LineInfo::of(post, delivery.appended.offset);
         let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else {
             queue.push_post(delivery);
-            return self.pass(line.end, now);
+            return self.advance_cursor(line.end, now);
         };
         let end = Position { mark: Mark { log, offset: delivery.mark }, ..line.end };
         if post.lines > 0 && self.cursor.skipped.find(end).is_some() {
-            return self.give_skipped(delivery, end, queue);
+            return self.queue_late_lines(delivery, end, queue);
         }
         let is_late = self.is_late(end, delivery);
         let offset = end.before(post.lines).mark.offset;
         if delivery.appended.unseen_until.is_some_and(|until| self.misses_start(post, until)) {
-            self.tell_of_unseen_start(post, offset, now, queue);
+            self.report_unseen_start(post, offset, now, queue);
         }
-        self.give_gap(post, delivery.appended.is_heard, offset, now, queue);
+        self.give_gap(post, delivery.appended.was_listening, offset, now, queue);
         if post.lines == 0 {
             return;
         }
@@ -580,9 +580,9 @@ impl Feed {
         let is_unread = |end: Position| self.wants(&LineInfo { end, ..line });
         let step_to = |end: Position| Some(self.cursor.step_to(end, is_late));
         match &post.message {
-            _ if queue.is_broker() => delivery.push_whole(step_to(end), queue),
+            _ if queue.is_broker() => delivery.push_envelope(step_to(end), queue),
             _ if self.withholds(delivery) => {}
-            Some(message) if queue.has_batches && is_unread(end.before(post.lines - 1)) => {
+            Some(message) if queue.wants_batches && is_unread(end.before(post.lines - 1)) => {
                 queue.push_at(event_of(message, post.origin), step_to(end));
             }
             _ => each_line(post, end, &mut |line, end| {
@@ -596,7 +596,7 @@ impl Feed {
 
     /// Queues late lines that a follower's cursor lists as skipped. Each line shrinks a skipped range, and the
     /// author's position does not move.
-    fn give_skipped(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
+    fn queue_late_lines(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
         let post = &delivery.appended.post;
         let is_withheld = self.withholds(delivery);
         let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
@@ -606,7 +606,7 @@ impl Feed {
             Some(self.cursor.step_to(Position { mark: end.mark, ..latest }, true))
         };
         if queue.is_broker() {
-            delivery.push_whole(read(end, post.lines), queue);
+            delivery.push_envelope(read(end, post.lines), queue);
         } else if !is_withheld {
             each_line(post, end, &mut |line, end| {
                 if let Some(step) = read(end, line.content.lines()) {
@@ -630,7 +630,7 @@ impl Feed {
         let is_in_order =
             (self.bookmark.is_none() || end.next.run != 0) && !appended.is_late && appended.post.is_live();
         let is_later = |read: &Position| {
-            let is_dated_later = read.time > end.time && read.time < end.time.ahead(SET_BACK);
+            let is_dated_later = read.time > end.time && read.time < end.time.ahead(CLOCK_SET_BACK);
             may_precede(end.author, end.next.run, read.next.run).unwrap_or(is_dated_later && !is_in_order)
         };
         let is_other_run = |read: &&Position| {
@@ -642,14 +642,14 @@ impl Feed {
     }
 
     /// Returns the number of the reader's next line in the run of `line`, if the cursor has a position there.
-    fn next_in(&self, line: Position) -> Option<u32> {
+    fn next_number_in(&self, line: Position) -> Option<u32> {
         if line.next.run == 0 {
             return None;
         }
         self.cursor.position(line.author, line.next.run).map(|read| read.next.number)
     }
 
-    /// Returns the number of lines that a post adds to [`Self::owed`].
+    /// Returns the number of lines that a post adds to [`Self::owed_count`].
     fn owed_lines(&self, post: &Post, queue: &Queue) -> u32 {
         let is_counted = if self.is_follower() {
             post.place.run == 0 && post.message.is_some()
@@ -662,7 +662,7 @@ impl Feed {
 }
 
 /// Describes the first line of a post's run. `offset` is where in the log the node missed that line, if it did.
-fn first_at(post: &Post, offset: Option<u64>) -> LineInfo {
+fn first_line_at(post: &Post, offset: Option<u64>) -> LineInfo {
     LineInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..LineInfo::first_of(post) }
 }
 
@@ -674,7 +674,7 @@ impl Queue {
         if !self.wants(post) {
             return;
         }
-        if !self.has_batches && message.content.batch().is_some() {
+        if !self.wants_batches && message.content.batch().is_some() {
             return message.unpack(&mut |line| self.push(&Arc::new(event_of(line, post.origin))));
         }
         self.push(delivery.event.get_or_insert_with(|| Arc::new(event_of(message, post.origin))));

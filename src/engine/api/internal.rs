@@ -41,11 +41,11 @@ pub(crate) enum InternalRequest {
     Body(BodyCommand, SendMode, AnswerSender),
     /// Continues a search with the next slice of the history.
     Scan(Box<Search>, AnswerSender),
-    /// Joins a private room, and founds (creates) it first if it does not exist.
-    Found(Room, AnswerSender),
+    /// Joins a private room, and creates it first if it does not exist.
+    CreatePrivate(Room, AnswerSender),
     OpenStream(OpenChannel, Arc<Failure>, AnswerSender),
     ServeStreams(Box<StreamService>, Responder<()>),
-    IsFounded(Room, Responder<bool>),
+    HasPrivateRoom(Room, Responder<bool>),
     IsNewcomer(Responder<bool>),
     TakeUnread(Responder<Option<Direct>>),
     /// Lists the retained messages of a room.
@@ -91,10 +91,10 @@ impl InternalRequest {
             | Self::Echo(_, answer)
             | Self::Body(.., answer)
             | Self::Scan(_, answer)
-            | Self::Found(_, answer)
+            | Self::CreatePrivate(_, answer)
             | Self::OpenStream(.., answer) => reply(&answer, Err(refusal)),
             Self::ServeStreams(_, responder) | Self::Ready(responder) => responder.send(Err(refusal)),
-            Self::IsFounded(_, responder) | Self::IsNewcomer(responder) => responder.send(Err(refusal)),
+            Self::HasPrivateRoom(_, responder) | Self::IsNewcomer(responder) => responder.send(Err(refusal)),
             Self::TakeUnread(responder) => responder.send(Err(refusal)),
             Self::Retained(.., responder) => responder.send(Err(refusal)),
             Self::Payloads(.., responder) => responder.send(Err(refusal)),
@@ -134,8 +134,8 @@ impl Handle {
     }
 
     /// Whether the node has a private room of this name.
-    pub(crate) async fn is_founded(&self, room: Room) -> Result<bool, Refusal> {
-        self.call(|responder| InternalRequest::IsFounded(room, responder)).await
+    pub(crate) async fn has_private_room(&self, room: Room) -> Result<bool, Refusal> {
+        self.call(|responder| InternalRequest::HasPrivateRoom(room, responder)).await
     }
 
     /// Whether the node is in a private room whose owners have yet to list it, so that it has no permissions there.

@@ -76,7 +76,7 @@ impl Handle {
         Box::pin(async move { Ok(Body { key, ..node.ask_bodies(command).await? }) })
     }
 
-    /// Does the client's part of a [large](Command::is_large) command, and returns what remains for the node.
+    /// Does the client's part of a command that needs preparation, and returns what remains for the node.
     pub(super) fn prepare(
         &self,
         command: Command,
@@ -85,8 +85,8 @@ impl Handle {
     ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         match command {
             Command::ClientTask(task) => self.run_client_task(task, is_remote),
-            Command::Revise(wish) => self.revise(wish, mode),
-            command => self.hold(command),
+            Command::Revise(request) => self.revise(request, mode),
+            command => self.hold_as_body(command),
         }
     }
 
@@ -94,39 +94,39 @@ impl Handle {
     /// the change.
     fn revise(
         &self,
-        mut wish: Box<ReviseRequest>,
+        mut request: Box<ReviseRequest>,
         mode: SendMode,
     ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let found = loop {
-                match (self.ask_node(Command::Revise(wish.clone())).await, &wish.name) {
+                match (self.ask_node(Command::Revise(request.clone())).await, &request.name) {
                     (Ok(Answer::Found(found)), _) => break found,
                     (Err(Refusal::NoSuchMessage(..)), MessageSelector::Word(word, phrase)) => {
-                        wish.name = MessageSelector::Part(word.clone(), phrase.clone());
+                        request.name = MessageSelector::Part(word.clone(), phrase.clone());
                     }
                     // An error, or the message was still in the outbox and has been changed there.
                     (answer, _) => return Ok(Prepared::Answered(answer?.into())),
                 }
             };
-            let original = wish.found.insert(found).message.words();
-            let answer = self.ask_node(mode.apply(Command::Revise(wish))).await?.into();
+            let original = request.found.insert(found).message.words();
+            let answer = self.ask_node(mode.apply(Command::Revise(request))).await?.into();
             Ok(Prepared::Answered(Answer::Revised { answer, original }.into()))
         })
     }
 
-    /// Like [`Self::hold`], but also stores the body, for a client that sends the reference in a message of its
+    /// Like [`Self::hold_as_body`], but also stores the body, for a client that sends the reference in a message of its
     /// own. Returns the body and the data that refers to it, or `None` if the payload needs no body.
-    pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
+    pub(crate) fn store_as_body(&self, command: Command) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
         Box::pin(async move {
-            let Prepared::Held(room, body, data) = self.hold(command).await? else { return Ok(None) };
+            let Prepared::Held(room, body, data) = self.hold_as_body(command).await? else { return Ok(None) };
             self.ask_bodies(BodyCommand::Store(room, body.clone())).await?;
             Ok(Some((body, data)))
         })
     }
 
-    /// Converts the payload of a [large](Command::is_large) command to a body that the node holds, and returns
+    /// Converts the payload of a sending command to a body that the node holds, and returns
     /// what remains to be published. This runs in the client's own task, so that no other client waits for it.
-    pub(super) fn hold(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
+    pub(super) fn hold_as_body(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let (room, mut data, media_type, name) = match command {
                 Command::Send { room, content: Content::Data(data) } => {
@@ -157,7 +157,7 @@ impl Handle {
             let (room, is_private) =
                 self.room(room.as_ref()).ok_or_else(|| room.map_or(Refusal::NoRoom, Refusal::NotInRoom))?;
             if features::PRIVATE.is_built && !is_private && data.series.is_empty() {
-                check_for_code(&data.bytes).await?;
+                reject_recovery_code(&data.bytes).await?;
             }
             let key = if is_private { Some(cipher::key()?) } else { None };
             let mut bytes = std::mem::take(&mut data.bytes);
@@ -194,7 +194,7 @@ impl Handle {
 }
 
 /// Rejects a body that contains a recovery code: the secret that makes any node an owner of a private room.
-async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
+async fn reject_recovery_code(bytes: &[u8]) -> Result<(), Refusal> {
     if CodeGuard::is_note_with_code(&[bytes]) {
         return Err(Refusal::RecoveryCode);
     }
@@ -211,7 +211,7 @@ async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
 impl Command {
     /// Whether the client's task must prepare the command: it has a payload that needs a body, is a `ClientTask`, or
     /// names a message that must be looked up.
-    pub(super) fn is_large(&self) -> bool {
+    pub(super) fn needs_preparation(&self) -> bool {
         match self {
             Command::Send { content: content @ Content::Data(data), .. } => {
                 content.size() > TEXT_BYTES && !data.is_batch()

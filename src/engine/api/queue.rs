@@ -24,7 +24,7 @@ use crate::{
 
 /// Whether the node waits for a reader before it ends.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum ShutdownWait {
     #[default]
     None,
     /// The node will wait for the reader when it stops.
@@ -56,23 +56,23 @@ pub(crate) struct Queue {
     /// Whether the reader shows messages to a user.
     pub(super) is_listening: bool,
     /// Whether the client counts as a receiver of its own messages, so that they are kept for later members.
-    pub(super) keeps: bool,
+    pub(super) is_own_receiver: bool,
     /// The room to which the reader listens, if it listens to only one.
     pub(super) room: Option<Room>,
     /// Whether the reader also receives the messages of its own client.
-    pub(super) has_own: bool,
+    pub(super) wants_own: bool,
     /// Whether the reader skips earlier messages.
     pub(super) is_live: bool,
     /// Whether the reader wants all earlier messages, and not only the latest.
-    pub(super) has_all: bool,
+    pub(super) wants_all_earlier: bool,
     /// Whether the reader unpacks batches itself. Other readers receive one event for each message.
-    pub(super) has_batches: bool,
+    pub(super) wants_batches: bool,
     /// Whether the reader skips data other than attachments.
-    pub(super) is_for_chat: bool,
+    pub(super) wants_only_chat: bool,
     /// Whether the reader belongs to the MQTT server.
     pub(super) is_broker: bool,
     /// Whether the node waits for this reader before it stops.
-    pub(super) hold: Hold,
+    pub(super) shutdown_wait: ShutdownWait,
     /// Whether an earlier message has been appended in `room` since the reader last asked.
     pub(super) has_earlier: bool,
     /// The MQTT server's request that the node has yet to take.
@@ -89,7 +89,7 @@ pub(crate) struct Queue {
     /// The number of events dropped since the last queued one. It is reported after that event.
     pub(super) missed: usize,
     /// The total number of dropped events.
-    pub(super) missed_ever: u64,
+    pub(super) missed_total: u64,
     /// Wakes the reader when there is an event.
     pub(super) waker: Option<Waker>,
     /// Whether the stream is closed, so that no more events will be queued.
@@ -99,13 +99,13 @@ pub(crate) struct Queue {
 impl Queue {
     /// Whether the reader wants a post of a room that it does not follow.
     pub(super) fn wants(&self, post: &Post) -> bool {
-        post.message.as_ref().is_some_and(|message| !self.is_for_chat || message.content.is_conversation())
+        post.message.as_ref().is_some_and(|message| !self.wants_only_chat || message.content.is_conversation())
             && self.filter.is_none()
             && !self.is_broker()
             && match post.origin {
                 Origin::Gossip | Origin::Recovered => true,
-                Origin::Earlier => self.has_all && !self.is_live,
-                Origin::Client(client) => self.has_own || client != self.client,
+                Origin::Earlier => self.wants_all_earlier && !self.is_live,
+                Origin::Client(client) => self.wants_own || client != self.client,
                 Origin::Configuration => false,
             }
     }
@@ -113,7 +113,7 @@ impl Queue {
     /// Whether a post fits, and still leaves space for events that cannot be recovered from the history.
     pub(super) fn has_space_for(&self, post: &Post) -> bool {
         let size = post.message.as_ref().map_or(0, |message| message.content.size());
-        let events = if self.has_batches { 1 } else { post.lines as usize };
+        let events = if self.wants_batches { 1 } else { post.lines as usize };
         let count = self.events.len() + events;
         let bytes = self.bytes + size;
         self.missed == 0
@@ -123,7 +123,7 @@ impl Queue {
     }
 
     /// Whether the node should stop filling the queue from the history for now.
-    pub(crate) fn is_fed(&self) -> bool {
+    pub(crate) fn is_filled(&self) -> bool {
         self.missed > 0 || self.bytes >= FEED_BYTES.min(self.limit / 2)
     }
 
@@ -140,7 +140,7 @@ impl Queue {
     /// Counts `count` events as dropped.
     pub(super) fn miss(&mut self, count: usize) {
         self.missed += count;
-        self.missed_ever += count as u64;
+        self.missed_total += count as u64;
         self.wake();
     }
 

@@ -47,7 +47,7 @@ pub(super) struct RequestSender {
     /// The number of this client.
     client: u32,
     /// The next unused client number.
-    clients: Arc<AtomicU32>,
+    next_client: Arc<AtomicU32>,
 }
 
 /// The node's end of the queue.
@@ -57,14 +57,14 @@ pub struct Requests {
     /// Requests that were overtaken. Each client has only a few here, since it pauses to wait for its answers.
     waiting: VecDeque<Queued>,
     /// The client that sent the last message.
-    sender: u32,
+    latest_sender: u32,
 }
 
 /// Creates a queue that holds `length` requests.
 pub(super) fn queue(length: usize) -> (RequestSender, Requests) {
     let (sender, receiver) = async_channel::bounded(length);
-    let sender = RequestSender { requests: sender, client: 0, clients: Arc::new(AtomicU32::new(1)) };
-    (sender, Requests { requests: receiver, waiting: VecDeque::new(), sender: 0 })
+    let sender = RequestSender { requests: sender, client: 0, next_client: Arc::new(AtomicU32::new(1)) };
+    (sender, Requests { requests: receiver, waiting: VecDeque::new(), latest_sender: 0 })
 }
 
 impl Queued {
@@ -96,8 +96,8 @@ impl Queued {
 
 impl Clone for RequestSender {
     fn clone(&self) -> Self {
-        let client = self.clients.fetch_add(1, Ordering::Relaxed);
-        RequestSender { requests: self.requests.clone(), client, clients: self.clients.clone() }
+        let client = self.next_client.fetch_add(1, Ordering::Relaxed);
+        RequestSender { requests: self.requests.clone(), client, next_client: self.next_client.clone() }
     }
 }
 
@@ -143,7 +143,7 @@ impl Requests {
         loop {
             let request = self.requests.recv().await.ok()?;
             let is_behind = |client: u32| self.waiting.iter().any(|other| other.client() == client);
-            let must_wait = request.client() == self.sender || request.is_message();
+            let must_wait = request.client() == self.latest_sender || request.is_message();
             if !(is_blocked && must_wait || is_behind(request.client())) {
                 return Some(self.record_sender(request));
             }
@@ -153,7 +153,7 @@ impl Requests {
 
     /// Takes the next request if it is already queued, and is another message of the latest sender for the same
     /// room and in the same mode. The node sends such messages as a batch.
-    pub(crate) fn next_line(&mut self, to: &Option<Room>, like: SendMode) -> Option<Line> {
+    pub(crate) fn next_line(&mut self, batch_room: &Option<Room>, batch_mode: SendMode) -> Option<Line> {
         match self.waiting.pop_front().or_else(|| self.requests.try_recv().ok())? {
             Queued::Command(Request {
                 command: Command::Send { room, content },
@@ -161,7 +161,7 @@ impl Requests {
                 answer,
                 client,
                 ..
-            }) if client == self.sender && room == *to && mode == like => Some((content, Some(answer))),
+            }) if client == self.latest_sender && room == *batch_room && mode == batch_mode => Some((content, Some(answer))),
             other => {
                 self.waiting.push_front(other);
                 None
@@ -172,7 +172,7 @@ impl Requests {
     /// Records the client of a message as the latest sender.
     fn record_sender(&mut self, request: Queued) -> Queued {
         if request.is_message() {
-            self.sender = request.client();
+            self.latest_sender = request.client();
         }
         request
     }

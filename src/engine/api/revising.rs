@@ -14,7 +14,7 @@ pub(crate) struct ReviseRequest {
     /// Selects the message.
     pub(crate) name: MessageSelector,
     /// What to do with the message.
-    pub(crate) deed: ReviseAction,
+    pub(crate) action: ReviseAction,
     /// The node's answer to the first step, which the `Handle` fills in.
     pub(crate) found: Option<Box<FoundLine>>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct FoundLine {
 impl ReviseRequest {
     /// Describes the wanted message, for the text after "no message" in an error.
     pub(crate) fn describe(&self) -> String {
-        match (&self.name, &self.deed) {
+        match (&self.name, &self.action) {
             (MessageSelector::Latest, ReviseAction::Reply(_)) => "of another member".into(),
             (MessageSelector::Latest, _) => "of yours".into(),
             (name, _) => format!("'{name}'"),

@@ -16,7 +16,7 @@ use crate::base::model::{
     Timestamp,
     cursor::{Author, Beginning, Cursor, Mark, Position, SequenceNumber, Skipped, author_of},
     dating::{Dating, Steady},
-    limits::{CLOCKS_AGREE, SET_BACK},
+    limits::{CLOCKS_AGREE, CLOCK_SET_BACK},
     post::{Origin, Post},
 };
 
@@ -39,7 +39,7 @@ pub(crate) struct StartPoint {
     beginning: Beginning,
     /// The first offset that was appended after a restart of the node since the reader began. The node was off
     /// for an unknown time.
-    restarted: u64,
+    restart_offset: u64,
     /// The end of the log and the clocks when this start point was created.
     present: Present,
 }
@@ -61,7 +61,7 @@ pub(crate) struct LineInfo {
     /// The line's time as it is shown to users, in milliseconds since 1970.
     pub(crate) shown_ms: u64,
     /// The latest time at which the line can have been written, by this node's steady clock.
-    pub(crate) said: Dating,
+    pub(crate) written: Dating,
     /// The line's offset and how the line reached this node, or `None` if it is not in the log.
     pub(crate) offset: Option<(u64, Origin)>,
 }
@@ -70,12 +70,12 @@ impl StartPoint {
     /// Creates the start point. `length_of` maps the ID of a start of this node to the length of the log, either
     /// now or when that start ended.
     pub(crate) fn new(start: Start, present: Present, length_of: &dyn Fn(u64) -> Option<u64>) -> Self {
-        StartPoint::with(start, false, present, length_of)
+        StartPoint::with_late_choice(start, false, present, length_of)
     }
 
     /// Like `new`. With `wants_late`, the reader also wants lines that arrive after it has passed their
     /// place.
-    fn with(
+    fn with_late_choice(
         start: Start,
         wants_late: bool,
         present: Present,
@@ -87,22 +87,22 @@ impl StartPoint {
             Start::Now => Cursor::new(present.time.previous()),
             Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
             Start::Cursor(cursor) => cursor,
-            Start::WithLate(start) => return StartPoint::with(*start, true, present, length_of),
+            Start::WithLate(start) => return StartPoint::with_late_choice(*start, true, present, length_of),
         };
         cursor.wants_late = wants_late;
         if !wants_late {
             cursor.skipped = Skipped::default();
         }
         let log = present.mark.log;
-        let now = is_from_now.then_some(present.mark.offset);
-        let read =
-            cursor.marks.iter().filter_map(|mark| Some(length_of(mark.log)?.min(mark.offset))).max().or(now);
+        let end_offset = is_from_now.then_some(present.mark.offset);
+        let read_offset =
+            cursor.marks.iter().filter_map(|mark| Some(length_of(mark.log)?.min(mark.offset))).max().or(end_offset);
         // The upper half of a log's ID stays the same across restarts, so this keeps the cursor's beginning
         // only if it was recorded at this node.
-        let own = cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read.is_some());
-        let beginning = own.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
-        let restarted = if beginning.log == log { u64::MAX } else { length_of(beginning.log).unwrap_or(0) };
-        let offset = read.unwrap_or(0);
+        let local_beginning = cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read_offset.is_some());
+        let beginning = local_beginning.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
+        let restart_offset = if beginning.log == log { u64::MAX } else { length_of(beginning.log).unwrap_or(0) };
+        let offset = read_offset.unwrap_or(0);
         cursor.is_partial |= is_resumed && cursor.beginning.is_none();
         cursor.has_forgotten = cursor.start > beginning.start;
         cursor.beginning = Some(beginning);
@@ -112,10 +112,10 @@ impl StartPoint {
             offset,
             is_native: offset > 0,
             is_resumed,
-            is_from_other_log: is_resumed && read.is_none(),
+            is_from_other_log: is_resumed && read_offset.is_none(),
             is_from_now,
             beginning,
-            restarted,
+            restart_offset,
             present,
         }
     }
@@ -126,18 +126,18 @@ impl StartPoint {
     }
 
     /// Whether the reader had begun when an unread offset was appended.
-    pub(super) fn was_there(&self, offset: u64) -> bool {
+    pub(super) fn had_begun_at(&self, offset: u64) -> bool {
         self.is_native || self.beginning.steady < self.present.steady || offset >= self.present.mark.offset
     }
 
     /// Whether the reader was already following when a line that it wants was written.
-    pub(super) fn was_following(&self, said: Dating) -> bool {
-        self.is_resumed || said.at >= self.beginning.steady
+    pub(super) fn was_following(&self, written: Dating) -> bool {
+        self.is_resumed || written.at >= self.beginning.steady
     }
 
     /// Estimates when the reader last read, or wants to begin, by this node's clock. Returns `None` if one of
     /// the clocks is wrong.
-    pub(crate) fn left(&self) -> Option<Steady> {
+    pub(crate) fn last_read_at(&self) -> Option<Steady> {
         let time = self.cursor.latest_time();
         let is_past = time <= self.present.time.ahead(CLOCKS_AGREE) && self.present.time.is_plausible();
         is_past.then(|| self.steady_at(time))
@@ -153,10 +153,10 @@ impl StartPoint {
 
     /// Whether a line was unread when the reader began, judged only by positions, marks and clocks.
     fn wants_above_floor(&self, line: &LineInfo) -> bool {
-        let LineInfo { end, said, offset, .. } = *line;
+        let LineInfo { end, written, offset, .. } = *line;
         let is_new =
-            said.at >= self.beginning.steady || offset.is_some_and(|(offset, _)| offset >= self.restarted);
-        let is_live = said.is_exact && said.at >= self.beginning.steady
+            written.at >= self.beginning.steady || offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
+        let is_live = written.is_exact && written.at >= self.beginning.steady
             || offset.is_some_and(|(offset, origin)| {
                 origin != Origin::Earlier && offset >= self.present.mark.offset
             });
@@ -164,19 +164,19 @@ impl StartPoint {
             is_new && self.is_native && offset.is_some_and(|(offset, _)| offset >= self.offset);
         // Timestamps decide only for an author that does not number its lines, and for runs that the cursor
         // may have forgotten.
-        let passed = match end.next.run {
+        let reference_position = match end.next.run {
             0 => self.cursor.latest(end.author),
             _ => self.cursor.horizon(end.author),
         };
         let is_later = |read: &Position| read.time > Timestamp::default() && end.time > read.time;
-        match (self.cursor.position(end.author, end.next.run), passed) {
+        match (self.cursor.position(end.author, end.next.run), reference_position) {
             (Some(read), _) if end.next.run != 0 => end.next.number > read.next.number,
             (Some(read), _) if read.time == end.time => end.next.number > read.next.number,
             _ if (is_live || is_after_mark) && end.next.run != 0 => true,
             (_, Some(read)) if end.time > read.time => true,
             (_, Some(read)) => {
-                let is_set_back = self.author_time(end.time, said).ahead(SET_BACK) < read.time;
-                is_set_back && (is_new || (said.is_exact || !said.is_dated) && self.is_since_start(line))
+                let is_set_back = self.author_time(end.time, written).ahead(CLOCK_SET_BACK) < read.time;
+                is_set_back && (is_new || (written.is_exact || !written.is_dated) && self.is_since_start(line))
             }
             (_, None) => {
                 is_live
@@ -201,23 +201,23 @@ impl StartPoint {
 
     /// Whether a line was written since the reader began, judged by its age or by one of the clocks.
     pub(super) fn is_since_beginning(&self, line: &LineInfo) -> bool {
-        line.said.at >= self.beginning.steady || self.is_since_start(line)
+        line.written.at >= self.beginning.steady || self.is_since_start(line)
     }
 
     /// Whether one of the clocks dates a line after the start.
-    pub(super) fn is_since_start(&self, LineInfo { shown_ms, said, .. }: &LineInfo) -> bool {
+    pub(super) fn is_since_start(&self, LineInfo { shown_ms, written, .. }: &LineInfo) -> bool {
         let start = self.beginning.start;
         let shown = Timestamp::from_ms(*shown_ms);
-        let has_age = said.is_exact || !said.is_dated && (self.is_resumed || !shown.is_plausible());
+        let has_age = written.is_exact || !written.is_dated && (self.is_resumed || !shown.is_plausible());
         // If the start is still in the future by the author's clock, that clock cannot show what preceded it.
-        let is_young = self.is_resumed && start > self.author_time(shown, *said).ahead(CLOCKS_AGREE)
-            || said.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE)));
+        let is_young = self.is_resumed && start > self.author_time(shown, *written).ahead(CLOCKS_AGREE)
+            || written.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE)));
         !self.is_from_now && (shown > start || has_age && is_young)
     }
 
     /// Returns what the author's clock showed when this start point was created, given a line's `time`.
-    fn author_time(&self, time: Timestamp, said: Dating) -> Timestamp {
-        time.ahead(said.age(self.present.steady))
+    fn author_time(&self, time: Timestamp, written: Dating) -> Timestamp {
+        time.ahead(written.age(self.present.steady))
     }
 
     /// Converts a time of this node's wall clock to its steady clock.
@@ -231,29 +231,29 @@ impl LineInfo {
     pub(crate) fn of(post: &Post, offset: Option<u64>) -> Self {
         let end = Position::new(author_of(&post.author), post.time, post.place.after(post.lines));
         let offset = offset.map(|offset| (offset, post.origin));
-        LineInfo { end, shown_ms: post.time.shown_ms(post.lead), said: post.said, offset }
+        LineInfo { end, shown_ms: post.time.shown_ms(post.lead), written: post.written, offset }
     }
 
     /// Returns this line redated to `at`, the latest time at which it can have been written.
-    pub(crate) fn said_by(self, at: Steady) -> Self {
-        let shown_ms = self.shown_ms.saturating_add_signed(at - self.said.at);
-        LineInfo { shown_ms, said: Dating { at, ..self.said }, ..self }
+    pub(crate) fn redated_to(self, at: Steady) -> Self {
+        let shown_ms = self.shown_ms.saturating_add_signed(at - self.written.at);
+        LineInfo { shown_ms, written: Dating { at, ..self.written }, ..self }
     }
 
     /// Describes the first line of a post's run.
     pub(crate) fn first_of(post: &Post) -> Self {
         let shown_ms = post.time.shown_ms(post.lead).saturating_sub(post.run_age.cast_unsigned());
-        let said = Dating { at: post.began(), ..post.said };
-        LineInfo { shown_ms, ..LineInfo::first(author_of(&post.author), post.place.run, said) }
+        let written = Dating { at: post.began(), ..post.written };
+        LineInfo { shown_ms, ..LineInfo::first(author_of(&post.author), post.place.run, written) }
     }
 
     /// Describes the first line of a run of which no post is at hand.
-    pub(crate) fn first(author: Author, run: u64, said: Dating) -> Self {
+    pub(crate) fn first(author: Author, run: u64, written: Dating) -> Self {
         let time = Timestamp::from_bits(run);
         LineInfo {
             end: Position::new(author, time, SequenceNumber { run, number: 1 }),
             shown_ms: time.ms(),
-            said,
+            written,
             offset: None,
         }
     }

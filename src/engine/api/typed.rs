@@ -67,17 +67,17 @@ macro_rules! answer {
 impl Handle {
     /// Sends [`Command::Join`].
     pub(crate) async fn join(&self, room: Room) -> Result<Joined, Refusal> {
-        joined(self.request(Command::Join(room)).await)
+        expect_joined(self.request(Command::Join(room)).await)
     }
 
     /// Sends [`Command::Accept`].
     pub(crate) async fn accept(&self, invitation: Invitation) -> Result<Joined, Refusal> {
-        joined(self.request(Command::Accept(invitation)).await)
+        expect_joined(self.request(Command::Accept(invitation)).await)
     }
 
     /// Joins a private room, and creates it first if there is none of that name. Returns when its key is stored.
-    pub(crate) async fn found(&self, room: Room) -> Result<Joined, Refusal> {
-        joined(self.ask_internal(|answer| InternalRequest::Found(room, answer)).await)
+    pub(crate) async fn create_private(&self, room: Room) -> Result<Joined, Refusal> {
+        expect_joined(self.ask_internal(|answer| InternalRequest::CreatePrivate(room, answer)).await)
     }
 
     /// Sends [`Command::Invite`].
@@ -133,9 +133,9 @@ impl Handle {
     }
 
     /// Sends [`Command::Follow`]. Returns the cursor (the reading position in the room) from which the events
-    /// continue. With `has_last`, the client also gets the retained messages from before `start`.
-    pub(crate) async fn follow(&self, room: Room, start: Start, has_last: bool) -> Result<Cursor, Refusal> {
-        let command = Command::Follow { room: Some(room), start, has_last, is_joined: false };
+    /// continue. With `wants_retained`, the client also gets the retained messages from before `start`.
+    pub(crate) async fn follow(&self, room: Room, start: Start, wants_retained: bool) -> Result<Cursor, Refusal> {
+        let command = Command::Follow { room: Some(room), start, wants_retained, joins_batches: false };
         answer!(self.request(command).await, Answer::Following(_, cursor) => cursor)
     }
 
@@ -218,6 +218,6 @@ impl Handle {
     }
 }
 
-fn joined(result: Result<Answer, Refusal>) -> Result<Joined, Refusal> {
+fn expect_joined(result: Result<Answer, Refusal>) -> Result<Joined, Refusal> {
     answer!(result, Answer::Joined { room, is_private } => Joined { room, is_private })
 }

@@ -41,7 +41,8 @@ pub(super) fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Messa
     let mut count = 0;
     message.unpack(&mut |line| {
         count += 1;
-        // A batch without any valid payload is delivered whole.
+        // `unpack` passes on the batch itself if it has no valid payload. That one message then stands for
+        // all lines of the post.
         visit(line, if line.content.batch().is_some() { end } else { end.before(post.lines - count) });
     });
 }

@@ -3,10 +3,10 @@
 use crate::base::model::{Content, Data, Message, MessageId};
 
 impl Message {
-    /// Calls `each` with one message for each payload of a batch, or with this message if it is not a batch.
+    /// Calls `visit` with one message for each payload of a batch, or with this message if it is not a batch.
     /// See [`line_id`] for their IDs.
-    pub(crate) fn unpack(&self, each: &mut dyn FnMut(&Message)) {
-        let Some(batch) = self.content.batch() else { return each(self) };
+    pub(crate) fn unpack(&self, visit: &mut dyn FnMut(&Message)) {
+        let Some(batch) = self.content.batch() else { return visit(self) };
         let mut single = self.clone();
         let is_chat = self.content.is_chat();
         for (index, value) in batch.values().enumerate() {
@@ -26,11 +26,12 @@ impl Message {
             }
             single.id = line_id(self.id, index);
             single.taken_ms = self.taken_ms.as_ref().and_then(|all| all.get(index..=index)).map(Into::into);
-            each(&single);
+            visit(&single);
         }
-        // A batch without any valid payload is delivered whole.
+        // `single` still holds the batch only if the loop has found no valid payload. The batch is then
+        // delivered as one message.
         if single.content.batch().is_some() {
-            each(self);
+            visit(self);
         }
     }
 }

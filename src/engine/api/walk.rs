@@ -31,14 +31,14 @@ impl Walk {
         *self.bookmark.get_or_insert_default()
     }
 
-    /// Whether the message with `serial` belongs to this pass. `next` is the history's next unused serial.
-    pub(crate) fn has(&self, serial: u32, next: u32) -> bool {
-        !is_in_range(serial, self.until, next) && !self.had(serial, next)
+    /// Whether the message with `serial` belongs to this pass. `next_serial` is the history's next unused serial.
+    pub(crate) fn has(&self, serial: u32, next_serial: u32) -> bool {
+        !is_in_range(serial, self.until, next_serial) && !self.was_in_earlier_pass(serial, next_serial)
     }
 
     /// Whether the message with `serial` belonged to an earlier pass.
-    pub(crate) fn had(&self, serial: u32, next: u32) -> bool {
-        self.from.is_some_and(|from| !is_in_range(serial, from, next))
+    pub(crate) fn was_in_earlier_pass(&self, serial: u32, next_serial: u32) -> bool {
+        self.from.is_some_and(|from| !is_in_range(serial, from, next_serial))
     }
 }
 

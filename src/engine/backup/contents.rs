@@ -25,10 +25,10 @@ use crate::{
 const SUMMARIZED_BYTES: usize = crate::engine::directory::limits::CONTACTS_FILE_BYTES as usize;
 
 /// Maximum number of rooms of one kind in a summary. It is more than a node remembers.
-const NAMED_ROOMS: usize = 1024;
+const MAX_LISTED_ROOMS: usize = 1024;
 
 /// Maximum number of damaged files that a summary names, so that it stays a few lines long.
-const NAMED_DAMAGE: usize = 8;
+const MAX_LISTED_DAMAGED: usize = 8;
 
 /// Files with the user's data that a node never deletes.
 const PERMANENT_FILES: [&str; 9] = [
@@ -61,25 +61,25 @@ pub(crate) struct Contents {
     /// Whether the backup includes files that were received from peers.
     pub(crate) has_received: bool,
     /// The [`PERMANENT_FILES`] that the backup includes.
-    pub(crate) lasting: Vec<&'static str>,
+    pub(crate) permanent_files: Vec<&'static str>,
     /// The names of damaged files, including the copies that the node has set aside.
     pub(crate) damaged: Vec<String>,
     /// The size of the whole backup.
     pub(crate) bytes: u64,
     /// The first bytes of the current file.
-    start: Zeroizing<Vec<u8>>,
+    buffered: Zeroizing<Vec<u8>>,
 }
 
 impl Contents {
     /// Handles the next piece of the current file.
     pub(super) fn on_piece(&mut self, piece: &[u8]) {
-        let left = SUMMARIZED_BYTES - self.start.len();
-        self.start.extend_from_slice(&piece[..piece.len().min(left)]);
+        let left = SUMMARIZED_BYTES - self.buffered.len();
+        self.buffered.extend_from_slice(&piece[..piece.len().min(left)]);
     }
 
     /// Adds the current file to the summary, after all of its pieces have been passed to [`Self::on_piece`].
     pub(super) fn on_file(&mut self, path: &[u8]) {
-        let bytes = std::mem::take(&mut self.start);
+        let bytes = std::mem::take(&mut self.buffered);
         let text = printable(path);
         let name = text.rsplit('/').next().unwrap_or_default();
         let is_received = text.starts_with("state/files/");
@@ -90,9 +90,9 @@ impl Contents {
         }
         if !is_received
             && let Some(file) = PERMANENT_FILES.into_iter().find(|file| *file == name)
-            && !self.lasting.contains(&file)
+            && !self.permanent_files.contains(&file)
         {
-            self.lasting.push(file);
+            self.permanent_files.push(file);
         }
         match path {
             b"state/identity.key" => {
@@ -115,7 +115,7 @@ impl Contents {
 
     /// Records the name of a damaged file.
     pub(super) fn on_damage(&mut self, name: &str) {
-        if self.damaged.len() < NAMED_DAMAGE && !self.damaged.iter().any(|other| other == name) {
+        if self.damaged.len() < MAX_LISTED_DAMAGED && !self.damaged.iter().any(|other| other == name) {
             self.damaged.push(name.into());
         }
     }
@@ -131,7 +131,7 @@ impl Contents {
                 _ => continue,
             };
             if let Ok(room) = name.parse()
-                && rooms.len() < NAMED_ROOMS
+                && rooms.len() < MAX_LISTED_ROOMS
                 && !rooms.contains(&room)
             {
                 rooms.push(room);

@@ -58,7 +58,7 @@ pub(super) struct Reader<'a> {
 /// The header of an entry whose path has been validated.
 pub(super) struct Item {
     /// The entry's kind and modification time.
-    pub(super) traits: FileMetadata,
+    pub(super) metadata: FileMetadata,
     head: Head,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Writer<'a> {
     pub(super) fn add(
         &mut self,
         path: &[u8],
-        traits: FileMetadata,
+        metadata: FileMetadata,
         size: u64,
         source: &mut dyn Read,
     ) -> Result<()> {
@@ -92,7 +92,7 @@ impl<'a> Writer<'a> {
                 printable(path)
             ));
         }
-        self.write(&Head { entry: Entry::Present(traits), size, path: path.into() }.encode())?;
+        self.write(&Head { entry: Entry::Present(metadata), size, path: path.into() }.encode())?;
         in_pieces(size, &mut |piece| {
             source.read_exact(piece).map_err(|e| match e.kind() {
                 io::ErrorKind::UnexpectedEof => {
@@ -155,22 +155,22 @@ impl<'a> Reader<'a> {
         self.summary.add(&head.encode());
         match head.entry {
             _ if head.path.is_empty() => Ok(None),
-            Entry::Present(traits)
+            Entry::Present(metadata)
                 if is_valid(&head.path)
-                    && (!traits.kind.is_archive() || traits.kind == Kind::Folder && head.size == 0) =>
+                    && (!metadata.kind.is_archive() || metadata.kind == Kind::Folder && head.size == 0) =>
             {
-                Ok(Some(Item { traits, head }))
+                Ok(Some(Item { metadata, head }))
             }
             _ => Err(unreadable(io::ErrorKind::InvalidData.into())),
         }
     }
 
-    /// Reads the contents of the latest item, and passes them to `take` piece by piece.
-    pub(super) fn copy(&mut self, item: &Item, take: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    /// Reads the contents of the latest item, and passes them to `consume` piece by piece.
+    pub(super) fn copy(&mut self, item: &Item, consume: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         in_pieces(item.head.size, &mut |piece| {
             self.read(piece)?;
             self.summary.contents.on_piece(piece);
-            take(piece)
+            consume(piece)
         })?;
         self.summary.contents.on_file(&item.head.path);
         Ok(())
@@ -198,7 +198,7 @@ impl<'a> Reader<'a> {
 
 impl Item {
     /// Whether the entry belongs to a history that was outside the state directory.
-    pub(super) fn is_outside(&self) -> bool {
+    pub(super) fn is_external_history(&self) -> bool {
         self.head.path.starts_with(names::HISTORY.as_bytes())
     }
 

@@ -66,7 +66,7 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
     let inside = to.history.as_ref().and_then(|history| places::relative_path(&to.dir, history));
     while let Some(item) = reader.next_item()? {
         match (&inside, &to.history) {
-            _ if !item.is_outside() => state.add(b"", &item, &mut reader)?,
+            _ if !item.is_external_history() => state.add(b"", &item, &mut reader)?,
             _ if !to.with_history => reader.copy(&item, &mut |_| Ok(()))?,
             (Some(folder), _) => state.add(folder, &item, &mut reader)?,
             (None, Some(dir)) => {

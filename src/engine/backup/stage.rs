@@ -35,7 +35,7 @@ use crate::base::{
 
 /// Maximum number of entries of one directory that a restore moves, holding their names in memory. A history
 /// of version 0.3 has many files.
-const MOVED_ENTRIES: usize = 16 * 1024;
+const MAX_MOVED_ENTRIES: usize = 16 * 1024;
 
 /// Whether the entry with this name and path must be moved aside even if the backup has no entry of that
 /// name.
@@ -81,9 +81,9 @@ impl Stage {
     pub(super) fn add(&self, folder: &[u8], item: &Item, reader: &mut Reader<'_>) -> Result<()> {
         let path = Path::new(OsStr::from_bytes(folder)).join(OsStr::from_bytes(item.path()));
         let failed = |e| cannot("write", &self.path.join(&path), e);
-        let mut file = self.create(&path, item.traits.kind).map_err(failed)?;
+        let mut file = self.create(&path, item.metadata.kind).map_err(failed)?;
         reader.copy(item, &mut |piece| file.write_all(piece).map_err(failed))?;
-        if let Some(Ok(nanoseconds)) = item.traits.modified.map(u64::try_from) {
+        if let Some(Ok(nanoseconds)) = item.metadata.modified.map(u64::try_from) {
             // Some file systems do not store times.
             let _ = file.set_modified(UNIX_EPOCH + Duration::from_nanos(nanoseconds));
         }
@@ -117,20 +117,20 @@ impl Stage {
     /// left such a folder unfinished, that folder is used.
     pub(super) fn move_conflicts_aside(&mut self) -> Result<Option<PathBuf>> {
         let old = self.conflicts()?;
-        let part = format!("{}.part", names::REPLACED);
+        let unfinished_name = format!("{}.part", names::REPLACED);
         self.is_unfinished = true;
-        if old.is_empty() && !store::exists(&self.path.join(&part)) {
+        if old.is_empty() && !store::exists(&self.path.join(&unfinished_name)) {
             return Ok(None);
         }
         let mut numbered =
             (1..u32::MAX).map(|number| self.path.join(format!("{}-{number}", names::REPLACED)));
         let aside = numbered.find(|path| !store::exists(path)).unwrap_or_default();
-        let moved = open_or_create_dir(&self.dir, part.as_bytes()).and_then(|folder| {
+        let moved = open_or_create_dir(&self.dir, unfinished_name.as_bytes()).and_then(|folder| {
             durable::sync(&self.dir)?;
             for name in &old {
                 move_entry(name, &self.dir, &folder)?;
             }
-            durable::rename(&self.path.join(&part), &aside)
+            durable::rename(&self.path.join(&unfinished_name), &aside)
         });
         moved.map_err(|e| cannot("move files to", &aside, e))?;
         Ok(Some(aside))
@@ -200,7 +200,7 @@ fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u
         if is_wanted(&String::from_utf8_lossy(name), path) {
             all.insert(if name == names::KEY.as_bytes() { 0 } else { all.len() }, name.to_vec());
         }
-        if all.len() > MOVED_ENTRIES {
+        if all.len() > MAX_MOVED_ENTRIES {
             return Err(format!("'{}' has too many files for a directory of warren", shown(dir)));
         }
         Ok(())

@@ -43,11 +43,11 @@ use crate::{
 
 /// Maximum number of bytes of a state file that are checked for damage. It exceeds the size of the largest
 /// state file, the MQTT journal.
-const CHECKED_BYTES: u64 = 256 << 20;
+const MAX_CHECKED_BYTES: u64 = 256 << 20;
 
 /// Maximum number of entries in a state directory. A node creates about twenty. A backup keeps them all open
 /// at once, and a process can usually open 1,024 files.
-const STATE_ENTRIES: usize = 512;
+const MAX_STATE_ENTRIES: usize = 512;
 
 /// Maximum number of attempts to open the state files while the node replaces none of them. An attempt takes
 /// a millisecond.
@@ -65,7 +65,7 @@ const COARSE_TICK: Duration = Duration::from_secs(2).saturating_add(FINE_TICK);
 const WAL_HEADER_BYTES: usize = 32;
 
 /// Checks whether a node with the given key can read the whole contents of a state file.
-pub(crate) type IsWhole = fn(&Keypair, &[u8]) -> bool;
+pub(crate) type IntegrityCheck = fn(&Keypair, &[u8]) -> bool;
 
 /// Where a node's files are, and which of them to back up. A path that is `None` defaults to the one that the
 /// node used last.
@@ -78,13 +78,13 @@ pub(crate) struct Source {
     /// Whether to include the files that were received from peers.
     pub(crate) with_received: bool,
     /// The name and the check for each state file whose format belongs to another layer.
-    pub(crate) checks: &'static [(&'static str, IsWhole)],
+    pub(crate) checks: &'static [(&'static str, IntegrityCheck)],
 }
 
 /// Writes a backup, and returns its summary. After a failure, the output lacks a valid end.
 pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> {
-    let noted = ExternalPaths::read(&source.kept);
-    let key = source.key.clone().or(noted.key).unwrap_or_else(|| source.kept.named(names::KEY));
+    let recorded_paths = ExternalPaths::read(&source.kept);
+    let key = source.key.clone().or(recorded_paths.key).unwrap_or_else(|| source.kept.named(names::KEY));
     if matches!(key.try_exists(), Ok(false)) {
         let [debian, openwrt] = SERVICE_STATE_DIRS;
         return Err(format!(
@@ -100,7 +100,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
         identity,
         writer: Writer::new(output, Timestamp::from_wall(SystemTime::now()).ms())?,
     };
-    if let Some(dir) = source.history.clone().or(noted.history)
+    if let Some(dir) = source.history.clone().or(recorded_paths.history)
         && source.with_history
         && !places::is_among_state_files(&source.kept, &dir)
     {
@@ -114,7 +114,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
     job.writer.finish()
 }
 
-/// A backup in progress. In its methods, `to` is the path that an entry gets in the backup.
+/// A backup in progress. In its methods, `backup_path` is the path that an entry gets in the backup.
 struct BackupJob<'a> {
     source: &'a Source,
     key: PathBuf,
@@ -138,8 +138,8 @@ impl BackupJob<'_> {
             self.add_history(dir, names::STATE.as_bytes())?;
         }
         for is_folder in [true, false] {
-            for (to, snapshot) in self.open_state(is_folder)? {
-                self.add(&snapshot, &to)?;
+            for (backup_path, snapshot) in self.open_state(is_folder)? {
+                self.add(&snapshot, &backup_path)?;
             }
         }
         Ok(())
@@ -168,7 +168,7 @@ impl BackupJob<'_> {
                 if let Some(snapshot) = Snapshot::of(path, true)? {
                     all.push((join(names::STATE.as_bytes(), name), snapshot));
                 }
-                if all.len() > STATE_ENTRIES {
+                if all.len() > MAX_STATE_ENTRIES {
                     return Err(format!(
                         "'{}' has too many files for a state directory; move the others elsewhere",
                         shown(dir)
@@ -181,9 +181,9 @@ impl BackupJob<'_> {
                 if let Ok(now) = path.symlink_metadata()
                     && now.is_file()
                 {
-                    let mut taken = all.iter().filter(|(_, then)| then.path == path);
-                    is_same &= taken.next().is_some_and(|(_, then)| then.metadata.ino() == now.ino())
-                        && taken.next().is_none();
+                    let mut matches_of_path = all.iter().filter(|(_, then)| then.path == path);
+                    is_same &= matches_of_path.next().is_some_and(|(_, then)| then.metadata.ino() == now.ino())
+                        && matches_of_path.next().is_none();
                 }
                 Ok(())
             })?;
@@ -204,7 +204,7 @@ impl BackupJob<'_> {
     }
 
     /// Adds a file, or a folder with its contents. The writer limits the depth of the recursion.
-    fn add(&mut self, Snapshot { path, file, metadata }: &Snapshot, to: &[u8]) -> Result<()> {
+    fn add(&mut self, Snapshot { path, file, metadata }: &Snapshot, backup_path: &[u8]) -> Result<()> {
         if let Some(mut file) = file.as_ref() {
             // This also skips the backup that is being written, which has its first line by now.
             if is_backup_file(file) {
@@ -213,62 +213,62 @@ impl BackupJob<'_> {
                 }
                 return Ok(());
             }
-            if !to.starts_with(b"state/files/")
-                && let Some(name) = self.find_damage(file, metadata, to)
+            if !backup_path.starts_with(b"state/files/")
+                && let Some(name) = self.find_damage(file, metadata, backup_path)
             {
                 self.writer.contents().on_damage(name);
             }
-            return self.writer.add(to, FileMetadata::of(metadata), metadata.len(), &mut file);
+            return self.writer.add(backup_path, FileMetadata::of(metadata), metadata.len(), &mut file);
         }
-        let is_received = to.split(|byte| *byte == b'/').nth(1) == Some(names::RECEIVED.as_bytes());
+        let is_received = backup_path.split(|byte| *byte == b'/').nth(1) == Some(names::RECEIVED.as_bytes());
         let is_history = !is_received && store::exists(&path.join(names::DATABASE));
         if is_history && !self.source.with_history {
             return Ok(());
         }
-        self.writer.add(to, FileMetadata::of(metadata), 0, &mut io::empty())?;
+        self.writer.add(backup_path, FileMetadata::of(metadata), 0, &mut io::empty())?;
         if is_history {
-            self.add_history(path, to)?;
+            self.add_history(path, backup_path)?;
         }
         // The files of unfinished transfers begin with `.warren-`.
-        self.add_entries(path, to, &|name| {
+        self.add_entries(path, backup_path, &|name| {
             !(name.starts_with(".warren-") || is_history && names::belongs_to_history(name))
         })
     }
 
     /// Checks a file, and returns the name under which to report it if it is damaged.
-    fn find_damage(&self, file: &File, metadata: &Metadata, to: &[u8]) -> Option<&'static str> {
+    fn find_damage(&self, file: &File, metadata: &Metadata, backup_path: &[u8]) -> Option<&'static str> {
         // A `.body` file holds the bytes of one large value.
-        if features::HAS_LARGE && to.ends_with(b".body") {
-            return (!blobs::is_sound(file)).then_some("bodies");
+        if features::HAS_LARGE && backup_path.ends_with(b".body") {
+            return (!blobs::is_intact_file(file)).then_some("bodies");
         }
-        let own = to.rsplit(|byte| *byte == b'/').next()?;
-        let (name, is_whole) = self.source.checks.iter().find(|(name, _)| name.as_bytes() == own)?;
-        let mut bytes = vec![0; metadata.len().min(CHECKED_BYTES) as usize];
+        let file_name = backup_path.rsplit(|byte| *byte == b'/').next()?;
+        let (name, is_intact) = self.source.checks.iter().find(|(name, _)| name.as_bytes() == file_name)?;
+        let mut bytes = vec![0; metadata.len().min(MAX_CHECKED_BYTES) as usize];
         file.read_exact_at(&mut bytes, 0).ok()?;
-        (!store::is_later(&bytes) && !is_whole(&self.identity, &bytes)).then_some(name)
+        (!store::is_later(&bytes) && !is_intact(&self.identity, &bytes)).then_some(name)
     }
 
     /// Adds the entries of a directory whose names `is_wanted` selects.
-    fn add_entries(&mut self, dir: &Path, to: &[u8], is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
+    fn add_entries(&mut self, dir: &Path, backup_path: &[u8], is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
         each_entry(dir, &mut |path, name| {
             if is_wanted(&String::from_utf8_lossy(name))
                 && let Some(snapshot) = Snapshot::of(path, false)?
             {
-                self.add(&snapshot, &join(to, name))?;
+                self.add(&snapshot, &join(backup_path, name))?;
             }
             Ok(())
         })
     }
 
     /// Adds the entries of a directory that belong to a history.
-    fn add_history(&mut self, dir: &Path, to: &[u8]) -> Result<()> {
+    fn add_history(&mut self, dir: &Path, backup_path: &[u8]) -> Result<()> {
         if !self.source.with_history {
             return Ok(());
         }
         if let Some(journal) = Snapshot::of(&dir.join(names::MQTT_JOURNAL), true)? {
-            self.add(&journal, &join(to, names::MQTT_JOURNAL.as_bytes()))?;
+            self.add(&journal, &join(backup_path, names::MQTT_JOURNAL.as_bytes()))?;
         }
-        self.add_database(&dir.join(names::DATABASE), to)?;
+        self.add_database(&dir.join(names::DATABASE), backup_path)?;
         each_entry(dir, &mut |_, name| {
             let name = printable(name);
             if name.split_once(".damaged").is_some_and(|(file, _)| names::belongs_to_history(file)) {
@@ -276,8 +276,8 @@ impl BackupJob<'_> {
             }
             Ok(())
         })?;
-        let taken = [names::MQTT_JOURNAL, names::DATABASE, names::WAL];
-        self.add_entries(dir, to, &|name| names::belongs_to_history(name) && !taken.contains(&name))
+        let already_added = [names::MQTT_JOURNAL, names::DATABASE, names::WAL];
+        self.add_entries(dir, backup_path, &|name| names::belongs_to_history(name) && !already_added.contains(&name))
     }
 
     /// Adds the history's database and its write-ahead log.
@@ -285,7 +285,7 @@ impl BackupJob<'_> {
     /// A node locks other processes out of SQLite, so the two files are copied directly. While the log is
     /// locked, the node writes only to the log, and every prefix of the log is a valid state of the database.
     /// The node ignores the lock when the log gets too large, and then the backup fails.
-    fn add_database(&mut self, path: &Path, to: &[u8]) -> Result<()> {
+    fn add_database(&mut self, path: &Path, backup_path: &[u8]) -> Result<()> {
         // If the database is a symbolic link, SQLite keeps the log beside the link's target.
         let wal_path = store::with_suffix(&path.canonicalize().unwrap_or_else(|_| path.into()), "-wal");
         let wal = Snapshot::of(&wal_path, false)?.and_then(|wal| wal.file);
@@ -295,12 +295,12 @@ impl BackupJob<'_> {
         let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
         // Wait until any further write would change the modification time, which is compared below.
         thread::sleep(if main.metadata.mtime_nsec() == 0 { COARSE_TICK } else { FINE_TICK });
-        self.add(&main, &join(to, names::DATABASE.as_bytes()))?;
-        let to = join(to, names::WAL.as_bytes());
+        self.add(&main, &join(backup_path, names::DATABASE.as_bytes()))?;
+        let backup_path = join(backup_path, names::WAL.as_bytes());
         // Once the whole log is in the main file, the next write restarts the log. That happens at most once
         // under the lock, so one retry is enough.
         let has_wal = match &wal {
-            Some(wal) => self.add_wal(wal, &wal_path, &to)? || self.add_wal(wal, &wal_path, &to)?,
+            Some(wal) => self.add_wal(wal, &wal_path, &backup_path)? || self.add_wal(wal, &wal_path, &backup_path)?,
             None => true,
         };
         let is_sound = || database::is_sound(path);
@@ -314,7 +314,7 @@ impl BackupJob<'_> {
     }
 
     /// Adds the write-ahead log. Returns `false` if the log was restarted during the copy.
-    fn add_wal(&mut self, mut wal: &File, path: &Path, to: &[u8]) -> Result<bool> {
+    fn add_wal(&mut self, mut wal: &File, path: &Path, backup_path: &[u8]) -> Result<bool> {
         let header = |wal: &File| {
             let mut header = [0; WAL_HEADER_BYTES];
             wal.read_at(&mut header, 0).map(|_| header).map_err(|e| cannot("read", path, e))
@@ -322,7 +322,7 @@ impl BackupJob<'_> {
         let before = header(wal)?;
         let metadata = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
         // The node may truncate the log's unused end, so the copy is padded with zeros.
-        self.writer.add(to, FileMetadata::of(&metadata), metadata.len(), &mut wal.chain(io::repeat(0)))?;
+        self.writer.add(backup_path, FileMetadata::of(&metadata), metadata.len(), &mut wal.chain(io::repeat(0)))?;
         Ok(header(wal)? == before)
     }
 }

@@ -21,7 +21,7 @@ use crate::base::{
 };
 
 /// Upper bound on the disk budget that `--keep-disk` can set, so that no sum of sizes overflows.
-const BODY_DISK_BYTES_MOST: usize = usize::MAX / 4;
+const MAX_DISK_BUDGET_BYTES: usize = usize::MAX / 4;
 
 impl Blobs {
     /// Adjusts the memory budget to a new measurement of the process's memory usage.
@@ -31,7 +31,7 @@ impl Blobs {
         self.memory_allowed = allowed.min(self.memory_budget);
 
         let has_too_much = match self.folder {
-            Some(_) => self.may_write && self.cache.memory() > self.memory_allowed / limits::BODY_SHARE,
+            Some(_) => self.may_write && self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR,
             None => {
                 self.cache.withheld = self.memory_budget - self.memory_allowed;
                 self.cache.is_overfull()
@@ -47,9 +47,9 @@ impl Blobs {
     pub(super) fn on_surveyed(&mut self, survey: io::Result<Survey>, now: Instant) {
         let Some(folder) = &self.folder else { return };
         let dir = folder.path.display();
-        let silence = survey.as_ref().err().filter(|e| e.kind() == io::ErrorKind::TimedOut);
+        let timeout = survey.as_ref().err().filter(|e| e.kind() == io::ErrorKind::TimedOut);
         faults!(self.faults, Kind::Unavailable)
-            .set(&dir, silence.map(|e| format!("cannot read large values in '{dir}': {e}")));
+            .set(&dir, timeout.map(|e| format!("cannot read large values in '{dir}': {e}")));
         let Ok(Survey { space, files }) = survey else { return self.surveys.on_ended(None, false, now) };
         let has_listed = files.is_some();
         if let Some(files) = files {
@@ -57,9 +57,9 @@ impl Blobs {
         }
         self.surveys.on_ended(Some((space, self.cache.stored())), has_listed, now);
         for at in 0..self.cache.entries.len() {
-            if self.cache.entries[at].is_whole() {
+            if self.cache.entries[at].is_complete() {
                 for (answer, _) in std::mem::take(&mut self.cache.entries[at].waiters) {
-                    self.hand_out(at, true, answer, now);
+                    self.answer_with_body(at, true, answer, now);
                 }
             }
         }
@@ -88,8 +88,8 @@ impl Blobs {
         let largest = self.largest() as u64;
         let space = space.max(largest);
         let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
-        let budget = space.max(limits::BODY_SHARE as u64 * largest).min(wanted);
-        self.cache.budget = budget.min(BODY_DISK_BYTES_MOST as u64) as usize;
+        let budget = space.max(limits::BODY_BUDGET_DIVISOR as u64 * largest).min(wanted);
+        self.cache.budget = budget.min(MAX_DISK_BUDGET_BYTES as u64) as usize;
         // `withheld` is the part of the budget for which there is no space at present.
         self.cache.withheld = (self.cache.budget as u64).saturating_sub(space) as usize;
     }
@@ -116,7 +116,7 @@ impl Blobs {
                 (0..entries.len()).filter(|at| is_evictable(&entries[*at]) && !victims.contains(at));
             let first = evictable.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
             let at = first
-                .ok_or(NoSpace { most: self.memory_allowed.saturating_sub(used), is_temporary: false })?;
+                .ok_or(NoSpace { available_bytes: self.memory_allowed.saturating_sub(used), is_temporary: false })?;
             used -= entries[at].id.size;
             victims.push(at);
         }

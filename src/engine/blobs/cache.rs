@@ -33,20 +33,20 @@ use crate::{
     },
 };
 
-/// Bytes of budget for each entry of the cache, within the bounds of [`limits::BODIES`]. An entry takes about
+/// Bytes of budget for each entry of the cache, within the bounds of [`limits::BODY_ENTRY_BOUNDS`]. An entry takes about
 /// 300 bytes, and at most half of the entries have their bodies stored.
 const BODY_ENTRY_BYTES: usize = 8 * 1024;
 
 /// Size from which a body is written soon and requested from each new neighbour, even if it is not retained.
-const BODY_PRECIOUS_BYTES: usize = 1024 * 1024;
+const BODY_IMPORTANT_BYTES: usize = 1024 * 1024;
 
 /// How long a file is not verified again as a whole, because clients ask for a body once for each of its
 /// parts.
-const BODY_VERIFIED: Duration = Duration::from_secs(10);
+const VERIFICATION_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Maximum number of messages with the same body that are tracked, at 16 bytes each. A body that was sent
 /// this often stays until it expires.
-const BODY_REFERRERS: usize = 8;
+const MAX_REFERRERS: usize = 8;
 
 pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
@@ -97,16 +97,16 @@ pub(super) struct Entry {
     /// Whether everything that the node has of the body is in its file.
     pub(super) has_file: bool,
     /// When the body became complete, or its search last started or made progress.
-    pub(super) since: Instant,
+    pub(super) progress_at: Instant,
     /// When a client last asked for the body.
-    pub(super) read: Option<Instant>,
+    pub(super) read_at: Option<Instant>,
     /// When the whole file was last known to be intact.
-    pub(super) verified: Option<Instant>,
+    pub(super) verified_at: Option<Instant>,
     /// Counts the streams that serve the body: each holds a clone.
     pub(super) readers: Arc<()>,
     /// The number of the message in which this node published the body, until a neighbour is known to have
     /// the body.
-    pub(super) unshared: Option<u32>,
+    pub(super) unshared_message: Option<u32>,
     /// The number of the entry's latest change. A keeper is offered the entries whose number is greater than
     /// the last one offered to it.
     pub(super) serial: u32,
@@ -136,8 +136,8 @@ pub(super) enum State {
     /// Some pieces have arrived, and the node is looking for a peer that has the rest.
     Partial(Box<Draft>),
     /// A task is pulling pieces, and owns the draft meanwhile.
-    Pulled,
-    Whole,
+    Pulling,
+    Complete,
 }
 
 /// A body that is being assembled from its pieces, in order.
@@ -186,7 +186,7 @@ pub(super) enum Need {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct NoSpace {
     /// The number of bytes that are free, or can be freed now.
-    pub(super) most: usize,
+    pub(super) available_bytes: usize,
     /// Whether the body will fit once some bodies that are in use can be evicted.
     pub(super) is_temporary: bool,
 }
@@ -199,7 +199,7 @@ impl Draft {
 }
 
 impl Rank {
-    pub(super) fn of(byte: u8) -> Option<Self> {
+    pub(super) fn from_byte(byte: u8) -> Option<Self> {
         [Rank::Spare, Rank::Transient, Rank::Retained].get(usize::from(byte)).copied()
     }
 }
@@ -226,17 +226,17 @@ impl Entry {
         }
     }
 
-    pub(super) fn add_referrer(&mut self, line: Referrer) {
-        if self.referrers.len() < BODY_REFERRERS && !self.referrers.contains(&line) {
+    pub(super) fn add_referrer(&mut self, referrer: Referrer) {
+        if self.referrers.len() < MAX_REFERRERS && !self.referrers.contains(&referrer) {
             self.referrers.reserve_exact(1);
-            self.referrers.push(line);
+            self.referrers.push(referrer);
         }
     }
 
     /// Removes a referring message, and returns whether it was the last one.
-    pub(super) fn remove_referrer(&mut self, line: Referrer) -> bool {
+    pub(super) fn remove_referrer(&mut self, referrer: Referrer) -> bool {
         let count = self.referrers.len();
-        self.referrers.retain(|other| *other != line || count == BODY_REFERRERS);
+        self.referrers.retain(|other| *other != referrer || count == MAX_REFERRERS);
         count > 0 && self.referrers.is_empty()
     }
 
@@ -254,16 +254,16 @@ impl Entry {
     /// Whether the body is retained, an attachment or large, and so matters more than, say, one of a camera's
     /// snapshots.
     pub(super) fn is_important(&self) -> bool {
-        self.rank() == Rank::Retained || self.author & 1 == 1 || self.id.size >= BODY_PRECIOUS_BYTES
+        self.rank() == Rank::Retained || self.author & 1 == 1 || self.id.size >= BODY_IMPORTANT_BYTES
     }
 
-    pub(super) fn is_whole(&self) -> bool {
-        matches!(self.state, State::Whole)
+    pub(super) fn is_complete(&self) -> bool {
+        matches!(self.state, State::Complete)
     }
 
     /// Whether the file was verified recently enough to skip another check.
     pub(super) fn is_verified(&self, now: Instant) -> bool {
-        self.verified.is_some_and(|time| now < time + BODY_VERIFIED)
+        self.verified_at.is_some_and(|time| now < time + VERIFICATION_LIFETIME)
     }
 
     /// Whether the node has any of the body, which then counts against the budget in full.
@@ -286,17 +286,17 @@ impl Entry {
     /// Whether the body must not be evicted at the moment. `is_serving` is whether neighbours are fetching
     /// any body, and so may want this one next.
     fn is_protected(&self, is_serving: bool, now: Instant) -> bool {
-        let is_wanted = self.is_served() || is_serving && self.unshared.is_some();
-        let time = if is_wanted { limits::BODY_SPARED } else { limits::BODY_FRESH };
-        let since = self.read.map_or(self.since, |read| read.max(self.since));
-        self.is_pinned() || self.is_whole() && self.expiry != Expiry::Immediate && now < since + time
+        let is_wanted = self.is_served() || is_serving && self.unshared_message.is_some();
+        let time = if is_wanted { limits::BODY_SERVING_GRACE_PERIOD } else { limits::BODY_GRACE_PERIOD };
+        let since = self.read_at.map_or(self.progress_at, |read_at| read_at.max(self.progress_at));
+        self.is_pinned() || self.is_complete() && self.expiry != Expiry::Immediate && now < since + time
     }
 }
 
 impl Cache {
     /// Returns the size of the largest body that the budget admits.
     pub(super) fn largest(&self) -> usize {
-        (self.budget / limits::BODY_SHARE).min(LARGE_BYTES)
+        (self.budget / limits::BODY_BUDGET_DIVISOR).min(LARGE_BYTES)
     }
 
     /// Returns the total size of the bodies in memory.
@@ -320,12 +320,12 @@ impl Cache {
                 break;
             }
             // Entries without data are dropped in batches, because each removal moves the other entries.
-            let mut left = self.max_entries() / 4;
+            let mut left_to_drop = self.max_entries() / 4;
             self.entries.retain(|entry| {
                 let is_dropped =
-                    left > 0 && entry.rank() <= rank && !entry.uses_space() && !entry.is_pinned();
+                    left_to_drop > 0 && entry.rank() <= rank && !entry.uses_space() && !entry.is_pinned();
                 if is_dropped {
-                    left -= 1;
+                    left_to_drop -= 1;
                 }
                 !is_dropped
             });
@@ -346,11 +346,11 @@ impl Cache {
             state: State::Absent,
             memory: None,
             has_file: false,
-            since: now,
-            read: None,
-            verified: None,
+            progress_at: now,
+            read_at: None,
+            verified_at: None,
             readers: Arc::default(),
-            unshared: None,
+            unshared_message: None,
             serial: 0,
             search: Search::default(),
             waiters: Vec::new(),
@@ -362,13 +362,13 @@ impl Cache {
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest() {
-            return Err(NoSpace { most: self.largest(), is_temporary: false });
+            return Err(NoSpace { available_bytes: self.largest(), is_temporary: false });
         }
         let is_serving = self.entries.iter().any(Entry::is_served);
         let mut shares = Shares::default();
         let mut others = Vec::new();
         let mut used = 0;
-        let own = shares.add(newcomer, self.cost(newcomer));
+        let newcomer_share = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
             if at != new && entry.uses_space() {
                 let is_replaced = entry.room == newcomer.room
@@ -392,30 +392,30 @@ impl Cache {
         };
         let mut victims = Vec::new();
         // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.
-        let mut in_use = None;
+        let mut freeable_bytes = None;
         while used + self.cost(newcomer) > self.usable_bytes() {
             let is_evictable = |other: &Candidate<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
                 // One room's retained values must not lock out the clients of all other rooms.
                 std::cmp::Ordering::Greater => {
-                    let (room, _) = shares.of(other.share);
-                    need != Need::Keeping && other.share[0] != own[0] && room > self.usable_bytes() / 2
+                    let (room, _) = shares.bytes_of(other.share);
+                    need != Need::Keeping && other.share[0] != newcomer_share[0] && room > self.usable_bytes() / 2
                 }
-                _ if shares.of(other.share) > shares.of(own) || need == Need::Reading => true,
+                _ if shares.bytes_of(other.share) > shares.bytes_of(newcomer_share) || need == Need::Reading => true,
                 _ => {
                     rank != Rank::Retained
                         && (need != Need::Keeping || other.entry.recency() < newcomer.recency())
                 }
             };
             let order = |(_, other): &(usize, &Candidate<'_>)| {
-                let share = std::cmp::Reverse(shares.of(other.share));
+                let share = std::cmp::Reverse(shares.bytes_of(other.share));
                 (other.rank == Rank::Retained, other.is_protected, other.rank, share, other.entry.recency())
             };
-            let most = in_use.unwrap_or(self.usable_bytes().saturating_sub(used));
+            let available_bytes = freeable_bytes.unwrap_or(self.usable_bytes().saturating_sub(used));
             let first = others.iter().enumerate().filter(|(_, other)| is_evictable(other)).min_by_key(order);
-            let victim = others.swap_remove(first.ok_or(NoSpace { most, is_temporary: false })?.0);
+            let victim = others.swap_remove(first.ok_or(NoSpace { available_bytes, is_temporary: false })?.0);
             if victim.is_protected {
-                in_use = Some(most);
+                freeable_bytes = Some(available_bytes);
             }
             let cost = self.cost(victim.entry);
             for share in victim.share {
@@ -424,8 +424,8 @@ impl Cache {
             used -= cost;
             victims.push(victim.at);
         }
-        match in_use {
-            Some(most) => Err(NoSpace { most, is_temporary: true }),
+        match freeable_bytes {
+            Some(available_bytes) => Err(NoSpace { available_bytes, is_temporary: true }),
             None => Ok(victims),
         }
     }
@@ -450,7 +450,7 @@ impl Cache {
     }
 
     fn max_entries(&self) -> usize {
-        (self.budget / BODY_ENTRY_BYTES).clamp(limits::BODIES.0, limits::BODIES.1)
+        (self.budget / BODY_ENTRY_BYTES).clamp(limits::BODY_ENTRY_BOUNDS.0, limits::BODY_ENTRY_BOUNDS.1)
     }
 
     /// Returns how much of the budget a body uses. Small bodies are rounded up, so that the budget also
@@ -497,7 +497,7 @@ impl<'a> Shares<'a> {
     }
 
     /// Returns the bytes of the room's share and of the author's share.
-    fn of(&self, [room, author]: [usize; 2]) -> (usize, usize) {
+    fn bytes_of(&self, [room, author]: [usize; 2]) -> (usize, usize) {
         (self.0[room].bytes, self.0[author].bytes)
     }
 }

@@ -49,7 +49,7 @@ use crate::{
 };
 
 /// Timeout for one operation on the disk. A hard disk takes up to 10 s to spin up.
-const BODY_DISK_SILENCE: Duration = Duration::from_secs(16);
+const BODY_DISK_TIMEOUT: Duration = Duration::from_secs(16);
 
 const MAGIC: &[u8] = b"warren body 1\n";
 
@@ -88,7 +88,7 @@ type Header = (Offered, Author, Room);
 
 impl Folder {
     pub(super) fn new(history: &Path, faults: &FaultList) -> Self {
-        let drive = Drive::new(BODY_DISK_SILENCE);
+        let drive = Drive::new(BODY_DISK_TIMEOUT);
         Folder {
             path: history.join("bodies").into(),
             drive,
@@ -125,7 +125,7 @@ impl Folder {
                 entry.serial = 1;
                 entry.expiry = Expiry::Stored;
             }
-            entry.state = State::Whole;
+            entry.state = State::Complete;
             entry.has_file = true;
             entry.search.due = None;
             // At its start the node reads only the latest messages that refer to bodies, so the message of an
@@ -155,7 +155,7 @@ impl Folder {
         let mut unwanted = self.unwanted.lock();
         let is_first = unwanted.is_empty();
         // If the list is full, the file stays. It only takes space, until it expires.
-        if unwanted.len() < limits::BODIES.1 {
+        if unwanted.len() < limits::BODY_ENTRY_BOUNDS.1 {
             unwanted.push(self.path_of(entry.id, &entry.room));
         }
         drop(unwanted);
@@ -280,9 +280,9 @@ impl BodyFile {
             files::make_private_dir(&folder.path)?;
             // If a value is published again, its file is overwritten in place with the same bytes, so that a
             // power cut cannot lose the earlier copy.
-            let is_there =
+            let exists =
                 fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() == length);
-            if !is_there {
+            if !exists {
                 // Usually there is no such file. If one cannot be removed, creating the new one fails below.
                 let _ = fs::remove_file(&path);
                 if folder.space() < length {
@@ -295,7 +295,7 @@ impl BodyFile {
             let file = fs::OpenOptions::new()
                 .read(true)
                 .write(true)
-                .create_new(!is_there)
+                .create_new(!exists)
                 .mode(0o600)
                 .open(&path)?;
             files::owner::inherit(&path);
@@ -332,7 +332,7 @@ impl Draft {
 
 /// Whether a file has a valid header, and each piece matches its hash. A file that is still being written
 /// counts as intact. This function blocks.
-pub(crate) fn is_sound(file: &fs::File) -> bool {
+pub(crate) fn is_intact_file(file: &fs::File) -> bool {
     let read = |offset: usize, length| {
         let mut bytes = vec![0; length];
         file.read_exact_at(&mut bytes, offset as u64).map(|()| bytes)

@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// Maximum number of bodies that are fetched at once. The limit is doubled for bodies that clients wait for.
-const BODY_FETCHES: usize = 3;
+const MAX_CONCURRENT_FETCHES: usize = 3;
 
 /// The pause after the first round of a search. It doubles [`BODY_ROUNDS`] times, which takes seven minutes
 /// in all. After that, only a new neighbour or a client makes the node ask again.
@@ -46,11 +46,11 @@ const BODY_ROUNDS: u32 = 12;
 
 /// Number of rounds, ten minutes in all, for which a node waits for a neighbour that claims to be fetching
 /// the body. Other members are dialled after [`BODY_ROUNDS`] of them.
-const BODY_ROUNDS_NEAR: u32 = 300;
+const NEIGHBOUR_WAIT_ROUNDS: u32 = 300;
 
 /// How long a peer is not asked after it sent invalid data, lacked the protocol, or could not be reached. A
 /// neighbour that timed out is skipped only for [`limits::BODY_SILENCE`].
-const BODY_SHUNNED: Duration = Duration::from_secs(60);
+const SHUN_DURATION: Duration = Duration::from_secs(60);
 
 /// The pauses between the rounds of a search.
 const RETRY: Backoff = Backoff::with_doublings(BODY_RETRY, BODY_ROUNDS);
@@ -74,7 +74,7 @@ impl Blobs {
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             entry.waiters.retain(|(answer, _)| !answer.is_closed());
-            if entry.waiters.first().is_some_and(|(_, give_up)| *give_up <= now) {
+            if entry.waiters.first().is_some_and(|(_, deadline)| *deadline <= now) {
                 entry.answer(&Err(Refusal::NoBody(entry.id.size)));
             }
             if entry.search.is_asking {
@@ -92,12 +92,12 @@ impl Blobs {
         }
         due.sort_by_key(|at| {
             let entry = &self.cache.entries[*at];
-            (entry.waiters.first().map(|(_, give_up)| Reverse(*give_up)), entry.rank(), entry.recency())
+            (entry.waiters.first().map(|(_, deadline)| Reverse(*deadline)), entry.rank(), entry.recency())
         });
         // Searches beyond the limit need no timer, because this runs again whenever a task finishes.
         for at in due.into_iter().rev() {
-            let is_read = self.cache.entries[at].need() == Need::Reading;
-            let limit = if is_read { 2 * BODY_FETCHES } else { BODY_FETCHES };
+            let has_waiting_client = self.cache.entries[at].need() == Need::Reading;
+            let limit = if has_waiting_client { 2 * MAX_CONCURRENT_FETCHES } else { MAX_CONCURRENT_FETCHES };
             if running >= limit {
                 continue;
             }
@@ -120,9 +120,9 @@ impl Blobs {
         }
         // This only checks that the body would fit. Nothing is evicted until a peer is found that has it.
         if !entry.uses_space()
-            && let Err(full) = self.cache.victims(at, entry.need(), view.now)
+            && let Err(no_space) = self.cache.victims(at, entry.need(), view.now)
         {
-            self.on_full(at, full, view);
+            self.on_no_space(at, no_space, view);
             return false;
         }
         let room = entry.room.clone();
@@ -139,23 +139,23 @@ impl Blobs {
         let mut peers = view.neighbours(&entry.room);
         let round = entry.search.round as usize;
         // The members that are not neighbours, and so have to be dialled.
-        let mut far = Vec::new();
+        let mut to_dial = Vec::new();
         if round > 0 && (!entry.search.is_neighbour_fetching || entry.search.round >= BODY_ROUNDS) {
             let members =
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
-            far.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
+            to_dial.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
         }
         // Each node starts with a different peer.
         let start = author_of(&view.rooms.membership().local()) as usize >> 2;
-        for (peers, most) in [(&mut peers, usize::MAX), (&mut far, 2)] {
+        for (peers, max_peers) in [(&mut peers, usize::MAX), (&mut to_dial, 2)] {
             let turn = (start + round) % peers.len().max(1);
             peers.rotate_left(turn);
             if let Some(at) = peers.iter().position(|peer| entry.source == Some(*peer)) {
                 peers[..=at].rotate_right(1);
             }
-            peers.truncate(most);
+            peers.truncate(max_peers);
         }
-        interleave_dials(peers, &far, entry.is_young(view))
+        interleave_dials(peers, &to_dial, entry.is_young(view))
     }
 
     /// Finishes a round in which no peer has sent the rest of a body, and schedules the next round or gives
@@ -168,20 +168,20 @@ impl Blobs {
         // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
         // and the neighbours may not have connected yet.
         let is_neighbour_fetching =
-            std::mem::take(&mut entry.search.is_neighbour_fetching) && entry.search.round < BODY_ROUNDS_NEAR;
+            std::mem::take(&mut entry.search.is_neighbour_fetching) && entry.search.round < NEIGHBOUR_WAIT_ROUNDS;
         let may_come = is_young || is_neighbour_fetching || view.neighbours(&entry.room).is_empty();
         if is_neighbour_fetching {
-            entry.since = now;
+            entry.progress_at = now;
         }
-        let is_missing = entry.search.round > 0 && (!may_come || now >= entry.since + limits::BODY_PATIENCE);
+        let is_missing = entry.search.round > 0 && (!may_come || now >= entry.progress_at + limits::BODY_PATIENCE);
         let is_loss = is_missing && (is_young || is_current || !entry.waiters.is_empty());
         if is_missing {
             entry.answer(&Err(Refusal::NoBody(entry.id.size)));
         }
         let search = &mut entry.search;
-        let most =
-            if entry.waiters.is_empty() && !is_neighbour_fetching { RETRY.most } else { limits::BODY_FRESH };
-        let due = now + RETRY.nth(search.round).min(most);
+        let max_pause =
+            if entry.waiters.is_empty() && !is_neighbour_fetching { RETRY.most } else { limits::BODY_GRACE_PERIOD };
+        let due = now + RETRY.nth(search.round).min(max_pause);
         let continues = !is_missing || (is_young || is_current) && search.round < BODY_ROUNDS;
         search.due = continues.then_some(due);
         search.round += 1;
@@ -207,10 +207,10 @@ impl Blobs {
 
     /// Handles a body that does not fit in the budget: retries if the obstacle is temporary, or else gives
     /// up.
-    fn on_full(&mut self, at: usize, NoSpace { most, is_temporary }: NoSpace, view: &View<'_>) {
+    fn on_no_space(&mut self, at: usize, NoSpace { available_bytes, is_temporary }: NoSpace, view: &View<'_>) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
-        if is_temporary && now < entry.since + limits::BODY_SPARED {
+        if is_temporary && now < entry.progress_at + limits::BODY_SERVING_GRACE_PERIOD {
             entry.search.due = Some(now + limits::BODY_LOOK);
             entry.search.asked = 0;
             return self.wake_at(now + limits::BODY_LOOK);
@@ -218,7 +218,7 @@ impl Blobs {
         // It is normal that older values do not fit in a budget, so they do not count as losses.
         let is_loss = entry.is_young(view) || entry.rank() == Rank::Retained || !entry.waiters.is_empty();
         entry.search.due = None;
-        entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most }));
+        entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most: available_bytes }));
         if is_loss && !entry.search.is_reported {
             entry.search.is_reported = true;
             self.losses.add(BodyLoss::Skipped);
@@ -231,7 +231,7 @@ impl Blobs {
         // The pass has this node's proof of access to the room, and checks the peer's proof.
         let pass = view.rooms.membership().pass(&room, &peer);
         let call = Call { peer, room, question, lease: self.streams.lease(peer) };
-        self.called.push(peer);
+        self.open_calls.push(peer);
         self.protocol.spawn(async move {
             let ask = async {
                 let topic = topic.ok_or(io::ErrorKind::NotFound)?;
@@ -260,7 +260,7 @@ impl Blobs {
             self.cache.entries[at].search.is_asking = false;
             return self.finish_call(&call, draft.err(), view);
         };
-        self.cache.entries[at].state = State::Pulled;
+        self.cache.entries[at].state = State::Pulling;
         self.protocol.spawn(async move {
             mark_bulk(&mut stream);
             let before = draft.count;
@@ -283,8 +283,8 @@ impl Blobs {
         }
         let pieces = Pieces::new(entry.id, hashes.into()).ok_or(io::ErrorKind::InvalidData)?;
         let need = entry.need();
-        if let Err(full) = self.make_space(at, need, view.now) {
-            self.on_full(at, full, view);
+        if let Err(no_space) = self.make_space(at, need, view.now) {
+            self.on_no_space(at, no_space, view);
             return Ok(None);
         }
         Ok(self.begin_draft(at, pieces))
@@ -302,7 +302,7 @@ impl Blobs {
             let entry = &mut self.cache.entries[at];
             entry.search.is_asking = false;
             if draft.has_grown {
-                entry.since = view.now;
+                entry.progress_at = view.now;
                 entry.search.round = 0;
             }
             if draft.count == draft.pieces.count() {
@@ -321,17 +321,17 @@ impl Blobs {
 
     /// Finishes a call. After some kinds of error, the peer is not asked again for a while.
     fn finish_call(&mut self, call: &Call, error: Option<io::Error>, view: &View<'_>) {
-        if let Some(at) = self.called.iter().position(|peer| *peer == call.peer) {
-            self.called.swap_remove(at);
+        if let Some(at) = self.open_calls.iter().position(|peer| *peer == call.peer) {
+            self.open_calls.swap_remove(at);
         }
         let Some(error) = error else { return };
         logs::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
         let time = match error.kind() {
-            io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => BODY_SHUNNED,
+            io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => SHUN_DURATION,
             io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {
                 limits::BODY_SILENCE
             }
-            io::ErrorKind::TimedOut => BODY_SHUNNED,
+            io::ErrorKind::TimedOut => SHUN_DURATION,
             _ => return,
         };
         self.shunned.push((call.peer, view.now + time));
@@ -345,17 +345,17 @@ impl Blobs {
     /// Whether this node has so many streams to a peer that the peer would close one of them to accept
     /// another.
     pub(super) fn is_busy(&self, peer: &PeerId) -> bool {
-        self.called.iter().filter(|other| *other == peer).count() >= STREAMS_PER_PEER
+        self.open_calls.iter().filter(|other| *other == peer).count() >= STREAMS_PER_PEER
     }
 }
 
-/// Returns the neighbours, followed by the `far` members, which have to be dialled.
+/// Returns the neighbours, followed by the `to_dial` members, which have to be dialled.
 ///
 /// A failed dial takes [`limits::BODY_SILENCE`]. A recent body may reach a neighbour in that time, so the
 /// neighbours are then asked again after each dial.
-pub(super) fn interleave_dials(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: bool) -> Vec<PeerId> {
+pub(super) fn interleave_dials(mut neighbours: Vec<PeerId>, to_dial: &[PeerId], is_young: bool) -> Vec<PeerId> {
     let again = if is_young { neighbours.len() } else { 0 };
-    for peer in far {
+    for peer in to_dial {
         neighbours.push(*peer);
         neighbours.extend_from_within(..again);
     }
@@ -367,8 +367,8 @@ impl Entry {
     ///
     /// That is so while this node pulls the body, and in the first round of its search, when it asks the
     /// author. Later rounds do not count, or two nodes would wait for each other.
-    pub(super) fn is_coming(&self) -> bool {
-        matches!(self.state, State::Pulled) || self.search.is_asking && self.search.round == 0
+    pub(super) fn is_being_fetched(&self) -> bool {
+        matches!(self.state, State::Pulling) || self.search.is_asking && self.search.round == 0
     }
 
     fn need(&self) -> Need {

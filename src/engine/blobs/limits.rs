@@ -7,27 +7,27 @@ use std::time::Duration;
 
 /// One body may use at most the budget divided by this number, so that a value and its successor fit at the
 /// same time. The memory budget equals `--keep-bytes`.
-pub(crate) const BODY_SHARE: usize = 2;
+pub(crate) const BODY_BUDGET_DIVISOR: usize = 2;
 
 /// The disk budget for bodies if `--keep-disk` is not given.
 pub(crate) const BODY_DISK_BYTES: usize = 1024 * 1024 * 1024;
 
 /// Lower and upper bound on the number of entries in the cache. Each event of a transfer scans all entries.
-pub(crate) const BODIES: (usize, usize) = (64, 4096);
+pub(crate) const BODY_ENTRY_BOUNDS: (usize, usize) = (64, 4096);
 
 /// How long a body is safe from eviction after it has arrived or a client has read it, so that clients and
 /// neighbours can ask for it.
-pub(crate) const BODY_FRESH: Duration = Duration::from_secs(2);
+pub(crate) const BODY_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// Replaces [`BODY_FRESH`] while neighbours are fetching the body. It also applies to a body that this node
-/// has published and that no neighbour has yet, while neighbours are fetching other bodies.
-pub(crate) const BODY_SPARED: Duration = Duration::from_secs(60);
+/// Replaces [`BODY_GRACE_PERIOD`] while neighbours are fetching the body. It also applies to a body that this
+/// node has published and that no neighbour has yet, while neighbours are fetching other bodies.
+pub(crate) const BODY_SERVING_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Interval between checks while a node waits for space in the budget, or for a neighbour to have its body.
 pub(crate) const BODY_LOOK: Duration = Duration::from_millis(200);
 
 /// Interval at which expired bodies are dropped, and minimum interval between two warnings of one kind.
-pub(crate) const BODY_TIDY: Duration = Duration::from_secs(60);
+pub(crate) const BODY_CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Timeout for connecting to a peer and getting its answer, and for one piece. A piece then needs 13 kbit/s.
 pub(crate) const BODY_SILENCE: Duration = Duration::from_secs(10);

@@ -37,7 +37,7 @@ impl Losses {
     pub(super) fn report(&mut self, now: Option<Instant>, faults: &FaultList) {
         for (kind, (tally, text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
             let due = match now {
-                Some(now) => tally.take(now, now + limits::BODY_TIDY),
+                Some(now) => tally.take(now, now + limits::BODY_CLEANUP_INTERVAL),
                 None => tally.flush(),
             };
             if let Some(count) = due {

@@ -28,13 +28,13 @@ use crate::{
 };
 
 /// Maximum number of neighbours that are asked at once whether they have a publisher's bodies.
-const BODY_ASKED: usize = 8;
+const MAX_NEIGHBOURS_ASKED: usize = 8;
 
 /// A request to wait until each of the bodies that this node has published is at some neighbour.
 pub(super) struct Confirmation {
     room: Room,
     /// The sequence number of the first message that the request covers.
-    first: u32,
+    first_message: u32,
     /// The number of messages that the request covers.
     lines: u32,
     /// The client's channel, or `None` if the node itself waits before it shuts down.
@@ -42,9 +42,9 @@ pub(super) struct Confirmation {
     /// How long to wait while no neighbour is fetching a body.
     patience: Duration,
     /// When a neighbour last reported that it has or is fetching a body.
-    active: Instant,
+    last_activity: Instant,
     /// When to stop waiting, even if neighbours are still fetching.
-    give_up: Instant,
+    deadline: Instant,
     /// When the neighbours are asked next.
     due: Instant,
 }
@@ -64,18 +64,18 @@ impl Blobs {
     /// [`Self::next_confirmed`] then returns the request, unless it is refused.
     pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
         let now = view.now;
-        let first = view.rooms.lines_sent(&room).saturating_sub(lines);
+        let first_message = view.rooms.lines_sent(&room).saturating_sub(lines);
         let stays = answer.is_some() && !view.rooms.membership().is_visited(&room);
-        let patience = if stays { limits::BODY_FRESH } else { CONFIRM_PATIENCE };
-        let give_up = now + limits::BODY_PATIENCE_MOST;
+        let patience = if stays { limits::BODY_GRACE_PERIOD } else { CONFIRM_PATIENCE };
+        let deadline = now + limits::BODY_PATIENCE_MOST;
         self.confirmations.push(Confirmation {
             room,
-            first,
+            first_message,
             lines,
             answer,
             patience,
-            active: now,
-            give_up,
+            last_activity: now,
+            deadline,
             due: now,
         });
         self.due = Some(now);
@@ -90,24 +90,24 @@ impl Blobs {
     /// timed out are refused here.
     pub(crate) fn next_confirmed(&mut self, view: &View<'_>) -> Option<(Room, u32, Reply)> {
         loop {
-            let is_open = |confirmation: &Confirmation| {
+            let is_unconfirmed = |confirmation: &Confirmation| {
                 self.cache.entries.iter().any(|entry| confirmation.awaits(entry, view))
             };
             let is_over = |confirmation: &Confirmation| {
-                view.now >= confirmation.give_up.min(confirmation.active + confirmation.patience)
+                view.now >= confirmation.deadline.min(confirmation.last_activity + confirmation.patience)
                     || view.neighbours(&confirmation.room).iter().all(|peer| self.is_shunned(peer))
-                        && view.now >= confirmation.active + limits::BODY_FRESH
-                    || !is_open(confirmation)
+                        && view.now >= confirmation.last_activity + limits::BODY_GRACE_PERIOD
+                    || !is_unconfirmed(confirmation)
             };
             let at = self.confirmations.iter().position(is_over)?;
             let confirmation = self.confirmations.remove(at);
-            let is_open = is_open(&confirmation);
+            let is_unconfirmed = is_unconfirmed(&confirmation);
             let stays = confirmation.patience < CONFIRM_PATIENCE;
             if !stays {
                 // A body that no neighbour has fetched is reported once, and not again at shutdown.
                 for entry in &mut self.cache.entries {
                     if confirmation.awaits(entry, view) {
-                        entry.unshared = None;
+                        entry.unshared_message = None;
                     }
                 }
             }
@@ -116,11 +116,11 @@ impl Blobs {
                 "no neighbour has taken a large value: each is too old for that, or needs more --keep-bytes";
             match answer {
                 // A node that stays in the room keeps the body for members that come later.
-                Some(answer) if !is_open || stays => {
+                Some(answer) if !is_unconfirmed || stays => {
                     return Some((room, lines, answer));
                 }
                 Some(answer) => reply(&answer, Err(Refusal::Undelivered(why.into()))),
-                None if is_open => logs::warn!("{why}"),
+                None if is_unconfirmed => logs::warn!("{why}"),
                 None => {}
             }
         }
@@ -139,7 +139,7 @@ impl Blobs {
                 let mut peers: Vec<PeerId> =
                     topic.into_iter().flat_map(|topic| view.mesh.receivers(topic).copied()).collect();
                 fastrand::shuffle(&mut peers);
-                for peer in peers.into_iter().take(BODY_ASKED) {
+                for peer in peers.into_iter().take(MAX_NEIGHBOURS_ASKED) {
                     let confirmation = &self.confirmations[at];
                     let (bodies, _) = self.offer(&|entry| confirmation.awaits(entry, view));
                     self.send_offer(peer, confirmation.room.clone(), bodies, view);
@@ -147,7 +147,7 @@ impl Blobs {
             }
             self.wake_at(self.confirmations[at].due);
         }
-        let mut before = std::mem::take(&mut self.keepers);
+        let mut previous_offers = std::mem::take(&mut self.keepers);
         for room in
             view.rooms.membership().order().iter().filter(|room| view.rooms.membership().has_keeper(room))
         {
@@ -155,9 +155,9 @@ impl Blobs {
                 view.rooms.membership().members(room).is_some_and(|all| all.is_neighbour(peer))
             };
             for keeper in view.neighbours(room).into_iter().filter(|peer| !is_member(peer)) {
-                let known = before.iter().position(|offers| offers.keeper == keeper && offers.room == *room);
+                let known = previous_offers.iter().position(|offers| offers.keeper == keeper && offers.room == *room);
                 let offers = match known {
-                    Some(at) => before.swap_remove(at),
+                    Some(at) => previous_offers.swap_remove(at),
                     None => KeeperOffers { room: room.clone(), keeper, serial: 0, due: now },
                 };
                 self.offer_to_keeper(offers, view);
@@ -171,7 +171,7 @@ impl Blobs {
             entry.room == offers.room
                 && entry.serial > offers.serial
                 && entry.source.is_some()
-                && (entry.is_whole() || entry.rank() == Rank::Spare)
+                && (entry.is_complete() || entry.rank() == Rank::Spare)
         };
         let (bodies, serial) = self.offer(&is_news);
         if !bodies.is_empty() {
@@ -180,7 +180,7 @@ impl Blobs {
             if is_sent {
                 offers.serial = serial;
             } else {
-                self.wake_at(offers.due.max(view.now + limits::BODY_FRESH));
+                self.wake_at(offers.due.max(view.now + limits::BODY_GRACE_PERIOD));
             }
         }
         self.keepers.push(offers);
@@ -199,11 +199,11 @@ impl Blobs {
     /// Sends an offer, unless it is empty or the peer cannot be asked now. Returns whether it was sent.
     fn send_offer(&mut self, peer: PeerId, room: Room, bodies: Vec<Offered>, view: &View<'_>) -> bool {
         let is_free = !self.is_shunned(&peer) && !self.is_busy(&peer) && self.protocol.has_room();
-        let is_made = is_free && !bodies.is_empty();
-        if is_made {
+        let is_sent = is_free && !bodies.is_empty();
+        if is_sent {
             self.call(peer, room, Question::Offer(bodies), view);
         }
-        is_made
+        is_sent
     }
 
     /// Handles the answer to an offer. `statuses` is `None` if the peer has not answered.
@@ -212,7 +212,7 @@ impl Blobs {
             for offers in self.keepers.iter_mut().filter(|offers| offers.keeper == call.peer) {
                 // The peer may be a stranger, or a keeper that has yet to get the room's new key.
                 let pause = if offers.due + limits::BODY_SILENCE < now {
-                    limits::BODY_FRESH
+                    limits::BODY_GRACE_PERIOD
                 } else {
                     limits::BODY_TURN
                 };
@@ -225,11 +225,11 @@ impl Blobs {
             let Some(at) = self.cache.find(&call.room, body.id) else { continue };
             let entry = &mut self.cache.entries[at];
             if *status == wire::HOLDS {
-                entry.unshared = None;
+                entry.unshared_message = None;
             }
-            if *status != wire::LACKS && entry.is_whole() {
+            if *status != wire::LACKS && entry.is_complete() {
                 for confirmation in self.confirmations.iter_mut().filter(|other| other.room == call.room) {
-                    confirmation.active = now;
+                    confirmation.last_activity = now;
                 }
             }
         }
@@ -241,8 +241,7 @@ impl Confirmation {
     fn awaits(&self, entry: &Entry, view: &View<'_>) -> bool {
         // Nobody fetches a replaced value. At shutdown, only bodies that are recent or being served are worth
         // waiting for.
-        // `unshared` is the number of the message that published the body, until a neighbour has that body.
-        entry.unshared >= Some(self.first)
+        entry.unshared_message >= Some(self.first_message)
             && entry.room == self.room
             && entry.rank() > Rank::Spare
             && (self.answer.is_some() || entry.is_served() || entry.is_young(view))

@@ -26,7 +26,7 @@ pub(super) struct Receipt {
     /// Pins the body, so that it is not evicted meanwhile.
     body: Body,
     /// Receives the result of sending, which is then stored in `result`.
-    sent: Pin<Box<Receiver<Result<Answer, Refusal>>>>,
+    send_result: Pin<Box<Receiver<Result<Answer, Refusal>>>>,
     result: Option<Result<Answer, Refusal>>,
     /// The client's channel.
     answer: Reply,
@@ -35,9 +35,9 @@ pub(super) struct Receipt {
 impl Blobs {
     /// Returns a channel to use in place of `answer`. A refusal is passed on at once, so a body that was not
     /// sent is not written.
-    pub(crate) fn when_stored(&mut self, room: Room, body: Body, answer: Reply) -> Reply {
-        let (sender, sent) = async_channel::bounded(1);
-        self.receipts.push(Receipt { room, body, sent: Box::pin(sent), result: None, answer });
+    pub(crate) fn defer_until_stored(&mut self, room: Room, body: Body, answer: Reply) -> Reply {
+        let (sender, send_result) = async_channel::bounded(1);
+        self.receipts.push(Receipt { room, body, send_result: Box::pin(send_result), result: None, answer });
         sender
     }
 
@@ -45,7 +45,7 @@ impl Blobs {
     pub(super) fn poll_receipts(&mut self, now: Instant) {
         let syncs = matches!(self.storage(), Storage::Disk);
         self.receipts.retain_mut(|receipt| {
-            let Some(mut result) = receipt.result.take().or_else(|| receipt.sent.try_recv().ok()) else {
+            let Some(mut result) = receipt.result.take().or_else(|| receipt.send_result.try_recv().ok()) else {
                 return true;
             };
             let was_sent = matches!(result, Ok(_) | Err(Refusal::NotStored(_)));
@@ -72,7 +72,7 @@ impl Blobs {
 /// Polls until the result of sending has arrived for any receipt.
 pub(super) fn poll_sent(receipts: &mut [Receipt], cx: &mut Context<'_>) -> Poll<()> {
     for receipt in receipts.iter_mut().filter(|receipt| receipt.result.is_none()) {
-        if let Poll::Ready(result) = receipt.sent.poll_next_unpin(cx) {
+        if let Poll::Ready(result) = receipt.send_result.poll_next_unpin(cx) {
             receipt.result = Some(result.unwrap_or(Err(Refusal::Ended)));
             return Poll::Ready(());
         }

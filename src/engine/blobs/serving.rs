@@ -23,11 +23,11 @@ use crate::{
 };
 
 impl Blobs {
-    /// Starts a task that reads a peer's next message. Without `known`, that is the hello. Otherwise `known`
+    /// Starts a task that reads a peer's next message. Without `room_and_proof`, that is the hello. Otherwise `room_and_proof`
     /// has the room and this node's proof for it, which is sent before the question is read.
-    pub(super) fn listen(&mut self, caller: Caller, mut stream: Stream, known: Option<(Room, Vec<u8>)>) {
-        let listen = async move {
-            let (room, proof) = known.unzip();
+    pub(super) fn read_next_message(&mut self, caller: Caller, mut stream: Stream, room_and_proof: Option<(Room, Vec<u8>)>) {
+        let read = async move {
+            let (room, proof) = room_and_proof.unzip();
             if let Some(proof) = proof
                 && wire::send(&mut stream, &proof).await.is_err()
             {
@@ -36,7 +36,7 @@ impl Blobs {
             let message = wire::receive(&mut stream).await;
             message.map_or(Outcome::Nothing, |message| Outcome::Received(caller, stream, room, message))
         };
-        self.protocol.serve(caller, listen, Outcome::Nothing);
+        self.protocol.serve(caller, read, Outcome::Nothing);
     }
 
     /// Checks a peer's hello, and waits for its question if its proof is valid. Otherwise the stream is
@@ -47,7 +47,7 @@ impl Blobs {
             if view.rooms.membership().wire_name(room).is_some_and(|name| name == topic) {
                 let pass = view.rooms.membership().pass(room, &caller.peer);
                 if pass.accepts(proof) {
-                    self.listen(caller, stream, Some((room.clone(), pass.proof().to_vec())));
+                    self.read_next_message(caller, stream, Some((room.clone(), pass.proof().to_vec())));
                 }
                 return;
             }
@@ -65,10 +65,10 @@ impl Blobs {
     ) {
         let answer = match Question::decode(question) {
             Some(Question::Get { id, has_hashes }) => match self.cache.find(&room, id) {
-                Some(at) if self.cache.entries[at].is_whole() => {
+                Some(at) if self.cache.entries[at].is_complete() => {
                     return self.serve(caller, stream, at, has_hashes);
                 }
-                Some(at) if self.cache.entries[at].is_coming() => vec![wire::FETCHES],
+                Some(at) if self.cache.entries[at].is_being_fetched() => vec![wire::FETCHES],
                 _ => vec![wire::LACKS],
             },
             Some(Question::Offer(bodies)) => {
@@ -130,7 +130,7 @@ impl Blobs {
             }
         }
         match self.cache.find(room, body.id).map(|at| &self.cache.entries[at]) {
-            Some(entry) if entry.is_whole() => wire::HOLDS,
+            Some(entry) if entry.is_complete() => wire::HOLDS,
             Some(entry) if entry.search.is_asking || entry.search.due.is_some() => wire::FETCHES,
             _ => wire::LACKS,
         }

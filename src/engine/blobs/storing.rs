@@ -38,12 +38,12 @@ use crate::{
 
 /// How long a body is kept while the message that refers to it has not been delivered. It is longer than a
 /// message waits for its predecessors.
-const BODY_AWAITED: Duration = Duration::from_secs(15 * 60);
+const BODY_REFERENCE_WAIT: Duration = Duration::from_secs(15 * 60);
 
 /// Delay before a node with lazy storage writes an important body (see [`Entry::is_important`]) to disk.
 /// Other bodies wait as long as messages do, so that most of a camera's snapshots are gone before they wear
 /// the flash.
-const BODY_SAVE: Duration = Duration::from_secs(3);
+const BODY_WRITE_DELAY: Duration = Duration::from_secs(3);
 
 /// A body that a client wants to publish, and that waits for space in the budget.
 pub(super) struct PendingBody {
@@ -53,14 +53,14 @@ pub(super) struct PendingBody {
     subject: u64,
     answer: Reply,
     /// When to stop waiting for space.
-    give_up: Instant,
+    deadline: Instant,
 }
 
 impl Blobs {
     /// Stores the body that a client is about to publish. The [`Body`] in the answer keeps it from being
     /// evicted.
-    pub(crate) fn hold(&mut self, room: Room, body: Body, subject: u64, answer: Reply, now: Instant) {
-        self.pending.push(PendingBody { room, body, subject, answer, give_up: now + PUBLISH_PATIENCE });
+    pub(crate) fn store_for_publishing(&mut self, room: Room, body: Body, subject: u64, answer: Reply, now: Instant) {
+        self.pending.push(PendingBody { room, body, subject, answer, deadline: now + PUBLISH_PATIENCE });
         self.due = Some(now);
     }
 
@@ -75,9 +75,9 @@ impl Blobs {
         // A client may ask again for each part, even for a body whose reference this node has forgotten.
         let entry = &mut self.cache.entries[at];
         entry.await_reference(view.now);
-        entry.read = Some(view.now);
-        if entry.is_whole() {
-            return self.hand_out(at, may_fetch, answer, view.now);
+        entry.read_at = Some(view.now);
+        if entry.is_complete() {
+            return self.answer_with_body(at, may_fetch, answer, view.now);
         }
         if !may_fetch {
             return reply(&answer, Err(Refusal::NoBody(id.size)));
@@ -89,7 +89,7 @@ impl Blobs {
     }
 
     /// Answers a client with a complete body. Its file is verified first, unless that was done a moment ago.
-    pub(super) fn hand_out(&mut self, at: usize, may_fetch: bool, answer: Reply, now: Instant) {
+    pub(super) fn answer_with_body(&mut self, at: usize, may_fetch: bool, answer: Reply, now: Instant) {
         let entry = &self.cache.entries[at];
         if let Some(pieces) = &entry.memory {
             return reply(&answer, Ok(Answer::Body(Body::new(pieces.clone()))));
@@ -147,7 +147,7 @@ impl Blobs {
     pub(super) fn on_unreadable(&mut self, room: &Room, id: BodyId, error: &io::Error, now: Instant) {
         let Some(at) = self.cache.find(room, id) else { return };
         let entry = &mut self.cache.entries[at];
-        if !entry.is_whole() || entry.memory.is_some() {
+        if !entry.is_complete() || entry.memory.is_some() {
             return;
         }
         entry.state = State::Absent;
@@ -167,7 +167,7 @@ impl Blobs {
             let entry = &mut self.cache.entries[victim];
             entry.search.due = None;
             let is_replaced = matches!(&*entry.claims, [claim] if need == Need::Publishing(claim.subject));
-            if entry.rank() == Rank::Retained && entry.is_whole() && !is_replaced {
+            if entry.rank() == Rank::Retained && entry.is_complete() && !is_replaced {
                 self.losses.add(BodyLoss::Evicted);
             }
             self.evict(victim);
@@ -179,7 +179,7 @@ impl Blobs {
     /// node with lazy storage keeps them in memory while it has enough. Returns `None` if the memory cannot
     /// be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
-        let is_memory_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
+        let is_memory_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = &self.folder
             && (is_memory_tight || !self.is_lazy)
@@ -197,11 +197,11 @@ impl Blobs {
     pub(super) fn complete(&mut self, at: usize, pieces: Arc<Pieces>, now: Instant) {
         let entry = &mut self.cache.entries[at];
         self.serial += 1;
-        entry.state = State::Whole;
-        entry.since = now;
+        entry.state = State::Complete;
+        entry.progress_at = now;
         entry.serial = self.serial;
         entry.search = Search::default();
-        entry.verified = Some(now);
+        entry.verified_at = Some(now);
         if pieces.file.is_none() {
             entry.memory = Some(pieces.clone());
         }
@@ -224,8 +224,8 @@ impl Blobs {
 
     /// Notes which retained values were replaced, removes expired bodies, and evicts those that exceed the
     /// budget.
-    pub(super) fn tidy(&mut self, view: &View<'_>) {
-        let opened = *self.opened.get_or_insert(view.rooms.clocks().steady());
+    pub(super) fn expire_and_evict(&mut self, view: &View<'_>) {
+        let age_origin = *self.age_origin.get_or_insert(view.rooms.clocks().steady());
         // The rooms in which this node has queued messages for absent members, each with the time since when.
         let queues = Vec::from_iter(view.rooms.log().queues());
         let local = Some(view.rooms.membership().local());
@@ -240,15 +240,15 @@ impl Blobs {
                 self.serial += 1;
                 entry.serial = self.serial;
             }
-            let is_read = entry.read.is_some_and(|read| view.now < read + limits::BODY_TIDY);
+            let was_read_recently = entry.read_at.is_some_and(|read_at| view.now < read_at + limits::BODY_CLEANUP_INTERVAL);
             let has_expired = match entry.expiry {
                 Expiry::Immediate => true,
-                _ if is_read => false,
-                Expiry::Awaited(since) => view.now >= since + BODY_AWAITED,
+                _ if was_read_recently => false,
+                Expiry::Awaited(since) => view.now >= since + BODY_REFERENCE_WAIT,
                 // If a client joins a room after the start, the node learns only then which of its values are
                 // retained.
-                Expiry::Stored if view.now < entry.since + limits::BODY_TIDY => false,
-                Expiry::Stored => view.rooms.has_expired(&entry.room, &entry.assumed_claim(opened)),
+                Expiry::Stored if view.now < entry.progress_at + limits::BODY_CLEANUP_INTERVAL => false,
+                Expiry::Stored => view.rooms.has_expired(&entry.room, &entry.assumed_claim(age_origin)),
                 Expiry::Claimed(claim) => view.rooms.has_expired(&entry.room, &claim),
             };
             if entry.claims.is_empty() && has_expired && !entry.is_pinned() {
@@ -294,13 +294,13 @@ impl Blobs {
             );
             match self.store_pending(at, &pending, now) {
                 Ok(pieces) => reply(&pending.answer, Ok(Answer::Body(Body::new(pieces)))),
-                Err(NoSpace { is_temporary: true, .. }) if now < pending.give_up => {
+                Err(NoSpace { is_temporary: true, .. }) if now < pending.deadline => {
                     self.pending.push(pending);
                     self.wake_at(now + limits::BODY_LOOK);
                 }
-                Err(NoSpace { most, .. }) => {
+                Err(NoSpace { available_bytes, .. }) => {
                     self.losses.add(BodyLoss::Refused);
-                    reply(&pending.answer, Err(Refusal::TooLarge { size: pending.body.len(), most }));
+                    reply(&pending.answer, Err(Refusal::TooLarge { size: pending.body.len(), most: available_bytes }));
                 }
             }
         }
@@ -318,13 +318,13 @@ impl Blobs {
             return Ok(same.clone());
         }
         // Wait if other bodies must first move from memory to disk, or if this body is being fetched.
-        let most = self.memory_budget.saturating_sub(self.cache.memory());
-        if self.may_write && pending.body.len() > most || entry.search.is_asking {
-            return Err(NoSpace { most, is_temporary: true });
+        let available_bytes = self.memory_budget.saturating_sub(self.cache.memory());
+        if self.may_write && pending.body.len() > available_bytes || entry.search.is_asking {
+            return Err(NoSpace { available_bytes, is_temporary: true });
         }
         self.make_space(at, Need::Publishing(pending.subject), now)?;
         // An existing file may be damaged, so it is written again. It stays until then.
-        if self.cache.entries[at].is_whole() {
+        if self.cache.entries[at].is_complete() {
             self.cache.entries[at].has_file = false;
         } else {
             self.release(at);
@@ -336,7 +336,7 @@ impl Blobs {
     /// Starts writing a body that is due, and frees the memory of the bodies that have been written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
         let is_memory_tight =
-            !self.pending.is_empty() || self.cache.memory() > self.memory_allowed / limits::BODY_SHARE;
+            !self.pending.is_empty() || self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             if entry.memory.is_none() || self.folder.is_none() {
@@ -346,10 +346,10 @@ impl Blobs {
             let is_spare = !entry.is_worth_writing();
             if entry.has_file && is_idle {
                 entry.memory = None;
-            } else if is_spare && is_memory_tight && is_idle && now >= entry.since + limits::BODY_FRESH {
+            } else if is_spare && is_memory_tight && is_idle && now >= entry.progress_at + limits::BODY_GRACE_PERIOD {
                 self.release(at);
             } else if entry.has_file || is_spare {
-                self.wake_at(now + if is_memory_tight { limits::BODY_FRESH } else { limits::BODY_TIDY });
+                self.wake_at(now + if is_memory_tight { limits::BODY_GRACE_PERIOD } else { limits::BODY_CLEANUP_INTERVAL });
             } else if !is_memory_tight && self.is_lazy && self.retry.is_none() && now < write_time(entry) {
                 let due = write_time(entry);
                 self.wake_at(due);
@@ -441,7 +441,7 @@ impl Blobs {
         if let Some(at) = self.cache.find(room, body.pieces.id)
             && !self.cache.entries[at].is_verified(now)
         {
-            self.cache.entries[at].verified = Some(now);
+            self.cache.entries[at].verified_at = Some(now);
         }
         reply(answer, Ok(Answer::Body(body)));
     }
@@ -449,7 +449,7 @@ impl Blobs {
     /// Handles the end of a stream that served a body. `result` is whether the peer has all of it.
     pub(super) fn on_served(&mut self, room: &Room, id: BodyId, result: io::Result<bool>, now: Instant) {
         match (self.cache.find(room, id), result) {
-            (Some(at), Ok(true)) => self.cache.entries[at].unshared = None,
+            (Some(at), Ok(true)) => self.cache.entries[at].unshared_message = None,
             (_, Err(e)) if e.kind() == io::ErrorKind::InvalidData => self.on_unreadable(room, id, &e, now),
             _ => {}
         }
@@ -463,5 +463,5 @@ fn is_unwritten(entry: &Entry) -> bool {
 
 /// Returns when a node with lazy storage writes a body to disk.
 fn write_time(entry: &Entry) -> Instant {
-    entry.since + if entry.is_important() { BODY_SAVE } else { HISTORY_SAVE }
+    entry.progress_at + if entry.is_important() { BODY_WRITE_DELAY } else { HISTORY_SAVE }
 }

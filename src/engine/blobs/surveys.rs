@@ -18,18 +18,18 @@ pub(super) struct Surveys {
     /// Whether the message history cannot use its disk, which also holds the bodies.
     is_failing: bool,
     /// The free bytes, and the bytes of the stored bodies, at the latest survey.
-    found: (u64, u64),
+    free_and_stored: (u64, u64),
 }
 
 impl Surveys {
     pub(super) fn new(now: Instant) -> Self {
-        Surveys { next: Some(now), is_stale: true, is_failing: false, found: (u64::MAX, 0) }
+        Surveys { next: Some(now), is_stale: true, is_failing: false, free_and_stored: (u64::MAX, 0) }
     }
 
     /// Returns how many bytes all bodies may use. Half of the space that they could use is left for the
     /// messages.
     pub(super) fn usable_bytes(&self) -> u64 {
-        let (space, stored) = self.found;
+        let (space, stored) = self.free_and_stored;
         stored + space.saturating_sub(stored) / 2
     }
 
@@ -38,12 +38,12 @@ impl Surveys {
         self.next.take_if(|next| *next <= now).map(|_| self.is_stale)
     }
 
-    /// Records the end of a survey. `found` has the free and the stored bytes, or is `None` if the survey
+    /// Records the end of a survey. `free_and_stored` has the free and the stored bytes, or is `None` if the survey
     /// failed.
-    pub(super) fn on_ended(&mut self, found: Option<(u64, u64)>, has_listed: bool, now: Instant) {
-        self.next = Some(now + limits::BODY_FRESH);
-        self.is_stale = found.is_none() || self.is_stale && !has_listed;
-        self.found = found.unwrap_or(self.found);
+    pub(super) fn on_ended(&mut self, free_and_stored: Option<(u64, u64)>, has_listed: bool, now: Instant) {
+        self.next = Some(now + limits::BODY_GRACE_PERIOD);
+        self.is_stale = free_and_stored.is_none() || self.is_stale && !has_listed;
+        self.free_and_stored = free_and_stored.unwrap_or(self.free_and_stored);
     }
 
     /// Makes the next survey list the files, after a stored body could not be reached.

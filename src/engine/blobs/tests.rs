@@ -59,7 +59,7 @@ impl Story {
     fn take(&mut self, at: usize, need: Need) -> Result<Vec<usize>, NoSpace> {
         let victims = self.cache.victims(at, need, self.now)?;
         victims.iter().for_each(|victim| self.cache.entries[*victim].state = State::Absent);
-        self.cache.entries[at].state = State::Whole;
+        self.cache.entries[at].state = State::Complete;
         Ok(victims)
     }
 
@@ -89,7 +89,7 @@ fn an_attachment_is_precious_and_outlasts_the_camera_of_its_author() {
         story.keep(4, 200, Rank::Transient).expect("there is room");
     }
     let [attachment, .., snapshot] = &story.cache.entries[..] else { panic!("too few") };
-    assert!(attachment.is_whole() && attachment.is_important() && !snapshot.is_important());
+    assert!(attachment.is_complete() && attachment.is_important() && !snapshot.is_important());
 }
 
 #[test]
@@ -105,13 +105,13 @@ fn a_body_is_promised_while_the_first_round_asks_for_it() {
     let mut story = Story::new();
     let at = story.hear("den", 1, 100, Rank::Transient);
     let entry = &mut story.cache.entries[at];
-    assert!(!entry.is_coming());
+    assert!(!entry.is_being_fetched());
     entry.search.is_asking = true;
-    assert!(entry.is_coming());
+    assert!(entry.is_being_fetched());
     entry.search.round = 1;
-    assert!(!entry.is_coming());
-    entry.state = State::Pulled;
-    assert!(entry.is_coming());
+    assert!(!entry.is_being_fetched());
+    entry.state = State::Pulling;
+    assert!(entry.is_being_fetched());
 }
 
 #[test]
@@ -126,11 +126,11 @@ fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
     for _ in 0..1000 {
         story.keep(1, 200, Rank::Transient).expect("there is room");
     }
-    let held = |rank| story.cache.entries.iter().filter(|e| e.is_whole() && e.rank() == rank).count();
+    let held = |rank| story.cache.entries.iter().filter(|e| e.is_complete() && e.rank() == rank).count();
     assert_eq!((held(Rank::Retained), held(Rank::Transient)), (2, 2));
     assert!(story.cache.entries.len() <= 125, "references without a body are forgotten");
-    assert_eq!(story.keep(1, 401, Rank::Transient), Err(NoSpace { most: 400 * KB, is_temporary: false }));
-    assert_eq!(story.keep(1, 501, Rank::Retained), Err(NoSpace { most: 500 * KB, is_temporary: false }));
+    assert_eq!(story.keep(1, 401, Rank::Transient), Err(NoSpace { available_bytes: 400 * KB, is_temporary: false }));
+    assert_eq!(story.keep(1, 501, Rank::Retained), Err(NoSpace { available_bytes: 500 * KB, is_temporary: false }));
 }
 
 #[test]
@@ -139,9 +139,9 @@ fn a_flooder_evicts_only_its_own_bodies_however_small() {
         let mut story = Story::new();
         story.keep(1, 300, rank).expect("there is room");
         (0..500).for_each(|_| drop(story.keep(2, 1, rank)));
-        assert!(story.cache.entries[0].is_whole());
+        assert!(story.cache.entries[0].is_complete());
         story.keep(3, 100, rank).expect("the flooder makes way");
-        assert!(story.cache.entries[0].is_whole());
+        assert!(story.cache.entries[0].is_complete());
     }
 }
 
@@ -159,7 +159,7 @@ fn a_publisher_replaces_its_value_and_is_refused_a_further_one() {
     let mut story = Story::new();
     (0..2).for_each(|_| drop(story.keep(1, 500, Rank::Retained)));
     let at = story.hear("den", 1, 500, Rank::Spare);
-    assert_eq!(story.take(at, Need::Publishing(9)), Err(NoSpace { most: 0, is_temporary: false }));
+    assert_eq!(story.take(at, Need::Publishing(9)), Err(NoSpace { available_bytes: 0, is_temporary: false }));
     assert_eq!(story.take(at, Need::Publishing(2)), Ok(vec![1]));
 }
 
@@ -170,7 +170,7 @@ fn a_body_that_a_client_still_has_stays_and_counts() {
     let client = Arc::new(pieces(vec![1]));
     story.cache.entries[1].memory = Some(client.clone());
     let at = story.hear("den", 1, 500, Rank::Transient);
-    assert_eq!(story.take(at, Need::Reading), Err(NoSpace { most: 0, is_temporary: true }));
+    assert_eq!(story.take(at, Need::Reading), Err(NoSpace { available_bytes: 0, is_temporary: true }));
     drop(client);
     assert_eq!(story.take(at, Need::Reading), Ok(vec![1]));
 }
@@ -226,7 +226,7 @@ fn the_window_fills_a_line_and_not_its_queue() {
         let (mut window, mut arrivals) = (Window::default(), VecDeque::new());
         let (mut now, mut free, mut longest) = (start, start, Duration::ZERO);
         for _ in 0..1000 {
-            while window.has_room() {
+            while window.has_capacity() {
                 window.on_asked(now);
                 free = free.max(now) + piece;
                 longest = longest.max(free - now);

@@ -129,7 +129,7 @@ impl Offered {
     pub(super) fn read(bytes: &mut &[u8]) -> Option<Self> {
         let id = BodyId::read(bytes)?;
         let time = Timestamp::from_bits(u64::from_be_bytes(*bytes.split_off(..8)?.first_chunk()?));
-        Some(Offered { id, time, rank: Rank::of(*bytes.split_off_first()?)? })
+        Some(Offered { id, time, rank: Rank::from_byte(*bytes.split_off_first()?)? })
     }
 }
 
@@ -166,11 +166,11 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
     let end = Instant::now() + limits::BODY_TURN;
     loop {
         let now = Instant::now();
-        while now < end && draft.count + window.asked.len() < draft.pieces.count() && window.has_room() {
-            send(stream, &((draft.count + window.asked.len()) as u16).to_be_bytes()).await?;
+        while now < end && draft.count + window.outstanding.len() < draft.pieces.count() && window.has_capacity() {
+            send(stream, &((draft.count + window.outstanding.len()) as u16).to_be_bytes()).await?;
             window.on_asked(now);
         }
-        if window.asked.is_empty() {
+        if window.outstanding.is_empty() {
             break;
         }
         let piece = receive(stream).await?;
@@ -234,7 +234,7 @@ fn mask_invalid_data(error: io::Error) -> io::Error {
 /// [`BODY_QUEUE`].
 pub(super) struct Window {
     /// For each outstanding piece, when it was requested, and how many were then outstanding including it.
-    asked: VecDeque<(Instant, usize)>,
+    outstanding: VecDeque<(Instant, usize)>,
     /// The current limit on outstanding pieces.
     size: usize,
     /// The shortest time that a piece has taken.
@@ -243,22 +243,22 @@ pub(super) struct Window {
 
 impl Default for Window {
     fn default() -> Self {
-        Window { asked: VecDeque::new(), size: 1, fastest: limits::BODY_SILENCE }
+        Window { outstanding: VecDeque::new(), size: 1, fastest: limits::BODY_SILENCE }
     }
 }
 
 impl Window {
-    pub(super) fn has_room(&self) -> bool {
-        self.asked.len() < self.size
+    pub(super) fn has_capacity(&self) -> bool {
+        self.outstanding.len() < self.size
     }
 
     pub(super) fn on_asked(&mut self, now: Instant) {
-        self.asked.push_back((now, self.asked.len() + 1));
+        self.outstanding.push_back((now, self.outstanding.len() + 1));
     }
 
     pub(super) fn on_piece(&mut self, now: Instant) {
-        let Some((asked, under_way)) = self.asked.pop_front() else { return };
-        let time = now - asked;
+        let Some((asked_at, under_way)) = self.outstanding.pop_front() else { return };
+        let time = now - asked_at;
         self.fastest = self.fastest.min(time);
         let micros = |time: Duration| time.as_micros() as u64;
         let allowed = micros(self.fastest + BODY_QUEUE);

@@ -43,7 +43,7 @@ pub fn mail(input: &[u8]) {
         {
             if let Ok(owner) = PeerId::from_bytes(&request.owner) {
                 assert!(
-                    !wire::is_token(&request.token, &owner, &mailbox)
+                    !wire::is_valid_token(&request.token, &owner, &mailbox)
                         || owner != to
                         || request.token == deposit.token
                 );
@@ -54,7 +54,7 @@ pub fn mail(input: &[u8]) {
                 verified += 1;
             }
             let new = Letter::new(from, to, MailState::Unread, data);
-            if store.find(&new.id, &to).is_none() && store.has_room(&new) {
+            if store.find(&new.id, &to).is_none() && store.has_space_for(&new) {
                 store.letters.push(new);
             }
         }

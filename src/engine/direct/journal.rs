@@ -42,7 +42,7 @@ pub(super) struct Journal {
     pub(super) file: StateFile,
     /// The number of bytes that may still be appended before the file is rewritten. It is 0 if the file is
     /// missing or its end is in doubt.
-    slack: usize,
+    appendable_bytes: usize,
     /// The write in progress.
     writing: Option<Written>,
     /// Whether the last write failed, or the file cannot be read.
@@ -53,10 +53,10 @@ impl Journal {
     /// Opens the file, and loads its letters into `store` and its peers into `seen`.
     pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen, faults: &FaultList) -> Self {
         let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES, faults);
-        let mut slack = 0;
+        let mut appendable_bytes = 0;
         match bytes {
             Some(bytes) if load(&bytes, store, seen) => {
-                slack = (encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
+                appendable_bytes = (encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
                     .saturating_sub(bytes.len());
             }
             Some(_) => {
@@ -66,7 +66,7 @@ impl Journal {
             None => {}
         }
         // `obstacle` is set while the file rejects all writes, as it does while it cannot be read.
-        Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
+        Journal { has_failed: file.obstacle().is_some(), file, appendable_bytes, writing: None }
     }
 
     /// Loads the file if it was unreadable at the start and has just become readable, and returns whether it
@@ -103,11 +103,11 @@ impl Journal {
         if !self.file.is_on_disk() || !self.has_failed && bytes.is_empty() {
             return;
         }
-        if !self.has_failed && bytes.len() <= self.slack {
-            self.slack -= bytes.len();
+        if !self.has_failed && bytes.len() <= self.appendable_bytes {
+            self.appendable_bytes -= bytes.len();
             self.file.append(bytes);
         } else {
-            self.slack = limits::MAIL_JOURNAL_SLACK_BYTES;
+            self.appendable_bytes = limits::MAIL_JOURNAL_SLACK_BYTES;
             self.file.write(encode(store, seen, true));
         }
         self.writing = Some(self.file.written());

@@ -21,9 +21,9 @@ pub(super) struct MailRoute {
     /// The peer to which the letters are offered: the recipient, or its mailbox.
     pub(super) hop: PeerId,
     /// When the pause after a failure ends.
-    pub(super) retry: Option<Instant>,
+    pub(super) retry_at: Option<Instant>,
     /// Until when the hop is dialled.
-    pub(super) search: Option<Instant>,
+    pub(super) dial_until: Option<Instant>,
     /// The number of failed attempts since the last success.
     pub(super) failures: u32,
     /// How often the pause has doubled since the last success or [`Self::wake`].
@@ -32,20 +32,20 @@ pub(super) struct MailRoute {
 
 impl MailRoute {
     pub(super) fn new(letter: &Letter, hop: PeerId, now: Instant) -> Self {
-        let search = Some(now + limits::MAIL_SEARCH);
-        MailRoute { from: letter.from, to: letter.to, hop, retry: None, search, failures: 0, doublings: 0 }
+        let dial_until = Some(now + limits::MAIL_SEARCH);
+        MailRoute { from: letter.from, to: letter.to, hop, retry_at: None, dial_until, failures: 0, doublings: 0 }
     }
 
     /// Whether a letter still has to be sent over this route.
     pub(super) fn carries(&self, letter: &Letter) -> bool {
-        let is_due = if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };
-        is_due && letter.from == self.from && letter.to == self.to
+        let needs_sending = if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };
+        needs_sending && letter.from == self.from && letter.to == self.to
     }
 
     /// Resets the back-off and resumes dialling, because the hop was seen or the user wrote again.
     pub(super) fn wake(&mut self, now: Instant) {
-        self.retry = None;
-        self.search = Some(now + limits::MAIL_SEARCH);
+        self.retry_at = None;
+        self.dial_until = Some(now + limits::MAIL_SEARCH);
         self.doublings = 0;
     }
 
@@ -57,7 +57,7 @@ impl MailRoute {
     /// Records a failed attempt. Returns whether to notify the user, which happens once until the next
     /// success.
     pub(super) fn on_failure(&mut self, now: Instant) -> bool {
-        self.retry = Some(now + RETRY.nth(self.doublings));
+        self.retry_at = Some(now + RETRY.nth(self.doublings));
         self.doublings = self.doublings.saturating_add(1);
         self.failures = self.failures.saturating_add(1);
         self.failures == limits::MAIL_QUIET_FAILURES
@@ -65,9 +65,9 @@ impl MailRoute {
 
     /// Clears the timers that have expired, and returns when to call this again.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Instant> {
-        self.retry.take_if(|end| *end <= now);
-        self.search.take_if(|end| *end <= now);
-        self.retry.or(self.search)
+        self.retry_at.take_if(|end| *end <= now);
+        self.dial_until.take_if(|end| *end <= now);
+        self.retry_at.or(self.dial_until)
     }
 }
 

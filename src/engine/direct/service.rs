@@ -62,7 +62,7 @@ pub(crate) struct Mail {
     /// The actions that wait for the journal, in order.
     effects: Vec<Effect>,
     /// How many of the first `effects` wait for the write in progress. The others wait for the next write.
-    covered: usize,
+    effects_in_write: usize,
     /// Whether the journal needs a write.
     is_unsaved: bool,
     /// The routes to the recipients and mailboxes for which letters are waiting.
@@ -154,7 +154,7 @@ impl Mail {
             store,
             journal,
             effects: Vec::new(),
-            covered: 0,
+            effects_in_write: 0,
             is_unsaved: false,
             routes: Vec::new(),
             attempt: 0,
@@ -329,13 +329,13 @@ impl Mail {
         }
     }
 
-    /// Expires this node's undelivered letters to the peers that `is_meant` selects.
-    pub(crate) fn give_up(&mut self, is_meant: &dyn Fn(&PeerId) -> bool, directory: &Directory<'_>) {
+    /// Expires this node's undelivered letters to the peers that `is_selected` selects.
+    pub(crate) fn give_up(&mut self, is_selected: &dyn Fn(&PeerId) -> bool, directory: &Directory<'_>) {
         for at in 0..self.store.letters.len() {
             let letter = &mut self.store.letters[at];
-            if letter.is_pending() && letter.from == self.store.local && is_meant(&letter.to) {
+            if letter.is_pending() && letter.from == self.store.local && is_selected(&letter.to) {
                 letter.set(MailState::Expired);
-                self.show(at, directory);
+                self.save_and_show(at, directory);
                 self.due = Some(Instant::now());
             }
         }
@@ -393,7 +393,7 @@ impl Mail {
             return Err(refusal("it is muted or denied, and could not answer"));
         }
         let invalid = || refusal("it is not the peer ID of a key");
-        let data = wire::sign_at(
+        let data = wire::sign_with_header(
             &self.key,
             &to,
             rooms.membership().nick(),
@@ -402,10 +402,10 @@ impl Mail {
         )
         .ok_or_else(invalid)?;
         let letter = Letter::new(self.store.local, to, MailState::Sent, data);
-        while !self.store.has_room(&letter) {
+        while !self.store.has_space_for(&letter) {
             let full = || refusal(Refusal::OUTBOX_FULL);
             let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
-            self.show(expired, &directory);
+            self.save_and_show(expired, &directory);
         }
         directory.seen.address(to, rooms.membership().nick_of(&to));
         let direct = self.to_direct(&letter, &directory).ok_or_else(invalid)?;
@@ -486,7 +486,7 @@ impl Mail {
     }
 
     /// Saves the new or changed letter at index `at`, and then shows it.
-    fn show(&mut self, at: usize, directory: &Directory<'_>) {
+    fn save_and_show(&mut self, at: usize, directory: &Directory<'_>) {
         self.is_unsaved = true;
         if let Some(direct) = self.to_direct(&self.store.letters[at], directory) {
             self.defer(Effect::Show(direct));
@@ -506,14 +506,15 @@ impl Mail {
             return;
         }
         self.is_unsaved = false;
-        self.covered = self.effects.len();
+        self.effects_in_write = self.effects.len();
         self.journal.write(&mut self.store, seen);
         if !self.journal.is_writing() {
             self.run_effects(self.journal.file.obstacle());
         }
     }
 
-    /// Handles the end of a write. The node keeps working if the disk fails, but see [`Self::receipt`].
+    /// Handles the end of a write. The node keeps working if the disk fails, but see
+    /// [`Self::verdict_after_write`].
     fn on_written(&mut self, result: io::Result<()>) {
         let failure = result.err().map(|e| e.to_string());
         let is_new_failure = self.journal.on_written(failure.is_none());
@@ -528,7 +529,7 @@ impl Mail {
     /// Runs the effects that waited for the latest write. `failure` is the error message if that write
     /// failed.
     fn run_effects(&mut self, failure: Option<String>) {
-        for _ in 0..std::mem::take(&mut self.covered) {
+        for _ in 0..std::mem::take(&mut self.effects_in_write) {
             match self.effects.remove(0) {
                 Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
                 Effect::Answer(answer, mut sent, are_online) => {
@@ -539,14 +540,14 @@ impl Mail {
                     // The client may be gone.
                     reply(&answer, result);
                 }
-                Effect::Acknowledge(caller, stream) => self.reply(caller, stream, self.receipt(&caller.peer)),
+                Effect::Acknowledge(caller, stream) => self.reply(caller, stream, self.verdict_after_write(&caller.peer)),
             }
         }
     }
 
     /// Returns the verdict for a letter that was accepted from `hop`, which is its author or this node's
     /// mailbox. While the disk fails, the hop must keep its copy until the letter is read or handed over.
-    fn receipt(&self, hop: &PeerId) -> Verdict {
+    fn verdict_after_write(&self, hop: &PeerId) -> Verdict {
         let is_at_risk = |letter: &Letter| match letter.state {
             MailState::Unread => letter.from == *hop || self.config.is_mailbox(hop),
             MailState::Sent => letter.from == *hop,

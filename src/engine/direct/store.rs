@@ -82,31 +82,31 @@ impl Store {
     }
 
     /// Whether a new letter, unread or sent, fits in its box and in the shares of its peer and its network.
-    pub(super) fn has_room(&self, new: &Letter) -> bool {
+    pub(super) fn has_space_for(&self, new: &Letter) -> bool {
         let is_own = new.from == self.local;
         let network = new.origin.map(Prefix::of_owner);
-        let [mut in_all, mut in_box, mut of_network, mut of_peer] = [new.bytes(); 4];
+        let [mut total_bytes, mut box_bytes, mut network_bytes, mut peer_bytes] = [new.bytes(); 4];
         for letter in &self.letters {
-            let is_alike = if is_own { letter.is_pending() } else { letter.state == new.state };
-            if !is_alike || (letter.from == self.local) != is_own {
+            let is_in_same_state = if is_own { letter.is_pending() } else { letter.state == new.state };
+            if !is_in_same_state || (letter.from == self.local) != is_own {
                 continue;
             }
-            in_all += letter.bytes();
+            total_bytes += letter.bytes();
             if is_own || letter.to == new.to {
-                in_box += letter.bytes();
+                box_bytes += letter.bytes();
                 if network.is_some() && letter.origin.map(Prefix::of_owner) == network {
-                    of_network += letter.bytes();
+                    network_bytes += letter.bytes();
                 }
                 if letter.from == new.from && letter.to == new.to {
-                    of_peer += letter.bytes();
+                    peer_bytes += letter.bytes();
                 }
             }
         }
         // The total is limited too, because letters stay for owners that were configured in earlier runs.
-        in_all <= MAILBOX_OWNERS * limits::MAIL_BOX_BYTES
-            && in_box <= limits::MAIL_BOX_BYTES
-            && of_network <= limits::MAIL_NETWORK_BYTES
-            && of_peer <= limits::MAIL_SHARE_BYTES
+        total_bytes <= MAILBOX_OWNERS * limits::MAIL_BOX_BYTES
+            && box_bytes <= limits::MAIL_BOX_BYTES
+            && network_bytes <= limits::MAIL_NETWORK_BYTES
+            && peer_bytes <= limits::MAIL_SHARE_BYTES
     }
 
     /// Expires a letter in the outbox to make space for `new`, and returns its index. Only a letter that is
@@ -114,10 +114,10 @@ impl Store {
     pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
         let is_sent = |letter: &Letter| letter.is_pending() && letter.from == self.local;
         let to_peer = self.letters.iter().filter(|letter| is_sent(letter) && letter.to == new.to);
-        let has_share = to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
+        let fits_peer_share = to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
         let at = self.letters.iter().position(|letter| {
             is_sent(letter)
-                && (has_share || letter.to == new.to)
+                && (fits_peer_share || letter.to == new.to)
                 && (letter.state == MailState::Held
                     || envelope::read(&letter.data)
                         .is_ok_and(|read| read.time() < now.back(limits::MAIL_PATIENCE)))
@@ -131,21 +131,21 @@ impl Store {
     pub(super) fn trim(&mut self) {
         let local = self.local;
         self.letters.retain(|letter| letter.from == local || letter.state != MailState::Delivered);
-        while let Some(at) = self.surplus(Letter::archived_bytes, limits::MAIL_ARCHIVE_BYTES) {
+        while let Some(at) = self.next_to_evict(Letter::archived_bytes, limits::MAIL_ARCHIVE_BYTES) {
             match self.letters[at].state {
                 MailState::Read => self.letters[at].data = Vec::new(),
                 _ => drop(self.letters.remove(at)),
             }
         }
-        while let Some(at) = self.surplus(|letter| letter.data.is_empty().into(), limits::MAIL_IDS) {
+        while let Some(at) = self.next_to_evict(|letter| letter.data.is_empty().into(), limits::MAIL_IDS) {
             self.letters.remove(at);
         }
     }
 
-    /// If the total weight of the letters exceeds `most`, returns the index of the oldest letter of the peer
+    /// If the total weight of the letters exceeds `max_weight`, returns the index of the oldest letter of the peer
     /// with the greatest weight.
-    fn surplus(&self, weight: fn(&Letter) -> usize, most: usize) -> Option<usize> {
-        if self.letters.iter().map(weight).sum::<usize>() <= most {
+    fn next_to_evict(&self, weight: fn(&Letter) -> usize, max_weight: usize) -> Option<usize> {
+        if self.letters.iter().map(weight).sum::<usize>() <= max_weight {
             return None;
         }
         let mut sums = FlatMap::default();

@@ -108,7 +108,7 @@ impl Card {
 }
 
 /// Whether `owner` signed this token for this mailbox. The peer IDs of warren's keys contain the public key.
-pub(super) fn is_token(token: &[u8], owner: &PeerId, mailbox: &PeerId) -> bool {
+pub(super) fn is_valid_token(token: &[u8], owner: &PeerId, mailbox: &PeerId) -> bool {
     PublicKey::try_decode_protobuf(owner.as_ref().digest())
         .is_ok_and(|key| key.verify(&token_payload(mailbox), token))
 }
@@ -120,11 +120,11 @@ fn token_payload(mailbox: &PeerId) -> Vec<u8> {
 
 /// Signs a letter. Returns `None` if the key cannot sign, or the peer ID is longer than that of any key.
 pub fn sign(key: &Keypair, to: &PeerId, nick: &Nick, time: Timestamp, text: String) -> Option<Vec<u8>> {
-    sign_at(key, to, nick, (time, &Header::default()), text)
+    sign_with_header(key, to, nick, (time, &Header::default()), text)
 }
 
 /// Like [`sign`], with a given header for the envelope.
-pub(super) fn sign_at(
+pub(super) fn sign_with_header(
     key: &Keypair,
     to: &PeerId,
     nick: &Nick,

@@ -200,7 +200,7 @@ impl Pumps {
             }
         };
         let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);
-        match self.node.stow(Command::SendLarge { room: Some(room.clone()), data, media_type, name }).await {
+        match self.node.store_as_body(Command::SendLarge { room: Some(room.clone()), data, media_type, name }).await {
             Ok(Some((body, data))) => {
                 line.large = data.large().ok_or_else(frame::malformed)?.encode();
                 line.lost = None;

@@ -111,9 +111,9 @@ impl LargeValues {
             BodyCommand::Get(room, large, may_fetch) => {
                 bodies.get(room, large.id(), may_fetch, answer, &view)
             }
-            BodyCommand::Hold(room, body, subject) => bodies.hold(room, body, subject, answer, view.now),
+            BodyCommand::Hold(room, body, subject) => bodies.store_for_publishing(room, body, subject, answer, view.now),
             BodyCommand::Store(room, body) => {
-                reply(&bodies.when_stored(room, body.clone(), answer), Ok(Answer::Body(body)))
+                reply(&bodies.defer_until_stored(room, body.clone(), answer), Ok(Answer::Body(body)))
             }
             BodyCommand::Refused => bodies.on_refused(view.now),
             // Another client has made the room private since the body was prepared.
@@ -123,7 +123,7 @@ impl LargeValues {
                 reply(&answer, Err(Refusal::NotInRoom(room)));
             }
             BodyCommand::Send(room, body, data) => {
-                let answer = bodies.when_stored(room.clone(), body, answer);
+                let answer = bodies.defer_until_stored(room.clone(), body, answer);
                 return Some(Publication { room, content: Content::Data(data), answer });
             }
         }

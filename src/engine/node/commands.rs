@@ -125,7 +125,7 @@ impl Node {
             Command::History { room, before, limit, wanted, page } => {
                 return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
             }
-            Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
+            Command::Follow { room, start, wants_retained, .. } => self.rooms.follow(room, start, wants_retained, client),
             Command::ConfirmQueued(_) if !features::CONTROL.is_built => {
                 Err(Refusal::NotBuilt(features::CONTROL.noun))
             }
@@ -268,7 +268,7 @@ impl Node {
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
         match request {
             // Skip these requests if the caller has stopped waiting, since it would never learn of their effect.
-            InternalRequest::Found(_, answer) | InternalRequest::OpenStream(.., answer)
+            InternalRequest::CreatePrivate(_, answer) | InternalRequest::OpenStream(.., answer)
                 if answer.is_closed() => {}
             InternalRequest::TakeUnread(responder) if responder.is_closed() => {}
             InternalRequest::Body(..) if !features::HAS_LARGE => {
@@ -289,12 +289,12 @@ impl Node {
                 self.on_body_command(command, mode, client, answer)
             }
             InternalRequest::Scan(search, answer) => self.rooms.scan(search, answer),
-            InternalRequest::Found(room, answer) => self.found(room, answer),
+            InternalRequest::CreatePrivate(room, answer) => self.found(room, answer),
             InternalRequest::OpenStream(open, failure, answer) => {
                 self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer))
             }
             InternalRequest::ServeStreams(service, responder) => responder.send(self.serve_streams(*service)),
-            InternalRequest::IsFounded(room, responder) => {
+            InternalRequest::HasPrivateRoom(room, responder) => {
                 responder.send(Ok(self.rooms.membership().is_founded(&room)))
             }
             InternalRequest::IsNewcomer(responder) => {
@@ -350,7 +350,7 @@ impl Node {
     /// Carries out `Command::Listen`, which explains the flags.
     fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>, keep: bool) -> Answer {
         self.api.event_bus.listen(client, own);
-        self.api.event_bus.set_keeps(client, keep);
+        self.api.event_bus.set_own_receiver(client, keep);
         if let Some(is_live) = live {
             self.api.event_bus.set_live(client, is_live);
         }

@@ -298,7 +298,7 @@ impl Contacts {
     /// Revokes stored permissions. An empty list of `rights` means all of them.
     fn disallow(&mut self, word: &str, rights: &[Right], cx: &mut Context<'_>) -> Result<Grantee, Refusal> {
         // The word may also be the name of a device that was removed from a roster.
-        let removed = word.parse().ok().and_then(|word| cx.directory().removed(&word));
+        let removed = word.parse().ok().and_then(|word| cx.directory().removed_device(&word));
         let grantee = match self.resolve_grantee(word, cx) {
             Ok((grantee, _)) => grantee,
             Err(refusal) => Grantee::Peer(removed.ok_or(refusal)?),

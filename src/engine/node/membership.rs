@@ -210,10 +210,10 @@ impl Node {
                     .map(|()| Answer::Done)
             }
             Command::Mute(peer) if features::MODERATION.is_built => {
-                self.directory().to_mute(&peer).and_then(|peer| self.set_muted(peer, true))
+                self.directory().peer_to_mute(&peer).and_then(|peer| self.set_muted(peer, true))
             }
             Command::Unmute(peer) if features::MODERATION.is_built => {
-                self.directory().to_unmute(&peer).and_then(|peer| self.set_muted(peer, false))
+                self.directory().peer_to_unmute(&peer).and_then(|peer| self.set_muted(peer, false))
             }
             _ => Ok(Answer::Done),
         };

@@ -28,7 +28,7 @@ pub(super) fn refusal(
             ));
         }
         // `is_open` lists the commands that are not restricted to clients on the node's machine.
-        _ if !command.is_open() => return Some(Refusal::LocalOnly),
+        _ if !command.is_allowed_remotely() => return Some(Refusal::LocalOnly),
         // Such a build has no feature, such as tunnels or file transfers, that connects to single peers.
         _ if !features::HAS_LEASES => return None,
         Command::Invite { room, .. } => room.as_ref().or(default_room)?,

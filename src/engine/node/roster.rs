@@ -26,7 +26,7 @@ use crate::{
                 RosterCommand, if_private,
             },
         },
-        directory::{Directory, only},
+        directory::{Directory, single_device},
         rooms::{Rooms, Stored},
         settings::Grantee,
     },
@@ -76,7 +76,7 @@ impl Node {
         client: Reply,
     ) {
         let result = private_room(&self.rooms, room).and_then(|room| {
-            let peers = self.directory().to_remove(&room, name)?;
+            let peers = self.directory().devices_to_remove(&room, name)?;
             let before = self.rooms.roster(&room)?;
             let mut devices = Vec::new();
             for peer in &peers {
@@ -170,7 +170,7 @@ impl Node {
                     Err(_) if is_own => vec![*self.swarm.local_peer_id()],
                     devices => devices?,
                 };
-                if let Some(peer) = only(peer, &devices)? {
+                if let Some(peer) = single_device(peer, &devices)? {
                     self.rooms.edit_rosters().rename(&room, &peer, name)?;
                 }
                 RosterChange::None

@@ -169,8 +169,8 @@ impl Endings {
     /// Records the beginning of a run, whose first line is `post`. `is_stored` says that the run's lines are
     /// acknowledged only once they are on disk.
     pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
-        let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.said.is_dated);
-        let began = post.said.at;
+        let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.written.is_dated);
+        let began = post.written.at;
         self.add(Ending { room: key_of(room), run: post.place.run, lines: 0, flags, began }, began);
     }
 
@@ -237,10 +237,10 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
         && let Some([run, lines, flags, age]) = varints(&mut endings)
     {
         let began = Timestamp::from_bits(run);
-        let is_dated = flags & DATED != 0 && post.said.is_dated;
+        let is_dated = flags & DATED != 0 && post.written.is_dated;
         let by_wall = if is_dated { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
         goodbyes.push(Post {
-            said: Dating { at: time_of(age.max(by_wall), post.said.at), is_exact: false, is_dated },
+            written: Dating { at: time_of(age.max(by_wall), post.written.at), is_exact: false, is_dated },
             is_goodbye: true,
             is_cut: flags & CUT != 0,
             ..Post::head(post.author, post.nick.clone(), began, SequenceNumber { run, number: lines as u32 })

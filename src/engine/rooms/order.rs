@@ -184,7 +184,7 @@ impl Order {
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
             Some(run) => run.end == End::Open || run.next < goodbye.place.number,
             // The ledger has forgotten runs of that age, so this node may have had all lines of the run.
-            None if goodbye.said.at < self.ledger.floor(id, 0) => false,
+            None if goodbye.written.at < self.ledger.floor(id, 0) => false,
             // In a large room, old runs would push the runs that matter out of the ledger.
             None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
         }
@@ -326,7 +326,7 @@ impl Order {
     /// claims.
     pub(crate) fn vouches_for(&self, post: &Post) -> bool {
         let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.live);
-        live.is_some_and(|(time, at)| post.time >= time.back(post.said.age(at) + limits::CLOCK_SLACK))
+        live.is_some_and(|(time, at)| post.time >= time.back(post.written.age(at) + limits::CLOCK_SLACK))
     }
 
     /// Returns the lowest line number of a run that this node or a reader would miss, or `u32::MAX` if there

@@ -96,7 +96,7 @@ pub(in crate::app::frontend) fn terms(
     is_keeper: bool,
 ) -> Result<Terms, String> {
     let terms = Terms { is_once, lifetime: time.map(str::parse).transpose()?, ..Terms::default() };
-    if is_keeper && terms.are_chosen() {
+    if is_keeper && terms.differ_from_default() {
         return Err(
             "a keeper needs its invitation for as long as it keeps the room; leave --once and --for out"
                 .into(),

@@ -113,7 +113,7 @@ fn revise_command(fields: &Fields, name: MessageSelector, deed: ReviseAction) ->
     Ok(fields.mode().apply(Command::Revise(Box::new(ReviseRequest {
         room: fields.room()?,
         name,
-        deed,
+        action: deed,
         found: None,
     }))))
 }

@@ -203,7 +203,7 @@ pub(super) static TABLE: &[Row] = &[
     // `follow` streams a room's messages, from now on or from an earlier point.
     command("follow", |f| {
         let start = f.start()?.with_late_if(f.flag_if_any("late") == Some(true));
-        Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start, is_joined: f.flag("joined")? })
+        Ok(Command::Follow { wants_retained: f.flag("last")?, room: f.room()?, start, joins_batches: f.flag("joined")? })
     }),
     // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
     // sent completely, and `brief` asks for a count instead of the message IDs.

@@ -156,7 +156,7 @@ impl ControlClient {
         self.room = Some(format!("'{room}'"));
         // A node in this process logs this warning itself.
         if self.path.is_some()
-            && let Some(doubt) = spelling::doubt("room", room.as_str())
+            && let Some(doubt) = spelling::misspelling_warning("room", room.as_str())
         {
             print_error(&doubt);
         }

@@ -81,7 +81,7 @@ impl Bodies {
             let room = Some(room);
             let media_type = String::new();
             let name = String::new();
-            match node.stow(Command::SendLarge { room, data, media_type, name }).await? {
+            match node.store_as_body(Command::SendLarge { room, data, media_type, name }).await? {
                 Some((body, data)) => Ok((body, data.bytes)),
                 None => Err(Refusal::Ended),
             }

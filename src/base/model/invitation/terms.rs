@@ -38,12 +38,12 @@ impl Terms {
         Terms { is_once: true, is_leaf: false, is_ephemeral: false, lifetime: None };
 
     /// Whether any option differs from its default.
-    pub(crate) fn are_chosen(self) -> bool {
+    pub(crate) fn differ_from_default(self) -> bool {
         self != Terms::default()
     }
 
     /// Whether the invitation lasts longer than nodes before 0.5 allow.
-    pub(crate) fn are_long(self) -> bool {
+    pub(crate) fn exceed_default_lifetime(self) -> bool {
         self.lifetime.unwrap_or_default().0 > Lifetime::default().0
     }
 }

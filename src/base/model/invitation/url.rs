@@ -9,7 +9,7 @@ use super::{SCHEME, decode_percent};
 
 /// Maximum number of times that a link may have been encoded: by a web page, a mail program and a link
 /// scanner.
-const ENCODINGS: usize = 3;
+const MAX_ENCODING_LAYERS: usize = 3;
 
 /// The possible beginnings of encoded parameters. `%3f` alone is not enough, since a room's name may contain
 /// a `?`.
@@ -25,7 +25,7 @@ pub(super) fn has_encoded_scheme(text: &str) -> bool {
 
 /// Decodes the first invitation in a text that is wholly or partly percent-encoded.
 pub(super) fn decoded(mut text: String) -> String {
-    for _ in 0..ENCODINGS {
+    for _ in 0..MAX_ENCODING_LAYERS {
         let lower = text.to_ascii_lowercase();
         let Some(at) = lower.match_indices("warren").map(|(at, _)| at).find(|at| is_encoded(&lower[*at..]))
         else {
@@ -45,16 +45,16 @@ pub(super) fn without_slashes(name: &str, has_parameters: bool) -> &str {
 /// Whether `link`, which must be in lower case, starts with a percent-encoded invitation.
 fn is_encoded(link: &str) -> bool {
     let Some(rest) = link.strip_prefix(SCHEME) else { return has_encoded_scheme(link) };
-    let (word, behind) = split_word(rest);
-    !behind.starts_with('?')
+    let (word, rest_of_link) = split_word(rest);
+    !rest_of_link.starts_with('?')
         && (word.ends_with("%3fp") || ENCODED_PARAMETERS.iter().any(|start| word.contains(start)))
 }
 
 /// Removes one layer of percent-encoding from the invitation at the start of `link`.
 fn decode_once(link: &str) -> Option<String> {
-    let (word, behind) = split_word(link);
-    if behind.starts_with('?') {
-        return Some(decode_percent(word)? + behind);
+    let (word, rest_of_link) = split_word(link);
+    if rest_of_link.starts_with('?') {
+        return Some(decode_percent(word)? + rest_of_link);
     }
     // A link within a link ends where the next parameter of the outer one begins.
     let is_outer = |at: &usize| {

@@ -11,7 +11,7 @@
 
 use std::time::Instant;
 
-use super::{Invitation, SCHEME, letters, url};
+use super::{Invitation, SCHEME, base64url_length, url};
 use crate::base::{
     base64::decode_url,
     hash::sha256_of_secret,
@@ -35,21 +35,21 @@ pub(crate) struct Collector {
     /// starting.
     text: String,
     /// If an invitation has begun, the time until which its rest is expected.
-    until: Option<Instant>,
+    rest_deadline: Option<Instant>,
     /// Whether that invitation is to a public room, so that no secret marks its end.
     is_public: bool,
 }
 
 impl Collector {
     /// If `text` contains a part of an invitation, returns all parts so far, for [`Invitation::from_str`].
-    /// Invitations without a secret count only if `has_public` is set.
+    /// Invitations without a secret count only if `accepts_public` is set.
     ///
     /// [`Invitation::from_str`]: std::str::FromStr::from_str
-    pub(crate) fn feed(&mut self, text: &str, has_public: bool, now: Instant) -> Option<String> {
-        if self.until.is_some_and(|until| until <= now) {
+    pub(crate) fn feed(&mut self, text: &str, accepts_public: bool, now: Instant) -> Option<String> {
+        if self.rest_deadline.is_some_and(|rest_deadline| rest_deadline <= now) {
             // Keep the text: the checksum can still identify the last line of a secret that was sent much
             // later.
-            self.until = None;
+            self.rest_deadline = None;
             self.is_public = false;
         }
         if self.text.len() > 2 * limits::INVITATION_BYTES {
@@ -57,7 +57,7 @@ impl Collector {
             self.text = self.text[cut..].into();
         }
         let before = self.text.len();
-        let was_open = self.until.is_some();
+        let was_open = self.rest_deadline.is_some();
         squeeze(text, &mut self.text);
         if self.text.len() == before {
             return None;
@@ -70,21 +70,21 @@ impl Collector {
         // A line may end within `?a=` or `#AW`.
         let from = if was_open { before } else { self.text.floor_char_boundary(before.saturating_sub(2)) };
         let begun = match beginning(&self.text, from) {
-            Some((_, true)) if !has_public => None,
+            Some((_, true)) if !accepts_public => None,
             None if !was_open && is_secret_line(text, &self.text[from..]) => Some((from, false)),
             begun => begun,
         };
         if let Some((_, is_public)) = begun {
-            self.until = Some(now + limits::INVITATION_REST);
+            self.rest_deadline = Some(now + limits::INVITATION_REST);
             self.is_public = is_public;
         }
         let start = begun.map_or(if was_open { 0 } else { before }, |(start, _)| start);
         let is_part = begun.is_some() || was_open && is_fragment(text);
         // An address has no checksum, so an ordinary sentence must not be accepted as its end.
         let may_end_address = self.is_public && (is_part || !text.trim().contains(' '));
-        let is_whole = secret_end(&self.text, before.saturating_sub(LETTERS - 1)).is_some()
+        let is_complete = secret_end(&self.text, before.saturating_sub(LETTERS - 1)).is_some()
             || may_end_address && self.text[start..].parse::<Invitation>().is_ok();
-        if !is_whole && !is_part {
+        if !is_complete && !is_part {
             // Another client may send a message between two lines of an invitation.
             if was_open {
                 self.text.truncate(before);
@@ -92,7 +92,7 @@ impl Collector {
             return None;
         }
         let found = self.text[start..].to_owned();
-        if is_whole {
+        if is_complete {
             *self = Self::default();
         } else {
             self.text.clone_from(&found);
@@ -136,21 +136,21 @@ pub(super) fn hide(text: &str) -> String {
     let mut hidden = String::new();
     let mut rest = text;
     // Whether only fillers have come since the last `#`.
-    let mut is_behind_mark = false;
+    let mut follows_hash_sign = false;
     while let Some(first) = rest.chars().next() {
         let mut end =
-            if hidden.ends_with('#') && letters(rest) >= MIN_HIDDEN_LETTERS { letters(rest) } else { 0 };
+            if hidden.ends_with('#') && base64url_length(rest) >= MIN_HIDDEN_LETTERS { base64url_length(rest) } else { 0 };
         if first == 'A' {
             let (word, length) = secret_letters(rest);
             let is_likely =
-                || has_head(word.as_bytes()) && word.len() >= LINE_LETTERS || hidden.contains("?p");
-            if is_secret(&word) || is_behind_mark && is_likely() {
+                || starts_like_secret(word.as_bytes()) && word.len() >= LINE_LETTERS || hidden.contains("?p");
+            if is_secret(&word) || follows_hash_sign && is_likely() {
                 end = end.max(length);
             }
         }
         hidden.push(if end == 0 { first } else { '…' });
         rest = &rest[end.max(first.len_utf8())..];
-        is_behind_mark = first == '#' || is_behind_mark && is_filler(first);
+        follows_hash_sign = first == '#' || follows_hash_sign && is_filler(first);
     }
     hidden
 }
@@ -160,14 +160,14 @@ pub(crate) fn is_fragment(text: &str) -> bool {
     let line = text.trim_start_matches(is_filler);
     // Whether the text is indented, quoted, or as long as a wrapped line.
     let is_marked = line.len() < text.len() || text.len() >= LINE_LETTERS;
-    letters(line) >= LINE_LETTERS || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
+    base64url_length(line) >= LINE_LETTERS || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
 }
 
 /// Whether a text consists only of wrapped lines in which a secret begins. Links and most hashtags do not
 /// match.
 fn is_secret_line(text: &str, squeezed: &str) -> bool {
     let bytes = squeezed.as_bytes();
-    (1..bytes.len()).any(|at| bytes[at - 1] == b'#' && has_head(&bytes[at..]))
+    (1..bytes.len()).any(|at| bytes[at - 1] == b'#' && starts_like_secret(&bytes[at..]))
         && text.len() >= LINE_LETTERS
         && capitals(text).is_some_and(|capitals| capitals >= 2)
 }
@@ -241,7 +241,7 @@ fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
         // Few positions pass this test, so a long base64 text costs few hashes.
         let is_likely =
         // The `3` is the end of `%23`, an encoded `#`.
-            bytes[at] == b'A' && (has_head(&bytes[at..]) || matches!(bytes[..at], [.., b'#' | b'3']));
+            bytes[at] == b'A' && (starts_like_secret(&bytes[at..]) || matches!(bytes[..at], [.., b'#' | b'3']));
         if is_likely && squeezed.get(at..at + LETTERS).is_some_and(is_secret) {
             return Some(at + LETTERS);
         }
@@ -251,7 +251,7 @@ fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
 
 /// Whether `letters` start like a secret: with a role byte and a time from 2021 to 2046. A secret from a
 /// machine without a clock is instead recognized by the `#` or `%23` before it.
-fn has_head(letters: &[u8]) -> bool {
+fn starts_like_secret(letters: &[u8]) -> bool {
     matches!(letters, [b'A', b'G'..=b'I' | b'W'..=b'Y' | b'm'..=b'o' | b'2'..=b'4', ..])
 }
 
@@ -272,7 +272,7 @@ fn secret_letters(text: &str) -> (String, usize) {
     for (at, c) in text.char_indices() {
         // An error quotes a line break as `\n`.
         if !(is_filler(c) || c == '\\' || last == '\\') {
-            if word.len() == LETTERS || letters(&text[at..at + c.len_utf8()]) == 0 {
+            if word.len() == LETTERS || base64url_length(&text[at..at + c.len_utf8()]) == 0 {
                 break;
             }
             word.push(c);

@@ -42,9 +42,9 @@ struct Stream {
     channel: Channel,
     scanner: Scanner,
     /// Number of digits of a rejected code that are still expected in the following lines.
-    rest: u64,
+    expected_digits: u64,
     /// When those digits are no longer expected.
-    until: Instant,
+    rest_deadline: Instant,
     /// Whether the rejected line was in capitals, in which case the rest will be too.
     is_in_capitals: bool,
 }
@@ -68,21 +68,21 @@ impl CodeGuard {
             && RecoveryCode::find(&String::from_utf8_lossy(&lines.join(&b'\n'))).is_some()
     }
 
-    /// Returns the indices of the lines that must not be sent, in order. If `stops` is set, the caller sends
+    /// Returns the indices of the lines that must not be sent, in order. If `stops_at_first` is set, the caller sends
     /// nothing after the first such line, so the client may offer the later lines again.
     pub(crate) fn refused(
         &mut self,
         channel: Channel,
         lines: &[&[u8]],
         heads: &[Head],
-        stops: bool,
+        stops_at_first: bool,
         now: Instant,
     ) -> Vec<usize> {
         let mut stream = match self.streams.iter().rposition(|stream| stream.channel == channel) {
             Some(at) => self.streams.remove(at),
-            None => Stream { channel, scanner: Scanner::new(), rest: 0, until: now, is_in_capitals: false },
+            None => Stream { channel, scanner: Scanner::new(), expected_digits: 0, rest_deadline: now, is_in_capitals: false },
         };
-        let refused = stream.refused(lines, heads, stops, now);
+        let refused = stream.refused(lines, heads, stops_at_first, now);
         if self.streams.len() == CHANNELS {
             self.streams.remove(0);
         }
@@ -93,7 +93,7 @@ impl CodeGuard {
 
 impl Stream {
     /// Implements `CodeGuard::refused` for this channel.
-    fn refused(&mut self, lines: &[&[u8]], heads: &[Head], stops: bool, now: Instant) -> Vec<usize> {
+    fn refused(&mut self, lines: &[&[u8]], heads: &[Head], stops_at_first: bool, now: Instant) -> Vec<usize> {
         // Both lists count the digits of the stream: `spans` has the range that each line covers, and `ends`
         // the position at which each detected code ends or will end.
         let mut spans = Vec::with_capacity(lines.len());
@@ -108,7 +108,7 @@ impl Stream {
         if ends.is_empty() && CodeGuard::is_note_with_code(lines) {
             return (0..lines.len()).collect();
         }
-        if ends.is_empty() && (self.rest == 0 || now >= self.until) {
+        if ends.is_empty() && (self.expected_digits == 0 || now >= self.rest_deadline) {
             return refused;
         }
         for (at, span) in spans.into_iter().enumerate().filter(|(_, span)| !span.is_empty()) {
@@ -116,17 +116,17 @@ impl Stream {
             if let Some(end) =
                 ends.iter().rfind(|end| (span.start + 1..span.end + DIGITS as u64).contains(end))
             {
-                self.rest = end.saturating_sub(span.end);
-                self.until = now + limits::INVITATION_REST;
+                self.expected_digits = end.saturating_sub(span.end);
+                self.rest_deadline = now + limits::INVITATION_REST;
                 self.is_in_capitals = lines[at].iter().any(u8::is_ascii_uppercase)
                     && !lines[at].iter().any(u8::is_ascii_lowercase);
-            } else if self.rest > 0 && now < self.until && may_continue(lines[at], self.is_in_capitals) {
-                self.rest = self.rest.saturating_sub(span.end - span.start);
+            } else if self.expected_digits > 0 && now < self.rest_deadline && may_continue(lines[at], self.is_in_capitals) {
+                self.expected_digits = self.expected_digits.saturating_sub(span.end - span.start);
             } else {
                 continue;
             }
             refused.push(at);
-            if stops {
+            if stops_at_first {
                 break;
             }
         }

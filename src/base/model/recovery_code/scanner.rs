@@ -20,11 +20,11 @@ const HEAD_DIGITS: usize = 12;
 
 /// Minimum number of letters after F in a candidate. A code has 28 on average, and one in 7 million has fewer
 /// than this. Numbers and hashes have none.
-const LATE_LETTERS: u32 = 10;
+const MIN_NON_HEX_LETTERS: u32 = 10;
 
 /// Minimum number of distinct digits in a candidate. A code has 27 on average, and one in 7 million has fewer
 /// than this.
-const DIFFERENT_DIGITS: u32 = 18;
+const MIN_DISTINCT_DIGITS: u32 = 18;
 
 /// A candidate with uneven groups needs one letter next to a numeral for this many pairs of adjacent
 /// characters. In a code every third pair is mixed, whereas logs keep words and numbers apart.
@@ -32,13 +32,13 @@ const PAIRS_PER_MIXED: usize = 16;
 
 /// Length from which a word may be base32 or base64. People copy a code in shorter groups, or as it is
 /// written.
-const ENCODED_WORD: usize = 2 * GROUP;
+const ENCODED_WORD_CHARS: usize = 2 * GROUP;
 
 /// Size of the ring buffer: a code's length, rounded up to the width of a mask.
 const RING: usize = u64::BITS as usize;
 
 /// The bit of a mask for the first digit of a code that ends at the latest one.
-const FIRST: u64 = 1 << (DIGITS - 1);
+const FIRST_DIGIT_BIT: u64 = 1 << (DIGITS - 1);
 
 /// The entry in [`VALUES`] for a byte that may separate the groups of a code. Digits have lower values.
 const SEPARATOR: u8 = 32;
@@ -89,7 +89,7 @@ pub(crate) struct Scanner {
     /// Mask of the digits since the last barrier that begin a line.
     line_starts: u64,
     /// Mask of the digits that are letters after F.
-    late_letters: u64,
+    non_hex_letters: u64,
     /// Whether the latest byte was a digit or the letter U, so that the next digit does not begin a word.
     is_in_word: bool,
     /// Whether the current line already has a digit or the letter U.
@@ -111,7 +111,7 @@ impl Scanner {
             values: 0,
             word_starts: 0,
             line_starts: 0,
-            late_letters: 0,
+            non_hex_letters: 0,
             is_in_word: false,
             is_in_line: false,
         }
@@ -140,8 +140,8 @@ impl Scanner {
             }
             at += 1;
             let is_letter = matches!(byte, b'U' | b'u');
-            if self.word_starts & FIRST != 0 && !is_letter {
-                let fills_lines = value == LINE_END && self.is_in_line && self.line_starts & FIRST != 0;
+            if self.word_starts & FIRST_DIGIT_BIT != 0 && !is_letter {
+                let fills_lines = value == LINE_END && self.is_in_line && self.line_starts & FIRST_DIGIT_BIT != 0;
                 if (self.is_in_word || fills_lines) && self.is_candidate(fills_lines) && self.has_checksum() {
                     ends.push(self.position);
                 }
@@ -166,7 +166,7 @@ impl Scanner {
     fn read_digits(&mut self, bytes: &[u8], last_bits: u64) -> usize {
         let ring = &mut *self.ring;
         let mut values = self.values;
-        let mut late = self.late_letters;
+        let mut non_hex = self.non_hex_letters;
         let mut count = 0;
         let first = self.position as usize % RING;
         let bytes = bytes.get(..DIGITS).unwrap_or(bytes);
@@ -174,14 +174,14 @@ impl Scanner {
             let value = u64::from(VALUES[bytes[count] as usize]);
             ring[(first + count) % RING] = bytes[count];
             values = values << 5 | value;
-            late = late << 1 | value >> 4;
+            non_hex = non_hex << 1 | value >> 4;
             count += 1;
             if last_bits >> (values % 64) & 1 != 0 {
                 break;
             }
         }
         self.values = values % (1 << (5 * HEAD_DIGITS));
-        self.late_letters = late;
+        self.non_hex_letters = non_hex;
         self.position += count as u64;
         self.word_starts = (self.word_starts << 1 | u64::from(!self.is_in_word)) << (count - 1);
         self.line_starts = (self.line_starts << 1 | u64::from(!self.is_in_line)) << (count - 1);
@@ -194,10 +194,10 @@ impl Scanner {
     /// `fills_lines` means that their lines contain nothing else, in which case `warren recover` accepts any
     /// grouping.
     fn is_candidate(&self, fills_lines: bool) -> bool {
-        if (self.late_letters % (2 * FIRST)).count_ones() < LATE_LETTERS {
+        if (self.non_hex_letters % (2 * FIRST_DIGIT_BIT)).count_ones() < MIN_NON_HEX_LETTERS {
             return false;
         }
-        let mut starts = self.word_starts % (2 * FIRST);
+        let mut starts = self.word_starts % (2 * FIRST_DIGIT_BIT);
         // A bit set of the lengths of the passage's words.
         let mut lengths = 0u64;
         while starts != 0 {
@@ -219,7 +219,7 @@ impl Scanner {
         for (at, &byte) in passage.iter().enumerate() {
             let value = VALUES[usize::from(byte)];
             seen |= 1 << value;
-            if self.word_starts & FIRST >> at == 0 {
+            if self.word_starts & FIRST_DIGIT_BIT >> at == 0 {
                 let before = passage[at - 1];
                 pairs += 1;
                 mixed += usize::from(before.is_ascii_digit() != byte.is_ascii_digit());
@@ -231,10 +231,10 @@ impl Scanner {
         let has_any = |set: &[u8]| passage.iter().any(|byte| set.contains(byte));
         // Base64 mixes the cases, and base32 of RFC 4648 has the letters that a code lacks in place of four numerals.
         let is_encoded = || capitals > 1 || !has_any(b"0189") && has_any(b"ILOilo");
-        seen.count_ones() >= DIFFERENT_DIGITS
+        seen.count_ones() >= MIN_DISTINCT_DIGITS
             && (lengths.count_ones() == 1 || mixed >= pairs / PAIRS_PER_MIXED)
             && passage.iter().any(u8::is_ascii_digit)
-            && !(lengths >> ENCODED_WORD != 0 && is_encoded())
+            && !(lengths >> ENCODED_WORD_CHARS != 0 && is_encoded())
     }
 
     fn has_checksum(&self) -> bool {
@@ -267,10 +267,10 @@ mod tests {
     fn candidates(line: impl Fn(&mut Rng) -> Vec<u8>) -> usize {
         let (mut rng, mut scanner, mut count) = (Rng::with_seed(1), Scanner::new(), 0);
         for byte in (0..10_000).flat_map(|_| line(&mut rng).into_iter().chain([b'\n'])) {
-            let fills_lines = byte == b'\n' && scanner.line_starts & FIRST != 0;
+            let fills_lines = byte == b'\n' && scanner.line_starts & FIRST_DIGIT_BIT != 0;
             let is_end = !byte.is_ascii_alphanumeric() && scanner.is_in_word || fills_lines;
             count +=
-                usize::from(is_end && scanner.word_starts & FIRST != 0 && scanner.is_candidate(fills_lines));
+                usize::from(is_end && scanner.word_starts & FIRST_DIGIT_BIT != 0 && scanner.is_candidate(fills_lines));
             assert!(scanner.feed(&[byte], &[]).is_empty());
         }
         count

@@ -182,14 +182,14 @@ fn a_name_that_looks_like_another_one_stays_and_the_other_is_offered() {
     ] {
         assert_eq!(Room::read(name).expect(name).as_str(), name);
         assert!(
-            doubt("room", name).is_some_and(|doubt| doubt.contains(&format!("mean '{meant}'"))),
+            misspelling_warning("room", name).is_some_and(|doubt| doubt.contains(&format!("mean '{meant}'"))),
             "{name}"
         );
     }
-    assert!(doubt("room", "ａｔｔｉｃ２").is_some_and(|doubt| doubt.contains("mean 'attic2'")));
-    assert!(doubt("room", "c\u{30c}aj").is_some_and(|doubt| doubt.contains("accents")));
+    assert!(misspelling_warning("room", "ａｔｔｉｃ２").is_some_and(|doubt| doubt.contains("mean 'attic2'")));
+    assert!(misspelling_warning("room", "c\u{30c}aj").is_some_and(|doubt| doubt.contains("accents")));
     for name in ["attic", "büro", "c#", "#", "f(x)", "a.b", "家！", "❤\u{fe0f}", "..."] {
-        assert_eq!(doubt("room", name), None, "{name}");
+        assert_eq!(misspelling_warning("room", name), None, "{name}");
     }
     assert_eq!(Room::read("\u{feff} attic\u{200b}\u{a0}\r\n"), "attic".parse());
 }
@@ -201,7 +201,7 @@ fn any_text_is_read_or_refused() {
         "[ ] ( ) * _ : :: / // % . , 0 9 99999999999 m h é “ \u{301} /p2p/ http ip4".split(' ').collect();
     for _ in 0..10 * ROUNDS {
         let text: String = (0..random.usize(..7)).map(|_| pick(&mut random, &pieces)).collect();
-        let _ = (size(&text, 1), time(&text, 1), peer(&text), socket(&text), doubt("room", &text));
+        let _ = (size(&text, 1), time(&text, 1), peer(&text), socket(&text), misspelling_warning("room", &text));
         if let Ok(addr) = multiaddr(&text) {
             assert_eq!(multiaddr(&addr.to_string()), Ok(addr), "{text:?}");
         }

@@ -11,11 +11,11 @@ fn only_a_page_that_may_grant_pairs_as_the_user_does() {
             UploadDetails::default(),
         )
     };
-    assert!(!Command::Pair(None).is_open());
+    assert!(!Command::Pair(None).is_allowed_remotely());
     for (may_grant, command, is_remote) in
         [(false, Command::Pair(None), true), (true, Command::Pair(None), false), (true, reading(), true)]
     {
-        smol::block_on(handle.clone().granting(may_grant).enqueue_as(command, true)).expect("it runs");
+        smol::block_on(handle.clone().with_may_grant(may_grant).enqueue_as(command, true)).expect("it runs");
         let Some(Queued::Command(request)) = smol::block_on(inbox.requests.recv(false)) else {
             panic!("no command")
         };
@@ -31,12 +31,12 @@ fn what_the_list_does_not_name_is_closed() {
             FileCommand::Send { peer: peer(), path: "/etc/shadow".into() },
             UploadDetails::default()
         )
-        .is_open()
+        .is_allowed_remotely()
     );
-    assert!(!Command::Tunnel(TunnelCommand::Resolve(peer())).is_open());
+    assert!(!Command::Tunnel(TunnelCommand::Resolve(peer())).is_allowed_remotely());
     assert!(
-        Command::Mute(peer()).is_open()
-            && Command::File(FileCommand::List, UploadDetails::default()).is_open()
+        Command::Mute(peer()).is_allowed_remotely()
+            && Command::File(FileCommand::List, UploadDetails::default()).is_allowed_remotely()
     );
 }
 
@@ -49,5 +49,5 @@ fn an_invitation_with_a_name_is_closed() {
         name: name.parse().ok(),
         terms: Default::default(),
     };
-    assert!(invite("").is_open() && !invite("ada").is_open());
+    assert!(invite("").is_allowed_remotely() && !invite("ada").is_allowed_remotely());
 }

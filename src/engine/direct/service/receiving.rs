@@ -196,14 +196,14 @@ impl Mail {
         if !take_token(&mut self.rates.letters, &LETTERS, caller.peer, now) {
             return Verdict::Full;
         }
-        if !wire::is_token(&request.token, &owner, &self.store.local) {
+        if !wire::is_valid_token(&request.token, &owner, &self.store.local) {
             return Verdict::Refused;
         }
         if request.letter.is_empty() {
             return Verdict::Taken;
         }
         let letter = Letter::new(caller.peer, owner, MailState::Sent, request.letter);
-        self.keep(Letter { origin: caller.origin, ..letter }, directory)
+        self.store_letter(Letter { origin: caller.origin, ..letter }, directory)
     }
 
     /// Stores a verified letter to this node.
@@ -216,11 +216,11 @@ impl Mail {
     ) -> Verdict {
         directory.seen.see(envelope.author, Some(envelope.nick));
         let letter = Letter::new(envelope.author, self.store.local, MailState::Unread, data);
-        self.keep(Letter { origin, ..letter }, directory)
+        self.store_letter(Letter { origin, ..letter }, directory)
     }
 
     /// Stores a letter and shows it, unless it is a duplicate or its box is full.
-    fn keep(&mut self, mut letter: Letter, directory: &Directory<'_>) -> Verdict {
+    fn store_letter(&mut self, mut letter: Letter, directory: &Directory<'_>) -> Verdict {
         if self.store.find(&letter.id, &letter.to).is_some() {
             return Verdict::Taken;
         }
@@ -232,11 +232,11 @@ impl Mail {
         }
         if self.is_attended && letter.state == MailState::Unread {
             letter.state = MailState::Read;
-        } else if !self.store.has_room(&letter) {
+        } else if !self.store.has_space_for(&letter) {
             return Verdict::Full;
         }
         self.store.letters.push(letter);
-        self.show(self.store.letters.len() - 1, directory);
+        self.save_and_show(self.store.letters.len() - 1, directory);
         Verdict::Taken
     }
 }

@@ -41,7 +41,7 @@ pub(super) struct ActiveRoute {
     lease: Option<Lease>,
     /// The letter that is being offered, with the number of the attempt. A hop is offered one letter at a
     /// time.
-    offered: Option<(MessageId, u32)>,
+    current_offer: Option<(MessageId, u32)>,
 }
 
 impl Mail {
@@ -54,7 +54,7 @@ impl Mail {
         }
         // An attempt may be stuck on a connection that has died unnoticed, so allow a new one.
         for active in self.routes.iter_mut().filter(|active| active.route.hop == peer) {
-            active.offered = None;
+            active.current_offer = None;
         }
         // Ask the mailbox whether it is configured to hold this node's mail.
         if self.config.is_mailbox(&peer)
@@ -100,10 +100,10 @@ impl Mail {
     /// route to the mailbox if the recipient is not connected or an offer to it has failed.
     pub(super) fn plan(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
         let Self { store, routes, .. } = self;
-        routes.retain(|ActiveRoute { route, offered, .. }| {
+        routes.retain(|ActiveRoute { route, current_offer, .. }| {
             let is_current = route.hop == route.to
                 || card_of(seen, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
-            offered.is_some() || is_current && store.letters.iter().any(|letter| route.carries(letter))
+            current_offer.is_some() || is_current && store.letters.iter().any(|letter| route.carries(letter))
         });
         for letter in store.letters.iter().filter(|letter| letter.is_pending()) {
             let has_failed = route_for(routes, letter, letter.to, now).failures > 0;
@@ -127,7 +127,7 @@ impl Mail {
             }
             let hop = route.hop;
             // A mailbox does not dial its owners. They dial it.
-            if route.search.is_none() || route.from != self.store.local {
+            if route.dial_until.is_none() || route.from != self.store.local {
                 *lease = None;
             } else if lease.is_none() {
                 if let Some((_, mailbox, addr)) = card_of(seen, &route.to) {
@@ -137,15 +137,15 @@ impl Mail {
                 }
                 *lease = Some(self.streams.lease(hop));
             }
-            if route.retry.is_none() && connections.table.has(&hop) && self.is_free(&hop) {
+            if route.retry_at.is_none() && connections.table.has(&hop) && self.may_offer_to(&hop) {
                 self.offer(at, seen);
             }
         }
     }
 
     /// Whether another offer may start: the limit is not reached, and none to this hop is in progress.
-    fn is_free(&self, hop: &PeerId) -> bool {
-        let mut busy = self.routes.iter().filter(|active| active.offered.is_some());
+    fn may_offer_to(&self, hop: &PeerId) -> bool {
+        let mut busy = self.routes.iter().filter(|active| active.current_offer.is_some());
         busy.clone().count() < limits::MAIL_EXCHANGES && busy.all(|active| active.route.hop != *hop)
     }
 
@@ -168,7 +168,7 @@ impl Mail {
         };
         let id = letter.id;
         let attempt = self.request(hop, request, Outcome::Offered);
-        self.routes[at].offered = Some((id, attempt));
+        self.routes[at].current_offer = Some((id, attempt));
         Some(())
     }
 
@@ -181,11 +181,11 @@ impl Mail {
         now: Instant,
     ) {
         let is_attempt =
-            |active: &&mut ActiveRoute| active.offered.is_some_and(|(_, number)| number == attempt);
-        let Some(ActiveRoute { route, offered, .. }) = self.routes.iter_mut().find(is_attempt) else {
+            |active: &&mut ActiveRoute| active.current_offer.is_some_and(|(_, number)| number == attempt);
+        let Some(ActiveRoute { route, current_offer, .. }) = self.routes.iter_mut().find(is_attempt) else {
             return;
         };
-        let id = offered.take().map(|(id, _)| id);
+        let id = current_offer.take().map(|(id, _)| id);
         let to = route.to;
         let is_direct = route.hop == route.to;
         let why: &dyn std::fmt::Display = match &result {
@@ -196,7 +196,7 @@ impl Mail {
                 if let Some(at) = self.store.letters.iter().position(is_offered) {
                     let state = if is_direct { MailState::Delivered } else { MailState::Held };
                     self.store.letters[at].set(state);
-                    self.show(at, directory);
+                    self.save_and_show(at, directory);
                 }
                 return;
             }
@@ -250,7 +250,7 @@ fn route_for<'a>(
 ) -> &'a MailRoute {
     let found = routes.iter().position(|ActiveRoute { route, .. }| route.hop == hop && route.carries(letter));
     let at = found.unwrap_or_else(|| {
-        routes.push(ActiveRoute { route: MailRoute::new(letter, hop, now), lease: None, offered: None });
+        routes.push(ActiveRoute { route: MailRoute::new(letter, hop, now), lease: None, current_offer: None });
         routes.len() - 1
     });
     &routes[at].route

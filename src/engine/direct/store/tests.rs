@@ -12,7 +12,7 @@ fn fill(store: &mut Store, from: PeerId, to: PeerId, ip: Option<[u8; 4]>) -> usi
     let state = if to == store.local { MailState::Unread } else { MailState::Sent };
     let letter = || Letter { origin: ip.map(Into::into), ..Letter::new(from, to, state, vec![1]) };
     let before = store.letters.len();
-    while store.has_room(&letter()) {
+    while store.has_space_for(&letter()) {
         store.letters.push(letter());
     }
     store.trim();
@@ -67,8 +67,8 @@ fn only_an_old_letter_that_is_in_the_way_expires() {
         Letter::new(local, to, MailState::Sent, data)
     };
     store.letters.extend([PeerId::random(), bob, bob, bob].map(letter));
-    assert!(!store.has_room(&letter(bob)));
+    assert!(!store.has_space_for(&letter(bob)));
     assert_eq!(store.expire_for(&letter(bob), then.ahead(limits::MAIL_PATIENCE / 2)), None);
     assert_eq!(store.expire_for(&letter(bob), then.ahead(limits::MAIL_PATIENCE * 2)), Some(1));
-    assert!(store.has_room(&letter(bob)));
+    assert!(store.has_space_for(&letter(bob)));
 }

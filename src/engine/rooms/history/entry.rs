@@ -181,7 +181,7 @@ impl Entry {
     /// Returns the position and the times of the entry's last line.
     pub(crate) fn line_info(&self) -> LineInfo {
         let end = Position::new(self.author(), self.time, self.place.after(self.lines));
-        LineInfo { end, shown_ms: self.shown_ms(), said: self.said, offset: self.offset }
+        LineInfo { end, shown_ms: self.shown_ms(), written: self.said, offset: self.offset }
     }
 
     /// Returns the length of the envelope in bytes, or 0 without one.

@@ -197,18 +197,18 @@ impl Ledger {
             let run = self.run_of(post);
             // `heard` marks the part of a run that was written while this node was in the room, so that
             // missing lines of it count as lost.
-            if length > first && (appended.is_heard || !post.is_earlier()) {
+            if length > first && (appended.was_listening || !post.is_earlier()) {
                 let number = post.place.before(appended.gap).number.max(run.next);
                 let heard =
-                    run.heard.get_or_insert(Heard { offset: first, number, said_by: appended.said_by });
-                heard.said_by = heard.said_by.max(appended.said_by);
+                    run.heard.get_or_insert(Heard { offset: first, number, said_by: appended.written_by });
+                heard.said_by = heard.said_by.max(appended.written_by);
             }
             run.note_unseen(&appended, first);
             run.next = run.next.max(next.number);
             run.end_offset = length;
             run.nick = post.nick.clone();
             run.time = run.time.max(post.time);
-            run.said = run.said.max(post.said.at);
+            run.said = run.said.max(post.written.at);
             run.had.close_holes(run.next);
             if post.is_goodbye {
                 run.end = if post.is_cut { End::Unknown } else { End::Known };
@@ -303,7 +303,7 @@ impl Ledger {
 
     /// Returns the record of a post's run, and creates it if necessary.
     fn run_of(&mut self, post: &Post) -> &mut Run {
-        let new = Run { began: post.began(), ..Run::new(post.author, post.place.run, post.said.at) };
+        let new = Run { began: post.began(), ..Run::new(post.author, post.place.run, post.written.at) };
         self.runs.get_or_insert(new.id(), Box::new(new))
     }
 }

@@ -19,7 +19,7 @@ use crate::{
         Timestamp,
         cursor::{Author, author_of},
         dating::{Steady, millis},
-        limits::{CLOCKS_AGREE, SET_BACK},
+        limits::{CLOCKS_AGREE, CLOCK_SET_BACK},
         post::Post,
     },
     engine::rooms::limits::SPREADING,
@@ -275,9 +275,9 @@ impl RunTimes {
     fn of(post: &Post) -> Self {
         let has_lines = post.place.after(post.lines).number > 0;
         RunTimes {
-            alive: if post.said.is_exact && has_lines { post.said.at } else { Steady::MIN },
-            shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
-            is_exact: post.said.is_exact,
+            alive: if post.written.is_exact && has_lines { post.written.at } else { Steady::MIN },
+            shown: post.written.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
+            is_exact: post.written.is_exact,
             is_stored: false,
             was_live: !post.is_earlier(),
             ..RunTimes::stored((author_of(&post.author), post.place.run), post.began())
@@ -326,7 +326,7 @@ impl RunTimes {
     fn seems_older(&self, other: &RunTimes) -> bool {
         // An inexact age may be too low, since the member that reported it may have been off. Such an age
         // still counts if the IDs are days apart, because those IDs are even less reliable.
-        let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
+        let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), CLOCK_SET_BACK);
         let is_doubtful = other.is_stored || (self.is_exact && !other.is_exact && !self.was_live && are_near);
         self.began.saturating_add(millis(SPREADING)) < other.began
             && !is_doubtful

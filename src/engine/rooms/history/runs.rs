@@ -128,7 +128,7 @@ impl Run {
             Timestamp::before_run(self.place().run).ahead(Duration::from_millis(run_age.unsigned_abs())),
         );
         Post {
-            said: Dating { at: self.said, is_exact: true, is_dated: false },
+            written: Dating { at: self.said, is_exact: true, is_dated: false },
             run_age,
             ..Post::head(self.author, self.nick.clone(), time, self.place())
         }
@@ -149,7 +149,7 @@ impl Run {
         let unseen = match self.unseen {
             None => unseen_until.map(|until| UnseenStart { offset, lines, until }),
             Some(known) if lines >= known.lines => Some(known),
-            Some(known) => Some(UnseenStart { lines, until: known.until.min(post.said.at), ..known }),
+            Some(known) => Some(UnseenStart { lines, until: known.until.min(post.written.at), ..known }),
         };
         self.unseen = unseen.filter(|unseen| unseen.lines > 0);
     }

@@ -87,7 +87,7 @@ impl Listening {
     /// that this node has heard an earlier run of the same author.
     pub(super) fn heard_from(&self, first: &LineInfo, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
         let passed = run.filter(|run| run.next > 0);
-        let is_new = follows_heard || first.said.at >= self.start && first.said.at > self.forgotten;
+        let is_new = follows_heard || first.written.at >= self.start && first.written.at > self.forgotten;
         (is_new || passed.is_some_and(|run| run.said >= self.start)).then_some(run.map_or(0, |run| run.next))
     }
 
@@ -100,7 +100,7 @@ impl Listening {
 
     /// Returns the lowest line number of a run that a reader would miss, or `u32::MAX` if there is none.
     pub(super) fn unread_from(&self, first: &LineInfo) -> u32 {
-        if first.said.at <= self.forgotten {
+        if first.written.at <= self.forgotten {
             return u32::MAX;
         }
         self.readers.iter().filter_map(|reader| reader.first_unread(first)).fold(u32::MAX, u32::min)

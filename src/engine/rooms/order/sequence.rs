@@ -205,7 +205,7 @@ impl Sequence {
         shared: &SharedState<'_>,
     ) -> Option<Appended> {
         if post.origin == Origin::Gossip {
-            self.live = Some((post.time, post.said.at));
+            self.live = Some((post.time, post.written.at));
         }
         if post.message.is_some() && post.place.run != 0 {
             if post.is_live() || post.place.run > self.arrived.run() {
@@ -420,7 +420,7 @@ impl Sequence {
             || expected.is_some() && (may_have_continued || listening.had_caught_up(*arrived));
         let end = if post.is_cut { u32::MAX } else { post.place.number };
         let is_missed = is_heard || listening.unread_from(&first) < end;
-        let is_unseen = expected.is_none() && !is_heard && end > 0 && first.said.at > listening.forgotten;
+        let is_unseen = expected.is_none() && !is_heard && end > 0 && first.written.at > listening.forgotten;
         let unseen_until = if is_unseen { self.unseen_until(post, ledger) } else { None };
         let awaits_unseen = post.lines == 0 && unseen_until >= Some(listening.start);
         let unseen_until = unseen_until.map(|until| listening.latest_end(&post.author, until));
@@ -438,18 +438,18 @@ impl Sequence {
         // A goodbye from an author's list of ended runs is dated like the first line of its run.
         let is_ending = post.is_goodbye && post.is_earlier();
         let ended_by = if is_ending { ledger.run_order.ended_by((self.key(), post.place.run)) } else { None };
-        post.said.at.max(ended_by.unwrap_or(Steady::MIN))
+        post.written.at.max(ended_by.unwrap_or(Steady::MIN))
     }
 
     /// Returns until when the unknown lines before a post may have been written, or `None` without evidence.
     fn unseen_until(&self, post: &Post, ledger: &Ledger) -> Option<Steady> {
         match post.pause {
-            Some(pause) => Some(post.said.at - pause),
+            Some(pause) => Some(post.written.at - pause),
             None if !post.is_live() => Some(self.said_by(post, ledger)),
             // No neighbour had the previous line. A node that connects promptly has merely joined in the
             // middle of a stream, so the time allowed for connecting is subtracted.
             None if post.lines > 0 && features::HISTORY.is_built => {
-                Some(post.said.at - millis(ORDER_JOINING))
+                Some(post.written.at - millis(ORDER_JOINING))
             }
             None => None,
         }
@@ -521,7 +521,7 @@ impl Sequence {
             }
             self.next = Some(if place.run == 0 { place } else { place.after(count) });
             self.was_live |= !post.is_earlier();
-            self.is_heard = is_heard || post.said.at >= shared.listening.start;
+            self.is_heard = is_heard || post.written.at >= shared.listening.start;
             self.latest = post.time;
             self.has_ended = post.is_goodbye;
         }
@@ -529,9 +529,9 @@ impl Sequence {
         Some(Appended {
             post,
             gap,
-            said_by,
+            written_by: said_by,
             is_continued: expected.is_some(),
-            is_heard,
+            was_listening: is_heard,
             unseen_until,
             is_late,
             offset: None,

@@ -68,7 +68,7 @@ impl Test {
         let envelope = Envelope { author: self.author, room, nick, time, body };
         let post = Post::new(envelope, &SequenceNumber { run: run_ms << 16, number }.into(), [0; 32], origin);
         let said = Dating { at: (time.ms() + self.lag_ms).cast_signed(), is_exact: true, is_dated: true };
-        self.order.push(Post { said, ..post }, true, self.now);
+        self.order.push(Post { written: said, ..post }, true, self.now);
     }
 
     fn say(&mut self, run_ms: u64, numbers: &[u32]) {

@@ -108,7 +108,7 @@ impl Clocks {
         let post = Post::new(envelope, header, id, origin);
         let is_dated =
             self.agrees(post.time.shown_ms(post.lead), at) && (!post.is_own() || self.hybrid.is_confirmed());
-        Post { said: Dating { at, is_exact: true, is_dated }, ..post }
+        Post { written: Dating { at, is_exact: true, is_dated }, ..post }
     }
 
     /// Dates a message by its shown time, for when no neighbour has reported its age.

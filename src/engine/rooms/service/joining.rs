@@ -230,7 +230,7 @@ impl Rooms {
             if self.shared.membership.is_keyless(name) {
                 return Err(self.shared.membership.privacy().why_closed(name));
             }
-            if guest.is_some() || terms.are_chosen() {
+            if guest.is_some() || terms.differ_from_default() {
                 return Err(Refusal::NotPrivate(name.clone()));
             }
             return Ok(None);

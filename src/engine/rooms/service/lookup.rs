@@ -64,7 +64,7 @@ pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, sha
 
 /// Searches a page. Returns whether the lookup is answered.
 fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> bool {
-    let ReviseRequest { name, deed, .. } = &lookup.request;
+    let ReviseRequest { name, action, .. } = &lookup.request;
     for entry in &found.entries {
         lookup.before = entry.page_key();
         let Some(data) = &entry.data else { continue };
@@ -78,7 +78,7 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
         let Some(message) = lines.rfind(|line| name.fits(line)) else { continue };
         let is_own = message.author == Some(shared.membership.local());
         // A reply to the latest line means the latest line of somebody else. Only own lines can be changed.
-        let is_match = match deed {
+        let is_match = match action {
             ReviseAction::Reply(_) => !is_own || *name != MessageSelector::Latest,
             ReviseAction::Edit(_) | ReviseAction::Delete => is_own,
         };

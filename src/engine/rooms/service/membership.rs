@@ -182,7 +182,7 @@ impl Membership {
         if let Some(warning) = self.privacy.twin_warning(room, self.joined.order()) {
             self.outlet.report(warning);
         }
-        if !is_private && let Some(doubt) = spelling::doubt("room", room.as_str()) {
+        if !is_private && let Some(doubt) = spelling::misspelling_warning("room", room.as_str()) {
             logs::warn!("{doubt}");
         }
     }

@@ -407,5 +407,5 @@ pub(super) fn decode_post_with_header(
 ) -> Option<(Post, envelope::Header)> {
     let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
     let header = message.header();
-    Some((Post { said: entry.said, ..Post::new(message.trust(), &header, entry.id, origin) }, header))
+    Some((Post { written: entry.said, ..Post::new(message.trust(), &header, entry.id, origin) }, header))
 }

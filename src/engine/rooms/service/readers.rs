@@ -77,7 +77,7 @@ impl Readers {
             report_gap(room, post, appended.gap, is_ending, shared, cx);
         }
         // The author has crashed while this node listened, so the last lines of its run may be lost.
-        if post.is_cut && appended.is_heard {
+        if post.is_cut && appended.was_listening {
             // A gap of 0 lines has an unknown size.
             report_gap(room, post, 0, is_ending, shared, cx);
         }

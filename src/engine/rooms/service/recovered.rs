@@ -62,11 +62,11 @@ pub(super) fn post_recovered(
     // Run 0 means that the line has no number, so the ledger cannot tell whether it was delivered.
     let was_shown = post.place.run == 0 && post.time >= now.back(since_join) && was_live;
     let young = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
-    let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
+    let is_young = |later: Steady| post.written.age(shared.clocks.steady() + later) <= young;
     // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a
     // replay, so the author's timestamp has to fit too, unless the author itself has sent the line.
     if is_young(0) && is_only_late(&post, since_join, now, shared)
-        || post.said.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
+        || post.written.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
     {
         post.origin = Origin::Recovered;
     }
@@ -114,7 +114,7 @@ pub(super) fn accept_version(
     let mut entry = Entry::of(&envelope, &header, id, data);
     entry.said = shared.clocks.date_by_time(entry.shown_ms());
     entry.arrived = shared.clocks.steady();
-    let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+    let post = Post { written: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
     shared.log.replace(room, &post, &entry, &shared.clocks);
 
     // Gossip must no longer pass on the versions that this one replaces.

@@ -129,7 +129,7 @@ impl RoomLog {
 
     /// Stores the message of a post, and adds it to the ledger. Returns `false` if the history refuses it.
     pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry, clocks: &Clocks) -> bool {
-        entry.said = post.said;
+        entry.said = post.written;
         entry.place = post.place;
         entry.lines = post.lines;
         self.look_up_run(room, post);
@@ -261,7 +261,7 @@ impl RoomLog {
         };
         let said = Dating { at: clocks.steady(), is_exact: true, is_dated: true };
         let head = Post::head(author, None, time, SequenceNumber::default());
-        let post = Post { lines: 1, message: Some(Box::new(message)), origin, said, ..head };
+        let post = Post { lines: 1, message: Some(Box::new(message)), origin, written: said, ..head };
         if let Some(state) = self.rooms.get_mut(room) {
             let appended = state.order.ledger.assign_offset(post.into());
             self.append(room, appended, clocks);

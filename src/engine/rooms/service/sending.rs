@@ -409,7 +409,7 @@ impl Sending {
             run.place = post.place.after(post.lines);
             // A line that has waited for a slow peer can be sent after the goodbye that ends the run.
             if shared.log.logged(room).is_some_and(|state| state.is_ending) {
-                self.endings.end(run.place, post.said.at);
+                self.endings.end(run.place, post.written.at);
             }
         }
         // A retained value that is written without a neighbour is noted for `repeat_lone`. `taken` is empty

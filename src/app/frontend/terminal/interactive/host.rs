@@ -89,7 +89,7 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
     let mut names = hello.texts("join");
     let mut first = None;
     if let Ok(room) = hello.text("room").parse::<Room>() {
-        let has_key = node.is_founded(room.clone()).await == Ok(true);
+        let has_key = node.has_private_room(room.clone()).await == Ok(true);
         if hello.has("private") && !has_key && !node.is_private(&room) {
             return Err(format!(
                 "the node no longer has the private room '{room}'; join it with a new invitation"

@@ -7,7 +7,7 @@ use crate::base::model::{cursor::SequenceNumber, dating::Dating};
 fn post(author: PeerId, run: u64, second: Steady, is_exact: bool) -> Post {
     let said = Dating { at: 1000 * second, is_exact, is_dated: false };
     Post {
-        said,
+        written: said,
         lines: 1,
         ..Post::head(author, None, Timestamp::from_bits(run), SequenceNumber { run, number: 0 })
     }
@@ -74,7 +74,7 @@ fn with_a_right_clock_a_post_that_was_long_under_way_keeps_its_place() {
     let runs = [99_000, 100_000].map(|ms| Timestamp::from_ms(ms).bits());
     for (run, second) in [(runs[1], 100), (runs[0], 120)] {
         let mut post = post(ada, run, second, true);
-        post.said.is_dated = true;
+        post.written.is_dated = true;
         order.note(&post);
     }
     assert_eq!(sorted(&order, ada, runs), runs);

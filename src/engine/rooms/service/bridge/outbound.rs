@@ -333,7 +333,7 @@ fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: 
     if data.is_some_and(|data| data.values().any(|value| value.qos == 0 && leaf::is_downward(value.subject)))
     {
         let now = shared.clocks.steady();
-        let delay = shared.log.age_of(room, post, &shared.clocks).saturating_sub(post.said.age(now));
+        let delay = shared.log.age_of(room, post, &shared.clocks).saturating_sub(post.written.age(now));
         index.add_delay(offset, delay, now);
     }
 }

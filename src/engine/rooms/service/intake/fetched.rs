@@ -200,7 +200,7 @@ impl Intake {
             None => shared.clocks.date_by_time(shown_ms),
         };
         entry.arrived = shared.clocks.steady();
-        let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+        let post = Post { written: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
         // A line below the floor belongs to a forgotten part of the history, and may have been delivered
         // before. So it counts only as a retained value.
         if is_last_only || shared.log.is_below_floor(room, &entry) {

@@ -205,7 +205,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         let offsets = entry.offsets();
         let bookmark = feed.bookmark.unwrap_or_default();
         // The reader's queue has enough for now.
-        if queue.is_fed() {
+        if queue.is_filled() {
             return Next::Page(page);
         }
         if offsets.start > bookmark && !page.is_detour {
@@ -260,7 +260,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     }
     if page.is_detour && !has_moved {
         // The detour has given the reader nothing. Record that, or the same query would be repeated for ever.
-        feed.detoured = feed.bookmark.zip(Some(page.log_length));
+        feed.fruitless_search = feed.bookmark.zip(Some(page.log_length));
     } else if !page.is_detour && !page.has_more {
         read_to(feed, queue, page.log_length, order, shared);
     }
@@ -331,15 +331,15 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     for run in order.ledger.runs() {
         if let Some(Heard { offset, number, said_by }) = run.heard
             && (start..end).contains(&offset)
-            && feed.has_heard(&run.head(), offset, said_by)
+            && feed.was_present_for(&run.head(), offset, said_by)
         {
-            feed.on_heard(&run.head(), number, shared.clocks.time());
+            feed.record_presence(&run.head(), number, shared.clocks.time());
         }
     }
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
             let is_heard =
-                run.heard.is_some_and(|heard| feed.has_heard(&head, run.end_offset - 1, heard.said_by));
+                run.heard.is_some_and(|heard| feed.was_present_for(&head, run.end_offset - 1, heard.said_by));
             feed.give_gap(
                 &Post { is_cut: run.end == End::Unknown, ..head },
                 is_heard,
@@ -362,7 +362,7 @@ fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &O
             let mut first = presented_head(&feed.room, run, shared);
             first.place.number = unseen.lines;
             first.is_cut = run.end == End::Unknown && unseen.lines == run.next;
-            feed.tell_of_unseen_start(&first, read, shared.clocks.time(), queue);
+            feed.report_unseen_start(&first, read, shared.clocks.time(), queue);
         }
     }
 }
@@ -394,7 +394,7 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let (author, own) = entry.run();
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
     let is_done =
-        feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
+        feed.fruitless_search.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
     if !feed.is_follower()
         || ledger.late_offset < offsets.end
         || is_done

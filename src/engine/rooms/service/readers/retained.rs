@@ -28,14 +28,14 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
         let data = post.message.as_ref().and_then(|message| message.content.data());
         // A deletion is only for readers that may have got the value.
         // The history numbers its changes of retained values by a `serial`, which tells what a walk has seen.
-        if data.is_some_and(|data| !data.bytes.is_empty()) || before.had(entry.first_serial, history.serial) {
+        if data.is_some_and(|data| !data.bytes.is_empty()) || before.was_in_earlier_pass(entry.first_serial, history.serial) {
             let is_on_disk = shared.log.has_disk()
                 && !shared.log.is_expired(room, entry, &shared.clocks)
                 && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
             let is_stored = is_on_disk || history.is_message(room, entry.time, &entry.id);
-            feed.give_last(&post, &entry.line_info(), is_stored, queue);
+            feed.queue_retained(&post, &entry.line_info(), is_stored, queue);
         }
-        !queue.is_fed()
+        !queue.is_filled()
     };
     let walk = continue_walk(room, before, &mut give, shared);
     feed.on_walked(walk, queue);

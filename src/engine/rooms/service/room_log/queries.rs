@@ -198,7 +198,7 @@ impl RoomLog {
         let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
             .filter(|age| *age < HISTORY_YOUNG);
         clocks
-            .date_by_age(post.said, post.time.shown_ms(post.lead), 0)
+            .date_by_age(post.written, post.time.shown_ms(post.lead), 0)
             .age(clocks.steady())
             .max(by_author.unwrap_or_default())
     }

@@ -200,7 +200,7 @@ impl RoomLog {
         listening.add_reader(start_point.clone());
         // A cursor from before this node began gets the lines that other members have kept, however old they
         // are.
-        let left = start_point.left().unwrap_or(-LONGEST);
+        let left = start_point.last_read_at().unwrap_or(-LONGEST);
         // A cursor is native if it has the offsets of this node's own log.
         let wants_older =
             start_point.is_resumed && !start_point.is_native && left < listening.horizon - age / 2;

@@ -180,7 +180,7 @@ impl Sending {
         );
         shared.log.post_endings(
             room,
-            &Post { said, ..head },
+            &Post { written: said, ..head },
             &self.endings.encode(room, said.at),
             &shared.clocks,
         );

@@ -348,7 +348,7 @@ impl Sending {
         shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
         if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
             let said = shared.clocks.date_by_time(entry.shown_ms());
-            let post = Post { said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+            let post = Post { written: said, ..Post::new(envelope, &header, id, Origin::Earlier) };
             accept_replacements(room, &header, shared, cx);
             self.endings.extend(post.place.after(post.lines));
             shared.log.store_post(room, &post, entry, &shared.clocks);

@@ -51,7 +51,7 @@ impl Sending {
             return;
         };
         let room = Some(found.room.clone());
-        let (words, text) = match request.deed {
+        let (words, text) = match request.action {
             ReviseAction::Reply(text) => {
                 let mode = SendMode { reply: Some(found.line()), ..mode };
                 return self.send_lines(
@@ -153,7 +153,7 @@ impl Sending {
         let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
         let id = line.id;
         let before = line.content.text().0.to_owned();
-        let content = match (&request.deed, &line.content) {
+        let content = match (&request.action, &line.content) {
             (ReviseAction::Reply(_), _) => return None,
             (ReviseAction::Delete, _) => {
                 self.unsend(None, Some(id), answer.clone(), shared);
