@@ -148,7 +148,7 @@ impl<'a> Directory<'a> {
     fn called(&self, word: &Nick, set: PeerSet<'_>) -> Vec<PeerId> {
         let mut peers = Vec::new();
         self.visit(set, &mut |peer, nick| {
-            if people::answers_to(word, peer, nick) {
+            if people::matches_nick_or_id(word, peer, nick) {
                 peers.push(*peer);
             }
         });
@@ -163,7 +163,7 @@ impl<'a> Directory<'a> {
         let rosters = self.rooms.rosters();
         refuse_namesakes(word, &leaf, &self.called(word, PeerSet::Members(None)))?;
         refuse_namesakes(word, &leaf, &people::addressed(&rosters, self.seen, word))?;
-        if rosters.iter().any(|roster| people::was_person(roster, word)) {
+        if rosters.iter().any(|roster| people::is_removed_person(roster, word)) {
             return Err(reserved(word, &leaf));
         }
         Ok(Some(leaf.peer))
@@ -226,7 +226,7 @@ impl<'a> Directory<'a> {
     fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
-        rosters.retain(|roster| people::in_one(roster, word, false).is_ok_and(|found| found.contains(&peer)));
+        rosters.retain(|roster| people::resolve_in_roster(roster, word, false).is_ok_and(|found| found.contains(&peer)));
         Ok(rosters.iter().filter_map(|roster| self.rooms.membership().naming(&roster.room, peer)).collect())
     }
 
@@ -234,7 +234,7 @@ impl<'a> Directory<'a> {
     fn devices(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         match name {
             PeerName::Word(word) if self.rooms.membership().contact_called(word).is_none() => {
-                let found = people::in_all(&self.rooms.rosters(), self.seen, word);
+                let found = people::resolve_in_all_rosters(&self.rooms.rosters(), self.seen, word);
                 Ok(self.without_local(found.map_err(Refusal::PeerName)?))
             }
             PeerName::Word(word) if self.is_lost_contact(word) => Err(Refusal::Contact(format!(
@@ -264,7 +264,7 @@ impl<'a> Directory<'a> {
             return None;
         }
         let one =
-            |roster: &Roster| people::in_one(roster, word, true).ok().filter(|found| found.len() == 1)?.pop();
+            |roster: &Roster| people::resolve_in_roster(roster, word, true).ok().filter(|found| found.len() == 1)?.pop();
         self.rooms.rosters().iter().find_map(one)
     }
 
@@ -374,7 +374,7 @@ impl<'a> Directory<'a> {
         if let PeerName::Word(word) = name {
             for is_removed in search_order {
                 match (
-                    people::in_one(roster, word, *is_removed),
+                    people::resolve_in_roster(roster, word, *is_removed),
                     self.rooms.membership().contact_called(word),
                 ) {
                     // If a contact has its person's name, the name must mean all of that person's devices, so

@@ -82,7 +82,7 @@ pub(crate) struct Leaves {
     /// Whether this node is a leaf that is connected to its hub but has no link yet.
     needs_link: bool,
     /// Calls of new leaves that wait until their enrolments are on disk.
-    held: HeldCalls,
+    held_calls: HeldCalls,
     /// When to save changes that nobody waits for, such as a leaf's new version.
     save_due: Option<Instant>,
 }
@@ -99,9 +99,9 @@ pub(crate) enum Event {
 /// The result of a task that waits for a greeting.
 pub(crate) enum GreetingResult {
     /// A device has called this node.
-    ByLeaf(Caller, Stream, Greeting),
+    FromLeaf(Caller, Stream, Greeting),
     /// The hub has answered this node's call, or the call has failed.
-    ByHub(PeerId, io::Result<(Stream, Greeting)>),
+    FromHub(PeerId, io::Result<(Stream, Greeting)>),
     /// No valid greeting has arrived, or the task has only sent a refusal.
     Nothing,
 }
@@ -127,7 +127,7 @@ impl Leaves {
             pumps: Pumps::new(node.internal(), sender),
             inputs,
             needs_link: false,
-            held: HeldCalls::default(),
+            held_calls: HeldCalls::default(),
             save_due: None,
         }
     }
@@ -139,7 +139,7 @@ impl Leaves {
                 Err(_) => future::pending().await,
             }
         };
-        let written = async { Event::Written(self.held.written().await) };
+        let written = async { Event::Written(self.held_calls.written().await) };
         let stream = async { Event::Stream(Box::new(self.protocol.next().await)) };
         future::or(written, future::or(stream, input)).await
     }
@@ -156,11 +156,11 @@ impl Leaves {
             }
             Event::Written(Ok(enrolments)) => {
                 self.hub.registry.on_stored(enrolments);
-                return self.held.take().into_iter().filter_map(|call| self.on_call(call, rooms)).collect();
+                return self.held_calls.take().into_iter().filter_map(|call| self.on_call(call, rooms)).collect();
             }
             // The store reports the cause as a fault, and tries again.
             Event::Written(Err(_)) => {
-                for call in self.held.take() {
+                for call in self.held_calls.take() {
                     self.refuse(call, "the hub cannot store the enrolment; see 'warren status' there".into());
                 }
             }
@@ -181,15 +181,15 @@ impl Leaves {
                     let greeting =
                         io_timeout(limits::IO_TIMEOUT, frame::read(&mut *stream, GREETING_BYTES)).await;
                     greeting.map_or(GreetingResult::Nothing, |greeting| {
-                        GreetingResult::ByLeaf(caller, *stream, greeting)
+                        GreetingResult::FromLeaf(caller, *stream, greeting)
                     })
                 };
                 self.protocol.serve(caller, greeted, GreetingResult::Nothing);
             }
-            StreamEvent::Done(GreetingResult::ByLeaf(caller, stream, greeting)) => {
+            StreamEvent::Done(GreetingResult::FromLeaf(caller, stream, greeting)) => {
                 return self.on_call(Call { caller, stream, greeting }, rooms);
             }
-            StreamEvent::Done(GreetingResult::ByHub(hub, result)) => {
+            StreamEvent::Done(GreetingResult::FromHub(hub, result)) => {
                 let (stream, answer) =
                     result.inspect_err(|e| logs::info!("the hub {hub} does not answer: {e}")).ok().unzip();
                 let output = self.leaf.on_answer(hub, answer.as_ref(), rooms, &mut self.links, now)?;
@@ -212,7 +212,7 @@ impl Leaves {
                 self.spawn(peer, call.stream, output, Some([call.greeting, own].map(Box::new)));
                 return Some(peer);
             }
-            Ok(None) if self.hub.registry.is_unstored(&peer) => self.held.hold(call),
+            Ok(None) if self.hub.registry.is_unstored(&peer) => self.held_calls.hold(call),
             // Dropping the call closes the stream, and the leaf calls again.
             Ok(None) => {}
             Err(refusal) => self.refuse(call, refusal),
@@ -279,7 +279,7 @@ impl Leaves {
         // Any node with a history on disk accepts calls, since a restored hub may not know that it has
         // leaves.
         self.protocol.offer(self.hub.is_used() || rooms.log().has_disk());
-        self.held.poll(&mut self.hub.registry);
+        self.held_calls.poll(&mut self.hub.registry);
         if self.save_due.take_if(|due| *due <= now).is_some() {
             self.hub.save();
         } else if self.hub.registry.is_unsaved() {
@@ -301,7 +301,7 @@ impl Leaves {
             Ok((stream, answer))
         };
         self.protocol
-            .spawn(async move { GreetingResult::ByHub(hub, io_timeout(limits::IO_TIMEOUT, call).await) });
+            .spawn(async move { GreetingResult::FromHub(hub, io_timeout(limits::IO_TIMEOUT, call).await) });
         Some(())
     }
 
@@ -312,7 +312,7 @@ impl Leaves {
 
     /// Returns advice for the user if a room's history shows that this node was a hub or a leaf, but the
     /// state file of that role is gone.
-    pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
+    pub(crate) fn advice_on_lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
         const LOST_LEAVES: &str = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or \
                                    'warren approve' those that you trust";
         const LOST_HUB: &str =

@@ -89,7 +89,7 @@ pub(crate) const RELATIONS: usize = 12;
 /// Minimum number of other members from which a private room has a shared slot in the mainline DHT: one item
 /// into which all members write their address records. With fewer members, reading the record of each is just
 /// as quick.
-pub(crate) const BOARD_MEMBERS: usize = 2;
+pub(crate) const SHARED_SLOT_MIN_MEMBERS: usize = 2;
 
 /// Maximum number of open invitations and keepers of a private room. A keeper stores the room's history but
 /// cannot read it.
@@ -183,4 +183,4 @@ pub(crate) const PORT_SENDERS: usize = 1024;
 
 /// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS
 /// caches a missing name for 5 s.
-pub(crate) const READY_ALONE: Duration = Duration::from_secs(10);
+pub(crate) const READY_ALONE_DELAY: Duration = Duration::from_secs(10);

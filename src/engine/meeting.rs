@@ -64,7 +64,7 @@ pub(crate) struct Meeting {
     /// When to poll next.
     due: Option<Instant>,
     /// The earliest time at which the relations may be reviewed again.
-    review: Instant,
+    next_review: Instant,
     /// The relations of the private rooms. They are cached, since they are costly to derive.
     room_relations: Vec<(Room, Relation)>,
     /// Identifies the state of the rooms from which `room_relations` were derived.
@@ -78,7 +78,7 @@ pub(crate) struct Meeting {
     /// The test for blocked UDP, while the DHT does not answer.
     probe: Option<Probe>,
     /// The obstacle that was last reported to the user.
-    reported: Option<Obstacle>,
+    reported_obstacle: Option<Obstacle>,
     faults: FaultList,
 }
 
@@ -86,9 +86,9 @@ pub(crate) struct Meeting {
 #[derive(Default)]
 pub(crate) struct Requests {
     /// Peers to dial, or to punch a hole towards.
-    pub(crate) reach: Vec<PunchRequest>,
+    pub(crate) peers_to_reach: Vec<PunchRequest>,
     /// Peers whose connections may be dead.
-    pub(crate) check: Vec<PeerId>,
+    pub(crate) peers_to_check: Vec<PeerId>,
 }
 
 impl Meeting {
@@ -98,14 +98,14 @@ impl Meeting {
             mainline,
             schedule: None,
             due: None,
-            review: now,
+            next_review: now,
             room_relations: Vec::new(),
             relations_stamp: 0,
             hosts: Vec::new(),
             is_needed: false,
             is_metered: false,
             probe: None,
-            reported: None,
+            reported_obstacle: None,
             faults: faults.clone(),
         }
     }
@@ -122,7 +122,7 @@ impl Meeting {
                 self.schedule = None;
                 self.due = None;
                 self.probe = None;
-                self.reported = None;
+                self.reported_obstacle = None;
             }
             None if is_on => faults!(self.faults, Kind::Unavailable)
                 .begin(&"--mainline", "the mainline DHT needs QUIC, so it stays off".into()),
@@ -172,7 +172,7 @@ impl Meeting {
             }
             Event::Seen => {}
         }
-        self.review = now;
+        self.next_review = now;
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
@@ -181,13 +181,13 @@ impl Meeting {
 
     /// Returns whether to call [`Self::poll`] now. Any event of the node may have changed the relations, so
     /// if the poll is not due yet, this schedules it for the next review.
-    pub(crate) fn is_due(&mut self, now: Instant) -> bool {
-        self.due = self.is_on().then_some(self.review);
+    pub(crate) fn schedule_and_check_due(&mut self, now: Instant) -> bool {
+        self.due = self.is_on().then_some(self.next_review);
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// Updates [`Self::of_rooms`] if the private rooms have changed.
-    pub(crate) fn follow(&mut self, rooms: &Rooms) {
+    /// Updates [`Self::room_relations`] if the private rooms have changed.
+    pub(crate) fn update_room_relations(&mut self, rooms: &Rooms) {
         let stamp = rooms.membership().private().relations_stamp();
         if stamp != self.relations_stamp {
             self.relations_stamp = stamp;
@@ -196,7 +196,7 @@ impl Meeting {
     }
 
     /// Returns the relations of all joined private rooms.
-    pub(crate) fn of_rooms(&self) -> &[(Room, Relation)] {
+    pub(crate) fn room_relations(&self) -> &[(Room, Relation)] {
         &self.room_relations
     }
 
@@ -213,7 +213,7 @@ impl Meeting {
     }
 
     /// Returns the NAT and the external IPv6 address of this node, as the DHT's nodes observe them.
-    pub(crate) fn seen(&self) -> (Option<Nat>, Option<SocketAddr>) {
+    pub(crate) fn observed_addresses(&self) -> (Option<Nat>, Option<SocketAddr>) {
         let seen = |is_ipv6| self.mainline()?.seen(is_ipv6);
         let nat = seen(false).and_then(|seen| match seen.addr {
             SocketAddr::V4(addr) if seen.is_stable => {
@@ -227,12 +227,12 @@ impl Meeting {
 
     /// Updates the relations and this node's addresses, and starts the DHT operations that are due.
     ///
-    /// `wishes` lists the relations, each with whether this node looks for its other end. `place` has this
-    /// node's addresses, and is `None` until the DHT has reported the external one.
+    /// `targets` lists the relations, each with whether this node looks for its other end. `address_info` has
+    /// this node's addresses, and is `None` until the DHT has reported the external one.
     pub(crate) fn poll(
         &mut self,
-        wishes: &[MeetingTarget],
-        place: Option<AddressInfo>,
+        targets: &[MeetingTarget],
+        address_info: Option<AddressInfo>,
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Requests {
@@ -242,9 +242,9 @@ impl Meeting {
             return requests;
         };
         schedule.set_silent(mainline.is_silent(now), now);
-        schedule.review(wishes, is_connected, now);
-        if let Some(place) = place {
-            schedule.set_place(place, now);
+        schedule.review(targets, is_connected, now);
+        if let Some(address_info) = address_info {
+            schedule.set_address_info(address_info, now);
         }
         let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;
         self.due = schedule.poll(Time { now, seconds }, &mut actions);
@@ -254,14 +254,14 @@ impl Meeting {
         } else {
             self.probe = None;
         }
-        self.review = now + REVIEW_INTERVAL;
+        self.next_review = now + REVIEW_INTERVAL;
         for action in actions {
             match action {
                 Action::Get(key, urgency) => mainline.get(&Slot { key, salt: Vec::new() }, urgency, now),
                 Action::GetFromOne(key) => mainline.glance(&Slot { key, salt: Vec::new() }, now),
                 Action::Put(signer, value, urgency) => mainline.put(&signer, &[], value, urgency, now),
-                Action::PunchRequest(reach) => requests.reach.push(reach),
-                Action::Check(peer) => requests.check.push(peer),
+                Action::PunchRequest(reach) => requests.peers_to_reach.push(reach),
+                Action::Check(peer) => requests.peers_to_check.push(peer),
             }
         }
         requests
@@ -269,7 +269,7 @@ impl Meeting {
 
     /// Returns the NAT that this node's address records describe.
     pub(crate) fn nat(&self) -> Option<Nat> {
-        self.schedule.as_ref()?.place()?.nat
+        self.schedule.as_ref()?.address_info()?.nat
     }
 
     /// Returns why this node fails to meet a peer, if it does.
@@ -287,9 +287,9 @@ impl Meeting {
     }
 
     /// Returns `trouble` unless its obstacle is the one that was last reported to the user.
-    pub(crate) fn news(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
+    pub(crate) fn record_if_new(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
         let obstacle = trouble.map(|(obstacle, _)| obstacle);
-        let reported = std::mem::replace(&mut self.reported, obstacle);
-        if reported == obstacle { None } else { trouble }
+        let reported_obstacle = std::mem::replace(&mut self.reported_obstacle, obstacle);
+        if reported_obstacle == obstacle { None } else { trouble }
     }
 }

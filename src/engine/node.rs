@@ -232,7 +232,7 @@ impl Node {
             Paths::new(&streams, config.transports, side.as_ref(), &handshakes, resolved, &outbound)
         });
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
-        behaviour.set_unread(budget);
+        behaviour.set_unread_budget(budget);
         let remembered = Remembered::open(config);
         let nick = config.nick.clone().or(remembered.nick()).unwrap_or_else(|| nick_of(&local));
         let event_bus = EventBus::default();
@@ -343,8 +343,8 @@ impl Node {
         }
         // Restart the timer, so that the time since the node was created is not mistaken for sleep.
         self.timer = Timer::new(Instant::now(), SystemTime::now());
-        let mut handled = 0;
-        let mut worked = Duration::ZERO;
+        let mut events_since_yield = 0;
+        let mut work_since_yield = Duration::ZERO;
         loop {
             self.poll();
             // A `quit` command returns here once it no longer waits for peers to fetch this node's large
@@ -358,9 +358,9 @@ impl Node {
             // The connections are other tasks on the same executor, and must run even if this task is never
             // idle. The yield comes after the poll, so that a client gets the warnings of a command before
             // the answer to its next command.
-            if handled == limits::EVENTS_BEFORE_YIELD || worked > WORK_BEFORE_YIELD {
-                handled = 0;
-                worked = Duration::ZERO;
+            if events_since_yield == limits::EVENTS_BEFORE_YIELD || work_since_yield > WORK_BEFORE_YIELD {
+                events_since_yield = 0;
+                work_since_yield = Duration::ZERO;
                 future::yield_now().await;
             }
             let task = self.next().await;
@@ -373,8 +373,8 @@ impl Node {
                 None => {}
             }
             drop(entered);
-            handled += 1;
-            worked += began.elapsed();
+            events_since_yield += 1;
+            work_since_yield += began.elapsed();
         }
         self.end().await;
     }
@@ -610,7 +610,7 @@ impl Node {
     fn has_rights(&self, grantee: &Grantee) -> bool {
         self.tunnels.get().is_some_and(|tunnels| tunnels.names(grantee))
             || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
-            || self.contacts.stored().names(grantee)
+            || self.contacts.stored().has_grants(grantee)
     }
 
     /// Returns why the web page or an operator (a peer that controls this node) must not give a command, or

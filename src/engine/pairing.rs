@@ -50,23 +50,23 @@ use crate::{
 };
 
 /// Timeout for an exchange with one peer, including the dial. The exchange takes four round trips.
-const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause before a peer whose exchange broke off is asked again.
-const PAIRING_RETRY: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// How long a host that has stored the contact waits for its guest's receipt. A guest whose exchange has
 /// timed out can make another one in that time.
-const PAIRING_RECEIPT: Duration = Duration::from_secs(30);
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
-const _: () = assert!(2 * PAIRING_EXCHANGE.as_secs() + PAIRING_RETRY.as_secs() < PAIRING_RECEIPT.as_secs());
+const _: () = assert!(2 * EXCHANGE_TIMEOUT.as_secs() + RETRY_PAUSE.as_secs() < RECEIPT_TIMEOUT.as_secs());
 
 /// Maximum number of exchanges that a node starts at once, and of those that it serves.
-const PAIRING_EXCHANGES: usize = 16;
+const MAX_EXCHANGES: usize = 16;
 
 /// Maximum number of peers that a guest asks without any sign that they have the code. That is more than a
 /// node is connected to and knows on its local network, unless it is a large relay.
-const PAIRING_PEERS: usize = 1024;
+const MAX_ASKED_PEERS: usize = 1024;
 
 /// The open pairings of a node.
 pub(crate) struct Pairing {
@@ -87,9 +87,9 @@ pub(crate) struct Open {
     /// The client that has opened the pairing. The pairing is closed when this client disconnects.
     pub(crate) client: u32,
     /// The user's request, with the code, the name and the permissions.
-    pub(crate) wish: PairRequest,
-    /// The invitation to the room of `wish`, until the other end has received it and is going to use it.
-    pub(crate) unused: Option<InvitationId>,
+    pub(crate) request: PairRequest,
+    /// The invitation to the room of `request`, until the other end has received it and is going to use it.
+    pub(crate) unused_invitation: Option<InvitationId>,
     /// The name under which the ends find each other in Kademlia, as the members of a room do.
     pub(crate) meeting_point: Room,
     /// The secret by which the ends find each other in the mainline DHT.
@@ -97,7 +97,7 @@ pub(crate) struct Open {
     /// This node's end of the exchange: the code as a key, and the greeting to send.
     end: Arc<LocalEnd>,
     /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
-    until: (Instant, SystemTime),
+    deadline: (Instant, SystemTime),
     /// Peers that may be the host, and when to ask each. `None`: the peer is being asked, or has no such
     /// code.
     peers: FlatMap<PeerId, Option<Instant>>,
@@ -105,7 +105,7 @@ pub(crate) struct Open {
     /// cannot name another room.
     greeting: Option<String>,
     /// Cancels the task that confirms the latest exchange.
-    confirming: Option<Sender<()>>,
+    cancel_confirmation: Option<Sender<()>>,
 }
 
 /// The other end of a pairing, after it has proved that it knows the code.
@@ -137,7 +137,7 @@ enum TaskResult {
     /// An exchange has succeeded. The first value identifies the pairing.
     Met(Weak<LocalEnd>, Box<Partner>),
     /// An exchange that this node began as a guest has broken off, so the peer may still be the host.
-    Missed(Weak<LocalEnd>, PeerId),
+    Interrupted(Weak<LocalEnd>, PeerId),
     /// The task of `Pairing::confirm` has finished.
     Confirmed(PairOutcome),
     /// A relay or bootstrap peer lists these peers under the meeting point of a pairing.
@@ -152,7 +152,7 @@ pub(crate) fn new_code() -> Option<Code> {
 
 impl Pairing {
     pub(crate) fn new(local: PeerId, streams: &Streams) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL, PAIRING_EXCHANGES, false);
+        let protocol = Protocol::new(streams, PROTOCOL, MAX_EXCHANGES, false);
         Pairing {
             local,
             streams: streams.clone(),
@@ -185,74 +185,74 @@ impl Pairing {
     pub(crate) fn open(
         &mut self,
         code: &Code,
-        wish: PairRequest,
+        request: PairRequest,
         greeting: String,
         client: u32,
     ) -> &mut Open {
         let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
-        let with = if wish.code.is_some() { With::Host } else { With::Guests };
+        let with = if request.code.is_some() { With::Host } else { With::Guests };
         self.count = self.count.wrapping_add(1);
         self.open.push(Open {
             number: self.count,
             client,
             meeting_point: Room::of_key(&end.derive("kademlia", &[])),
             relation: Relation { secret: meeting_secret(&end), with },
-            until: deadline_after(wish.wait),
+            deadline: deadline_after(request.wait),
             peers: FlatMap::default(),
             greeting: None,
-            confirming: None,
-            unused: None,
-            wish,
+            cancel_confirmation: None,
+            unused_invitation: None,
+            request,
             end,
         });
-        self.offer();
+        self.update_protocol_offer();
         let last = self.open.len() - 1;
         &mut self.open[last]
     }
 
-    /// Closes the first pairing for which `is_meant` holds. Its code becomes invalid when the result is
+    /// Closes the first pairing for which `predicate` holds. Its code becomes invalid when the result is
     /// dropped.
-    pub(crate) fn close(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
-        let open = self.open.remove(self.open.iter().position(is_meant)?);
-        self.offer();
+    pub(crate) fn close(&mut self, predicate: &dyn Fn(&Open) -> bool) -> Option<Open> {
+        let open = self.open.remove(self.open.iter().position(predicate)?);
+        self.update_protocol_offer();
         Some(open)
     }
 
     /// Notes that the other end of a pairing is going to use its invitation, and returns that invitation's
     /// ID.
-    pub(crate) fn on_invited(&mut self, number: u32) -> Option<InvitationId> {
-        self.open.iter_mut().find(|open| open.number == number)?.unused.take()
+    pub(crate) fn take_used_invitation(&mut self, number: u32) -> Option<InvitationId> {
+        self.open.iter_mut().find(|open| open.number == number)?.unused_invitation.take()
     }
 
     /// Offers the protocol to peers while this node hosts a pairing, and otherwise withdraws it.
-    fn offer(&mut self) {
+    fn update_protocol_offer(&mut self) {
         self.protocol.offer(self.open.iter().any(Open::is_host));
     }
 
-    /// Whether this node is the guest of some pairing, so that [`Self::suspect`] has an effect.
+    /// Whether this node is the guest of some pairing, so that [`Self::add_possible_host`] has an effect.
     pub(crate) fn is_seeking(&self) -> bool {
         !self.open.iter().all(Open::is_host)
     }
 
     /// Adds a peer to those that may be the host: of the pairing with the meeting point `point`, or else of
     /// any.
-    pub(crate) fn suspect(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
+    pub(crate) fn add_possible_host(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
-            let most = PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
-            if open.peers.len() < most && point.is_none_or(|point| *point == open.meeting_point) {
+            let max_peers = MAX_ASKED_PEERS + point.map_or(0, |_| CANDIDATES);
+            if open.peers.len() < max_peers && point.is_none_or(|point| *point == open.meeting_point) {
                 open.peers.get_or_insert(peer, Some(now));
             }
         }
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let has_room = self.protocol.has_room();
-        let ask = if has_room {
+        let has_capacity = self.protocol.has_room();
+        let ask = if has_capacity {
             self.open.iter().filter_map(Open::next_ask).map(|(due, _)| due).min()
         } else {
             None
         };
-        self.open.iter().map(|open| open.until.0).chain(ask).chain(self.servers_due()).min()
+        self.open.iter().map(|open| open.deadline.0).chain(ask).chain(self.servers_due()).min()
     }
 
     /// Starts an exchange with each possible host that is due.
@@ -268,9 +268,9 @@ impl Pairing {
                 let peers = [self.local, peer];
                 self.protocol.spawn(async move {
                     let ask = async { meet(lease.open(PROTOCOL).await?, false, peers, ends).await };
-                    io_timeout(PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {
+                    io_timeout(EXCHANGE_TIMEOUT, ask).await.unwrap_or_else(|e| match e.kind() {
                         io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => TaskResult::Nothing,
-                        _ => TaskResult::Missed(end, peer),
+                        _ => TaskResult::Interrupted(end, peer),
                     })
                 });
             }
@@ -286,7 +286,7 @@ impl Pairing {
                 let ends = hosts.map(|open| Arc::downgrade(&open.end)).collect();
                 let answer = meet(*stream, true, [self.local, caller.peer], ends);
                 let answer =
-                    async { io_timeout(PAIRING_EXCHANGE, answer).await.unwrap_or(TaskResult::Nothing) };
+                    async { io_timeout(EXCHANGE_TIMEOUT, answer).await.unwrap_or(TaskResult::Nothing) };
                 self.protocol.serve(caller, answer, TaskResult::Nothing);
                 TaskResult::Nothing
             }
@@ -295,14 +295,14 @@ impl Pairing {
             TaskResult::Met(end, mut partner) => {
                 let Some(open) = self.find(&end) else { return Event::Changed };
                 if !open.has_met() {
-                    open.until = deadline_after(PAIRING_RECEIPT);
+                    open.deadline = deadline_after(RECEIPT_TIMEOUT);
                 }
                 partner.greeting = open.greeting.get_or_insert(partner.greeting).clone();
-                Event::Met(open.number, Box::new(open.wish.clone()), partner)
+                Event::Met(open.number, Box::new(open.request.clone()), partner)
             }
-            TaskResult::Missed(end, peer) => {
+            TaskResult::Interrupted(end, peer) => {
                 if let Some(open) = self.find(&end) {
-                    open.peers.insert(peer, Some(Instant::now() + PAIRING_RETRY));
+                    open.peers.insert(peer, Some(Instant::now() + RETRY_PAUSE));
                 }
                 Event::Changed
             }
@@ -322,9 +322,9 @@ impl Pairing {
     ) {
         let Some(open) = self.open.iter_mut().find(|open| open.number == outcome.number) else { return };
         let is_host = open.is_host();
-        let until = open.until.0;
+        let deadline = open.deadline.0;
         let (cancel, cancelled) = async_channel::bounded(1);
-        if let Some(earlier) = open.confirming.replace(cancel) {
+        if let Some(earlier) = open.cancel_confirmation.replace(cancel) {
             // The earlier task may already have finished.
             let _ = earlier.try_send(());
         }
@@ -345,8 +345,8 @@ impl Pairing {
             if is_host {
                 let confirmation = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
                 let has_receipts = partner.greeting.split('\n').nth(3) == Some(wire::RECEIPT);
-                if io_timeout(PAIRING_EXCHANGE, confirmation).await.is_err() && has_receipts {
-                    Delay::new(until.saturating_duration_since(Instant::now())).await;
+                if io_timeout(EXCHANGE_TIMEOUT, confirmation).await.is_err() && has_receipts {
+                    Delay::new(deadline.saturating_duration_since(Instant::now())).await;
                     outcome.message +=
                         "\nthe other end has not confirmed this; if it reports a failure, pair again";
                 }
@@ -362,7 +362,7 @@ impl Pairing {
 
 impl Open {
     pub(crate) fn is_host(&self) -> bool {
-        self.wish.code.is_none()
+        self.request.code.is_none()
     }
 
     /// Whether the other end has proved that it knows the code. The outcome then comes from
@@ -372,12 +372,12 @@ impl Open {
     }
 
     pub(crate) fn has_expired(&self, now: Instant) -> bool {
-        now >= self.until.0 || SystemTime::now() >= self.until.1
+        now >= self.deadline.0 || SystemTime::now() >= self.deadline.1
     }
 
     /// Whether an expired pairing has expired only by the system clock, as after the machine has slept.
-    pub(crate) fn is_cut_short(&self, now: Instant) -> bool {
-        self.until.0.saturating_duration_since(now).as_secs() > 0
+    pub(crate) fn expired_only_by_wall_clock(&self, now: Instant) -> bool {
+        self.deadline.0.saturating_duration_since(now).as_secs() > 0
     }
 
     /// Returns the peer that is due to be asked first, with its time.

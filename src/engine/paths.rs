@@ -37,7 +37,7 @@ use libp2p::{
 use smol::future;
 
 use self::{
-    detours::{Detours, Step, twin},
+    detours::{Detours, Step, other_transport},
     outages::{Due, Outages},
     replacing::Replacing,
     trial::Verdict,
@@ -65,7 +65,7 @@ use crate::{
 
 /// Maximum number of private addresses at which a relayed contact is dialled: both transports, wired and
 /// wireless.
-const NEARBY_ADDRESSES: usize = 4;
+const MAX_PRIVATE_ADDRESSES: usize = 4;
 
 /// Whether the build has this subsystem. A build with one transport has few paths to choose from, and has to
 /// stay small.
@@ -79,7 +79,7 @@ pub(crate) struct Paths {
     /// The running trial, and the addresses for which QUIC is blocked.
     replacing: Replacing,
     /// Relayed peers, and their private addresses that were not dialled yet.
-    nearby: Vec<(PeerId, Vec<Multiaddr>)>,
+    private_addrs: Vec<(PeerId, Vec<Multiaddr>)>,
     /// The dials under way, whose number the swarm limits. For a dial through the proxy, the second value is
     /// the host's own address.
     dials: Vec<(ConnectionId, Option<Multiaddr>)>,
@@ -88,7 +88,7 @@ pub(crate) struct Paths {
     /// Whether TCP is enabled. Without it there are no knocks, and nothing to compare QUIC with.
     has_tcp: bool,
     /// The QUIC transport's reports of connections that carry too little.
-    strains: PathReports,
+    path_reports: PathReports,
     /// The IP addresses to which dialled host names have resolved.
     resolved: ResolvedNames,
     streams: Streams,
@@ -123,11 +123,11 @@ impl Paths {
             detours: Detours::default(),
             outages: Outages::default(),
             replacing: Replacing::new(handshakes.clone(), Instant::now()),
-            nearby: Vec::new(),
+            private_addrs: Vec::new(),
             dials: Vec::new(),
             proxy_failure: None,
             has_tcp: transports.has_tcp(),
-            strains: side.map(Side::strains).unwrap_or_default(),
+            path_reports: side.map(Side::strains).unwrap_or_default(),
             resolved,
             streams: streams.clone(),
             outbound: outbound.clone(),
@@ -144,7 +144,7 @@ impl Paths {
                 }
             }
         };
-        future::or(future::poll_fn(|cx| self.strains.poll(cx).map(Event::PathReport)), done).await
+        future::or(future::poll_fn(|cx| self.path_reports.poll(cx).map(Event::PathReport)), done).await
     }
 
     pub(crate) fn on_event(
@@ -155,7 +155,7 @@ impl Paths {
         now: Instant,
     ) {
         match event {
-            Event::PathReport(strain) => self.on_strain(strain, connections, network, now),
+            Event::PathReport(report) => self.on_path_report(report, connections, network, now),
             Event::Verdict(verdict) => {
                 if let Some(tcp) = self.replacing.on_verdict(verdict, &connections.table, network, now) {
                     self.dial(vec![tcp], None, network);
@@ -202,7 +202,7 @@ impl Paths {
             }
         }
         while let Some((_, addrs)) = self
-            .nearby
+            .private_addrs
             .iter_mut()
             .find(|(peer, addrs)| !addrs.is_empty() && rooms.membership().contact_name(peer).is_some())
         {
@@ -230,8 +230,7 @@ impl Paths {
                 logs::info!("{own} is reached through the HTTP proxy");
                 *addr = own;
             }
-            // `twin` is the address of the other transport at the same port.
-            for named in [Some(&*addr), twin(addr).as_ref()].into_iter().flatten() {
+            for named in [Some(&*addr), other_transport(addr).as_ref()].into_iter().flatten() {
                 connections.bootstraps.set_peer_at(named, peer);
             }
         }
@@ -240,7 +239,7 @@ impl Paths {
             self.nudge(peer, &connections.table);
         } else {
             self.detours.on_connected(peer, addr);
-            self.forget_nearby(peer);
+            self.forget_private_addrs(peer);
             self.proxy_failure = None;
         }
     }
@@ -268,25 +267,25 @@ impl Paths {
     /// if the peer is relayed and is or becomes a contact. A stranger must not be able to direct this node's
     /// dials there.
     pub(crate) fn on_introduced(&mut self, peer: PeerId, addrs: &[Multiaddr], connections: &Connections) {
-        if !connections.table.is_relayed(&peer) || self.nearby.iter().any(|(other, _)| *other == peer) {
+        if !connections.table.is_relayed(&peer) || self.private_addrs.iter().any(|(other, _)| *other == peer) {
             return;
         }
-        let mut nearby = Vec::new();
+        let mut private_addrs = Vec::new();
         for addr in addrs {
             if let Some(IpAddr::V4(ip)) = scope::ip_of(addr)
                 && ip.is_private()
                 && !connections.book.networks().is_on_link(ip.into())
                 && scope::is_transport_address(addr)
-                && nearby.len() < NEARBY_ADDRESSES
+                && private_addrs.len() < MAX_PRIVATE_ADDRESSES
                 && let Ok(addr) = addr.clone().with_p2p(peer)
             {
-                nearby.push(addr);
+                private_addrs.push(addr);
             }
         }
-        if self.nearby.len() == limits::ENTRIES {
-            self.nearby.remove(0);
+        if self.private_addrs.len() == limits::ENTRIES {
+            self.private_addrs.remove(0);
         }
-        self.nearby.push((peer, nearby));
+        self.private_addrs.push((peer, private_addrs));
     }
 
     /// Handles the loss of the last connection to a peer, before the peer is removed from the connection
@@ -299,7 +298,7 @@ impl Paths {
         connections: &Connections,
         now: Instant,
     ) {
-        self.forget_nearby(peer);
+        self.forget_private_addrs(peer);
         let host = if is_host && self.has_tcp { self.host_addresses(peer, connections) } else { None };
         if host.is_some() || (is_neighbour && !connections.is_static) || connections.is_leased(&peer) {
             self.outages.on_lost(peer, host, now);
@@ -342,9 +341,9 @@ impl Paths {
         Some(self.dials.swap_remove(at).1)
     }
 
-    fn forget_nearby(&mut self, peer: PeerId) {
-        if let Some(at) = self.nearby.iter().position(|(other, _)| *other == peer) {
-            self.nearby.remove(at);
+    fn forget_private_addrs(&mut self, peer: PeerId) {
+        if let Some(at) = self.private_addrs.iter().position(|(other, _)| *other == peer) {
+            self.private_addrs.remove(at);
         }
     }
 }

@@ -121,7 +121,7 @@ pub struct Connections {
     /// new one would cost even more.
     pub(crate) is_strained: bool,
     /// The token bucket for [`limits::STRAINED_DIALS`].
-    strained_dials: Option<Bucket>,
+    strained_dial_bucket: Option<Bucket>,
     /// Dials of candidates that are under way.
     dialing: Dialing,
     /// The peers that are not connected, but probably will be soon.
@@ -141,7 +141,7 @@ pub struct Connections {
     /// When all connections were last checked.
     checked: Option<Instant>,
     /// When bootstrap peers and relays may be checked again.
-    named_due: Option<Instant>,
+    next_host_check: Option<Instant>,
     /// Connections to relays that are being replaced after a change of uplink, at most one for each relay.
     replacements: Vec<liveness::Replacement>,
     /// Extra dials of peers that were lost a moment ago, and may be back at their relays.
@@ -153,7 +153,7 @@ pub struct Connections {
     /// When to dial a leased peer.
     lease_due: Option<Instant>,
     /// Dead connections, which the transport resets when they are closed.
-    given_up: tcp::DeadConnections,
+    dead_connections: tcp::DeadConnections,
 }
 
 /// Whether the build has [`comebacks`]. The smallest builds omit them to save space.
@@ -269,7 +269,7 @@ impl Connections {
         bootstrap: impl Iterator<Item = Multiaddr>,
         streams: &Streams,
         now: Instant,
-        given_up: tcp::DeadConnections,
+        dead_connections: tcp::DeadConnections,
     ) -> Self {
         let mut book = Book::new(local);
         book.set_access(settings.access);
@@ -286,7 +286,7 @@ impl Connections {
             lan: settings.lan.to_vec(),
             is_static: settings.is_static,
             is_strained: false,
-            strained_dials: None,
+            strained_dial_bucket: None,
             dialing: Dialing::new(),
             expected: ExpectedPeers::default(),
             due: (!settings.is_static).then_some(now),
@@ -296,14 +296,14 @@ impl Connections {
             check_due: None,
             has_slept: false,
             checked: None,
-            named_due: None,
+            next_host_check: None,
             replacements: Vec::new(),
             comebacks: comebacks::Comebacks::default(),
             mesh_check: MeshCheck::default(),
             same_key: SameKey::with_faults(streams, settings.faults),
             streams: streams.clone(),
             lease_due: None,
-            given_up,
+            dead_connections,
         }
     }
 
@@ -574,7 +574,7 @@ impl Connections {
         } else if !is_alive {
             logs::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
             connection.is_closing = true;
-            self.given_up.add(&connection.addr);
+            self.dead_connections.add(&connection.addr);
             network.close(id);
         }
     }

@@ -136,7 +136,7 @@ impl Journal {
 pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for known in &mut seen.all {
-        if std::mem::take(&mut known.is_changed) || includes_all && known.is_lasting() {
+        if std::mem::take(&mut known.is_changed) || includes_all && known.is_worth_storing() {
             let nick = known.nick.as_ref().map_or("", Nick::as_str).as_bytes();
             put_record(
                 &mut bytes,

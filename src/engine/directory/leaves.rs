@@ -79,20 +79,20 @@ pub(crate) fn find(
 /// An exact spelling takes precedence over a look-alike, a leaf over a waiting device with the same name, and
 /// both over a removed leaf.
 pub(crate) fn matching<'a>(entries: &[LeafEntry<'a>], name: &PeerName) -> Vec<LeafEntry<'a>> {
-    let select = |is_meant: &dyn Fn(&LeafEntry<'a>) -> bool| -> Vec<LeafEntry<'a>> {
-        entries.iter().copied().filter(is_meant).collect()
+    let select = |predicate: &dyn Fn(&LeafEntry<'a>) -> bool| -> Vec<LeafEntry<'a>> {
+        entries.iter().copied().filter(predicate).collect()
     };
     let word = match name {
         PeerName::Id(id) => return select(&|entry| entry.peer == id),
         PeerName::Word(word) => word.as_str(),
     };
     let (group, own_name) = word.split_once('/').map_or((None, word), |(group, own)| (Some(group), own));
-    let is_spelled = |entry: &LeafEntry<'a>| {
+    let is_spelled_exactly = |entry: &LeafEntry<'a>| {
         entry.name.as_str() == own_name && group.is_none_or(|group| group == entry.group.as_str())
     };
-    let mut found = select(&|entry| entry.state == LeafState::Enrolled && is_spelled(entry));
+    let mut found = select(&|entry| entry.state == LeafState::Enrolled && is_spelled_exactly(entry));
     if found.is_empty() {
-        found = select(&|entry| entry.state == LeafState::Waiting && is_spelled(entry));
+        found = select(&|entry| entry.state == LeafState::Waiting && is_spelled_exactly(entry));
     }
     // A device can name itself like the ID of another one, so neither kind of match takes precedence.
     if word.len() >= PEER_ID_END && word.chars().all(|c| c.is_ascii_alphanumeric()) {

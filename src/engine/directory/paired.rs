@@ -38,11 +38,11 @@ use crate::{
 
 /// Minimum interval between two writes of the file that only store new addresses. A contact must not be able
 /// to wear out the flash.
-const CONTACT_ADDRESSES_SAVE: Duration = Duration::from_secs(10 * 60);
+const ADDRESS_SAVE_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// How long a removed contact stays connected, without its permissions, so that it learns that its tunnels to
 /// this node's ports and services are closed.
-const CONTACT_GOODBYE: Duration = Duration::from_millis(300);
+const DISCONNECT_DELAY: Duration = Duration::from_millis(300);
 
 pub(crate) struct Paired {
     list: ContactList,
@@ -50,13 +50,13 @@ pub(crate) struct Paired {
     /// Whether the node has yet to apply a change.
     pub(crate) is_changed: bool,
     /// When to write new addresses.
-    save_due: Option<Instant>,
+    address_save_due: Option<Instant>,
     /// The earliest time for the next such write.
-    save_after: Option<Instant>,
+    earliest_address_save: Option<Instant>,
     /// Removed contacts, and when to close the connections to each, the earliest first.
-    leaving: Vec<(PeerId, Instant)>,
+    pending_disconnects: Vec<(PeerId, Instant)>,
     /// The permissions that were revoked while the file could not be read.
-    withdrawn: Vec<(Grantee, Vec<Right>)>,
+    revoked_while_unreadable: Vec<(Grantee, Vec<Right>)>,
 }
 
 impl Paired {
@@ -69,10 +69,10 @@ impl Paired {
             list,
             file,
             is_changed: false,
-            save_due: None,
-            save_after: None,
-            leaving: Vec::new(),
-            withdrawn: Vec::new(),
+            address_save_due: None,
+            earliest_address_save: None,
+            pending_disconnects: Vec::new(),
+            revoked_while_unreadable: Vec::new(),
         }
     }
 
@@ -92,16 +92,16 @@ impl Paired {
     pub(crate) fn take_recovered(&mut self) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
         let recent = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
-        for (grantee, rights) in std::mem::take(&mut self.withdrawn) {
+        for (grantee, rights) in std::mem::take(&mut self.revoked_while_unreadable) {
             self.withdraw(&grantee, &rights);
         }
         // These calls fail only if the list is full, and the user was warned that the changes were not
         // stored.
         for Contact { name, peer, secret, .. } in recent.contacts {
-            let _ = self.add(self.free_name(&name, &peer), peer, secret);
+            let _ = self.add(self.choose_unused_name(&name, &peer), peer, secret);
         }
         for Grant { to, right, namings, .. } in recent.rights {
-            let _ = self.grant_named(&to, &[right], &namings);
+            let _ = self.grant_while_named(&to, &[right], &namings);
         }
         true
     }
@@ -119,7 +119,7 @@ impl Paired {
     }
 
     /// Whether a peer or room has a stored permission.
-    pub(crate) fn names(&self, grantee: &Grantee) -> bool {
+    pub(crate) fn has_grants(&self, grantee: &Grantee) -> bool {
         self.list.grants_to(grantee).next().is_some()
     }
 
@@ -139,7 +139,7 @@ impl Paired {
     ///
     /// The name is never one that another contact has or had. Otherwise a peer could pick up the permissions
     /// that a configuration gives to that name.
-    pub(crate) fn free_name(&self, nick: &Nick, peer: &PeerId) -> Nick {
+    pub(crate) fn choose_unused_name(&self, nick: &Nick, peer: &PeerId) -> Nick {
         if let Some(contact) = self.list.get(peer) {
             return contact.name.clone();
         }
@@ -159,33 +159,33 @@ impl Paired {
     /// Makes a peer a contact. An existing contact gets the new name and secret, and keeps its permissions.
     pub(crate) fn add(&mut self, name: Nick, peer: PeerId, secret: [u8; 32]) -> Result<(), Refusal> {
         self.check_name(&name, Some(&peer))?;
-        let addrs = self.take(&peer).map(|contact| contact.addrs).unwrap_or_default();
+        let addrs = self.remove_from_list(&peer).map(|contact| contact.addrs).unwrap_or_default();
         if self.list.contacts.len() >= CONTACTS {
             return Err(Refusal::Contact("there are too many contacts; remove one first".into()));
         }
         self.list.former.retain(|(other, _)| *other != name);
         self.list.contacts.push(Contact { name: name.marked(false), peer, secret, addrs });
-        self.leaving.retain(|(other, _)| *other != peer);
-        self.change();
+        self.pending_disconnects.retain(|(other, _)| *other != peer);
+        self.mark_changed_and_save();
         Ok(())
     }
 
     /// Removes a contact and its permissions.
     pub(crate) fn remove(&mut self, peer: PeerId, now: Instant) {
-        self.take(&peer);
-        self.leaving.push((peer, now + CONTACT_GOODBYE));
+        self.remove_from_list(&peer);
+        self.pending_disconnects.push((peer, now + DISCONNECT_DELAY));
         self.withdraw(&Grantee::Peer(peer), &[]);
     }
 
     /// Grants all of `rights`, or none if there would be too many.
     pub(crate) fn grant_all(&mut self, grantee: &Grantee, rights: &[Right]) -> Result<(), Refusal> {
-        self.grant_named(grantee, rights, &[])
+        self.grant_while_named(grantee, rights, &[])
     }
 
     /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the names `namings` in
     /// the rosters (member lists) of private rooms. This replaces the terms of a permission that the grantee
     /// already has.
-    pub(crate) fn grant_named(
+    pub(crate) fn grant_while_named(
         &mut self,
         to: &Grantee,
         rights: &[Right],
@@ -203,7 +203,7 @@ impl Paired {
                 return Err(Refusal::Contact("there are too many rights; withdraw some first".into()));
             }
         }
-        self.change();
+        self.mark_changed_and_save();
         Ok(())
     }
 
@@ -232,12 +232,12 @@ impl Paired {
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
         let entry = (grantee.clone(), rights.to_vec());
         // `obstacle` is set while the file rejects all writes, as it does while it cannot be read.
-        if self.file.obstacle().is_some() && !self.withdrawn.contains(&entry) {
-            self.withdrawn.push(entry);
+        if self.file.obstacle().is_some() && !self.revoked_while_unreadable.contains(&entry) {
+            self.revoked_while_unreadable.push(entry);
         }
-        let is_meant = |right: &Right| rights.is_empty() || rights.contains(right);
-        self.list.rights.retain(|grant| grant.to != *grantee || !is_meant(&grant.right));
-        self.change();
+        let is_revoked = |right: &Right| rights.is_empty() || rights.contains(right);
+        self.list.rights.retain(|grant| grant.to != *grantee || !is_revoked(&grant.right));
+        self.mark_changed_and_save();
     }
 
     /// Returns the file, so that a caller can wait until a change is stored.
@@ -247,7 +247,7 @@ impl Paired {
 
     /// Adds the contacts' last known addresses to the address book, in place of those that the book has saved
     /// itself. Both together could fill a peer's entry, and no newly reported address would displace them.
-    pub(crate) fn fill(&self, book: &mut Book, now: Instant) {
+    pub(crate) fn fill_address_book(&self, book: &mut Book, now: Instant) {
         for Contact { peer, addrs, .. } in
             self.list.contacts.iter().filter(|contact| !contact.addrs.is_empty())
         {
@@ -279,33 +279,33 @@ impl Paired {
         addrs.truncate(CONTACT_ADDRESSES);
         if addrs.iter().any(|addr| !contact.addrs.contains(addr)) {
             contact.addrs = addrs;
-            self.save_due = Some(self.save_after.unwrap_or(now));
+            self.address_save_due = Some(self.earliest_address_save.unwrap_or(now));
         }
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.save_due.into_iter().chain(self.leaving.first().map(|(_, due)| *due)).min()
+        self.address_save_due.into_iter().chain(self.pending_disconnects.first().map(|(_, due)| *due)).min()
     }
 
     /// Writes new addresses if that is due. Returns a removed contact whose connections should be closed now.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<PeerId> {
-        if self.save_due.is_some_and(|due| due <= now) {
-            self.save_after = Some(now + CONTACT_ADDRESSES_SAVE);
+        if self.address_save_due.is_some_and(|due| due <= now) {
+            self.earliest_address_save = Some(now + ADDRESS_SAVE_INTERVAL);
             self.save();
         }
-        self.leaving.first().is_some_and(|(_, due)| *due <= now).then(|| self.leaving.remove(0).0)
+        self.pending_disconnects.first().is_some_and(|(_, due)| *due <= now).then(|| self.pending_disconnects.remove(0).0)
     }
 
     /// Writes any pending addresses, and waits until the file is written.
     pub(crate) async fn end(&mut self) {
-        if self.save_due.is_some() {
+        if self.address_save_due.is_some() {
             self.save();
         }
         self.file.flush().await;
     }
 
     /// Removes a contact from the list, and records its name as a former name.
-    fn take(&mut self, peer: &PeerId) -> Option<Contact> {
+    fn remove_from_list(&mut self, peer: &PeerId) -> Option<Contact> {
         let ContactList { contacts, former, .. } = &mut self.list;
         let contact = contacts.remove(contacts.iter().position(|contact| contact.peer == *peer)?);
         if former.len() >= CONTACTS {
@@ -316,13 +316,13 @@ impl Paired {
     }
 
     /// Notes a change for the node to apply, and starts writing the file.
-    fn change(&mut self) {
+    fn mark_changed_and_save(&mut self) {
         self.is_changed = true;
         self.save();
     }
 
     fn save(&mut self) {
-        self.save_due = None;
+        self.address_save_due = None;
         self.file.write(self.list.text().into_bytes());
     }
 }
@@ -345,7 +345,7 @@ mod tests {
         );
         assert_eq!(paired.add(nick("nas"), pi, [3; 32]), Ok(()), "it has paired again");
         assert!(paired.relations().map(|relation| relation.secret).eq([[3; 32]]));
-        assert!(paired.names(&Grantee::Peer(pi)));
+        assert!(paired.has_grants(&Grantee::Peer(pi)));
         for (wanted, peer, given) in [
             ("pi", eve, "pi-2"),
             ("nas", eve, "nas-2"),
@@ -353,7 +353,7 @@ mod tests {
             ("-", eve, "contact"),
             ("x", pi, "nas"),
         ] {
-            assert_eq!(paired.free_name(&nick(wanted), &peer), nick(given));
+            assert_eq!(paired.choose_unused_name(&nick(wanted), &peer), nick(given));
         }
     }
 
@@ -366,7 +366,7 @@ mod tests {
             Ok(())
         );
         paired.remove(pi, now);
-        assert!(!paired.names(&Grantee::Peer(pi)) && paired.relations().next().is_none());
+        assert!(!paired.has_grants(&Grantee::Peer(pi)) && paired.relations().next().is_none());
         let due = paired.next_timeout().expect("a time");
         assert_eq!([now, due, due].map(|time| paired.poll(time)), [None, Some(pi), None]);
     }
@@ -385,7 +385,7 @@ mod tests {
         paired.note_addresses(pi, &book, now);
         let mut book = Book::new(PeerId::random());
         book.learn(pi, at(11..15), Source::Saved, now);
-        paired.fill(&mut book, now);
+        paired.fill_address_book(&mut book, now);
         book.learn(pi, at(21..22), Source::Mdns, now);
         let addrs = book.dialable(pi);
         assert_eq!(addrs.len(), CONTACT_ADDRESSES + 1);
@@ -401,7 +401,7 @@ mod tests {
         let ports: Vec<Right> =
             (1..=GRANTS + 1).map(|port| port.to_string().parse().expect("a port")).collect();
         let grantee = Grantee::Peer(PeerId::random());
-        assert!(paired.grant_all(&grantee, &ports).is_err() && !paired.names(&grantee));
+        assert!(paired.grant_all(&grantee, &ports).is_err() && !paired.has_grants(&grantee));
         assert_eq!(paired.grant_all(&grantee, &ports[1..]), Ok(()));
     }
 }

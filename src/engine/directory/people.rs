@@ -22,24 +22,24 @@ use crate::{
 ///
 /// An owner can give any name in its own room. So a name is refused if it means another peer in another
 /// private room, or if the user has addressed another peer by that name.
-pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec<PeerId>, PeerNameError> {
+pub(super) fn resolve_in_all_rosters(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec<PeerId>, PeerNameError> {
     let mut found = Vec::new();
     let mut rivals = addressed(rosters, seen, word);
     let mut was_removed = false;
     for roster in rosters {
-        let Matches { named, claimants, is_person } = Matches::new(roster, word, false);
-        let is_ambiguous = named.len() > 1 && !is_person;
-        let differs_between_rooms = !named.is_empty() && !found.is_empty() && named.len() != found.len();
+        let Matches { by_given_name, claimants, is_person } = Matches::new(roster, word, false);
+        let is_ambiguous = by_given_name.len() > 1 && !is_person;
+        let differs_between_rooms = !by_given_name.is_empty() && !found.is_empty() && by_given_name.len() != found.len();
         if is_ambiguous || differs_between_rooms {
-            return Err(several(word, &[found, named].concat()));
+            return Err(several(word, &[found, by_given_name].concat()));
         }
         rivals.extend_from_slice(&claimants);
         if found.is_empty() {
-            found.extend_from_slice(&named);
+            found.extend_from_slice(&by_given_name);
         } else {
-            rivals.extend_from_slice(&named);
+            rivals.extend_from_slice(&by_given_name);
         }
-        was_removed |= was_person(roster, word);
+        was_removed |= is_removed_person(roster, word);
     }
     // A person whose device was removed must not get the name back by choosing it as a nickname.
     if found.is_empty() && was_removed && rivals.is_empty() {
@@ -58,7 +58,7 @@ pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<Pee
         let is_outdated =
             |device: &Device| device.peer == known.peer && (device.is_removed || device.name.is_some());
         if known.is_addressed
-            && answers_to(word, &known.peer, known.nick.as_ref())
+            && matches_nick_or_id(word, &known.peer, known.nick.as_ref())
             && !rosters.iter().any(|roster| roster.devices.iter().any(is_outdated))
         {
             peers.push(known.peer);
@@ -70,14 +70,14 @@ pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<Pee
 /// Returns all present devices of a roster that a word can mean. Here even a device with a roster name
 /// matches by its last nickname.
 pub(super) fn candidates(roster: &Roster, word: &Nick) -> Vec<PeerId> {
-    let Matches { named, claimants, .. } = Matches::new(roster, word, false);
+    let Matches { by_given_name, claimants, .. } = Matches::new(roster, word, false);
     let others = roster.devices.iter().filter(|device| !device.is_removed && !device.is_local);
-    let by_nick = others.filter(|device| answers_to(word, &device.peer, device.nick.as_ref()));
-    named.into_iter().chain(claimants).chain(by_nick.map(|device| device.peer)).collect()
+    let by_nick = others.filter(|device| matches_nick_or_id(word, &device.peer, device.nick.as_ref()));
+    by_given_name.into_iter().chain(claimants).chain(by_nick.map(|device| device.peer)).collect()
 }
 
 /// Whether a word is the person of a removed device, either alone or as `person/device`.
-pub(super) fn was_person(roster: &Roster, word: &Nick) -> bool {
+pub(super) fn is_removed_person(roster: &Roster, word: &Nick) -> bool {
     Matches::new(roster, word, true).is_person
 }
 
@@ -89,15 +89,15 @@ pub(super) fn is_reserved(roster: &Roster, word: &Nick) -> bool {
         name.looks_like(word.as_str())
             || name.whole().as_str().split('/').any(|part| are_alike(part, word.as_str()))
     };
-    !Matches::new(roster, word, true).named.is_empty() || guests.any(is_called)
+    !Matches::new(roster, word, true).by_given_name.is_empty() || guests.any(is_called)
 }
 
 /// Returns the present devices of one roster that a word means, or the removed ones if `is_removed`. Fails if
 /// the word means several devices that are not those of one person.
-pub(super) fn in_one(roster: &Roster, word: &Nick, is_removed: bool) -> Result<Vec<PeerId>, PeerNameError> {
-    let Matches { named, claimants, is_person } = Matches::new(roster, word, is_removed);
+pub(super) fn resolve_in_roster(roster: &Roster, word: &Nick, is_removed: bool) -> Result<Vec<PeerId>, PeerNameError> {
+    let Matches { by_given_name, claimants, is_person } = Matches::new(roster, word, is_removed);
     let is_one_person = is_person && claimants.is_empty();
-    let all = [named, claimants].concat();
+    let all = [by_given_name, claimants].concat();
     if all.len() > 1 && !is_one_person { Err(several(word, &all)) } else { Ok(all) }
 }
 
@@ -110,7 +110,7 @@ pub(super) fn several(word: &Nick, peers: &[PeerId]) -> PeerNameError {
 /// The devices of one roster that match a word.
 struct Matches {
     /// The devices that match by a name that an owner has given.
-    named: Vec<PeerId>,
+    by_given_name: Vec<PeerId>,
     /// The devices that match by the end of their peer ID, or by their nickname if they have no roster name.
     claimants: Vec<PeerId>,
     /// Whether the word is a person, with or without a device. That outranks what members choose themselves:
@@ -124,28 +124,28 @@ impl Matches {
         let devices = || roster.devices.iter().filter(|one| one.is_removed == is_removed);
         // Split first: the comparison of look-alikes ignores the slash, but `ada/m` is not a device of
         // `adam`.
-        let (person, part) = text.split_once('/').map_or((text, None), |(person, part)| (person, Some(part)));
-        let is_called = |device: &Device, part: &str| {
-            device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| are_alike(own, part))
+        let (person, device_name) = text.split_once('/').map_or((text, None), |(person, device_name)| (person, Some(device_name)));
+        let is_called = |device: &Device, device_name: &str| {
+            device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| are_alike(own, device_name))
         };
         let is_of_person = |device: &Device| {
             device.name.as_ref().is_some_and(|name| name.is_of(person))
-                && part.is_none_or(|part| is_called(device, part))
+                && device_name.is_none_or(|device_name| is_called(device, device_name))
         };
         let mut matches =
-            Matches { named: Vec::new(), claimants: Vec::new(), is_person: devices().any(is_of_person) };
+            Matches { by_given_name: Vec::new(), claimants: Vec::new(), is_person: devices().any(is_of_person) };
         for device in devices() {
             let may_use_nick = !matches.is_person && device.name.is_none() && !device.is_local;
             let nick = if may_use_nick { device.nick.as_ref() } else { None };
-            if is_of_person(device) || !matches.is_person && part.is_none() && is_called(device, text) {
+            if is_of_person(device) || !matches.is_person && device_name.is_none() && is_called(device, text) {
                 // Owners that were out of contact may have given one name to two devices.
-                let is_twin = part.is_some() && !matches.named.is_empty();
-                if is_twin {
+                let is_duplicate_name = device_name.is_some() && !matches.by_given_name.is_empty();
+                if is_duplicate_name {
                     matches.claimants.push(device.peer);
                 } else {
-                    matches.named.push(device.peer);
+                    matches.by_given_name.push(device.peer);
                 }
-            } else if answers_to(word, &device.peer, nick) {
+            } else if matches_nick_or_id(word, &device.peer, nick) {
                 matches.claimants.push(device.peer);
             }
         }
@@ -154,7 +154,7 @@ impl Matches {
 }
 
 /// Whether a word matches a peer's nickname or the end of its ID.
-pub(super) fn answers_to(word: &Nick, peer: &PeerId, nick: Option<&Nick>) -> bool {
+pub(super) fn matches_nick_or_id(word: &Nick, peer: &PeerId, nick: Option<&Nick>) -> bool {
     PeerName::Word(word.clone()).resolve(&mut std::iter::once((peer, nick))).is_ok()
 }
 
@@ -192,7 +192,7 @@ mod tests {
 
     /// The places in the first roster. `None`: the word is refused.
     fn meant(rosters: &[Roster], seen: &Seen, word: &str) -> Option<Vec<usize>> {
-        let found = in_all(rosters, seen, &word.parse().expect("a word")).ok()?;
+        let found = resolve_in_all_rosters(rosters, seen, &word.parse().expect("a word")).ok()?;
         Some(
             found
                 .iter()

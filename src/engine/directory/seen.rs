@@ -25,7 +25,7 @@ pub(crate) struct SeenPeer {
 
 impl SeenPeer {
     /// Whether the entry is worth a write to flash.
-    pub(crate) fn is_lasting(&self) -> bool {
+    pub(crate) fn is_worth_storing(&self) -> bool {
         self.is_addressed || !self.card.is_empty()
     }
 }
@@ -76,11 +76,11 @@ impl Seen {
         };
         if nick.is_some() && entry.nick != nick {
             entry.nick = nick;
-            entry.is_changed |= entry.is_lasting();
+            entry.is_changed |= entry.is_worth_storing();
         }
         if self.all.len() >= limits::MAIL_CONTACTS {
-            let passing = self.all.iter().position(|other| !other.is_lasting());
-            let at = passing.or_else(|| self.all.iter().position(|other| !other.is_addressed));
+            let oldest_unimportant = self.all.iter().position(|other| !other.is_worth_storing());
+            let at = oldest_unimportant.or_else(|| self.all.iter().position(|other| !other.is_addressed));
             self.all.remove(at.unwrap_or(0));
         }
         let at = self.all.len();

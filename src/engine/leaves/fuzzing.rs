@@ -41,7 +41,7 @@ pub(crate) fn stream(input: &[u8]) -> bool {
     assert!(Registry::default().read(registry.text().as_bytes()), "an enrolment spoils the file");
     let (Ok(frame), Ok(room)) = (Frame::decode(input), "den".parse()) else { return is_enrolled };
     let mut link = Link::new(FarEnd::leaf(room, 0, "attic"), 0, async_channel::bounded(1).0, 0, 0);
-    let lines: Vec<_> = frame.lines.into_iter().map_while(|line| link.for_room(line)).collect();
+    let lines: Vec<_> = frame.lines.into_iter().map_while(|line| link.convert_for_room(line)).collect();
     for line in &lines {
         assert!(
             leaf::scope(&line.subject) == "attic"

@@ -19,7 +19,7 @@ pub(super) const COMMANDS_PER_PROBE: usize = 64;
 #[derive(Default)]
 pub(super) struct Handover {
     /// The log offset up to which commands may be sent.
-    released: u64,
+    released_offset: u64,
     /// Whether a probe is waiting for its answer.
     is_probing: bool,
 }
@@ -27,14 +27,14 @@ pub(super) struct Handover {
 impl Handover {
     /// Returns whether a message has to wait for the answer to a probe. Retained messages and gaps never
     /// wait, since they may be delivered twice.
-    pub(super) fn holds(&self, line: &BridgedLine) -> bool {
-        !line.is_retained && line.lost.is_none() && line.end > self.released
+    pub(super) fn must_wait(&self, line: &BridgedLine) -> bool {
+        !line.is_retained && line.lost.is_none() && line.end > self.released_offset
     }
 
     /// Starts a probe if the message `next` needs one and none is under way. Returns whether to send the
     /// probe.
     pub(super) fn begin_probe(&mut self, next: &BridgedLine) -> bool {
-        if self.is_probing || !self.holds(next) {
+        if self.is_probing || !self.must_wait(next) {
             return false;
         }
         self.is_probing = true;
@@ -47,7 +47,7 @@ impl Handover {
 
     /// Completes the probe, and releases the commands before `offset`.
     pub(super) fn release(&mut self, offset: u64) {
-        self.released = offset;
+        self.released_offset = offset;
         self.is_probing = false;
     }
 }

@@ -57,7 +57,7 @@ pub(crate) struct Hub {
     /// This node's key, from which the seeds of invitations are derived.
     key: Keypair,
     /// The IDs of the ledgers that already have a crossing for every leaf of their room.
-    prepared: Vec<u64>,
+    prepared_ledgers: Vec<u64>,
     faults: FaultList,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Renaming {
 
 impl Hub {
     pub(crate) fn new(registry: Registry, key: &Keypair, faults: &FaultList) -> Self {
-        Hub { registry, key: key.clone(), prepared: Vec::new(), faults: faults.clone() }
+        Hub { registry, key: key.clone(), prepared_ledgers: Vec::new(), faults: faults.clone() }
     }
 
     /// Whether this node has ever invited a leaf.
@@ -89,7 +89,7 @@ impl Hub {
 
     /// Whether a peer is an enrolled leaf.
     pub(crate) fn has(&self, peer: &PeerId) -> bool {
-        self.registry.present(peer).is_some()
+        self.registry.enrolled_leaf(peer).is_some()
     }
 
     /// Starts to write any unsaved changes, and returns the file.
@@ -101,7 +101,7 @@ impl Hub {
     pub(crate) fn take_recovered(&mut self) {
         if let Some(bytes) = self.registry.file.take_recovered() {
             self.registry.load(bytes);
-            self.prepared.clear();
+            self.prepared_ledgers.clear();
         }
     }
 
@@ -110,10 +110,10 @@ impl Hub {
     /// a leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
         let ledgers = rooms.membership().order().iter().filter_map(|room| rooms.log().ledger_id(room));
-        if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared.iter().copied()) {
+        if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared_ledgers.iter().copied()) {
             return;
         }
-        self.prepared = ledgers.collect();
+        self.prepared_ledgers = ledgers.collect();
         let enrolled = self.registry.all(rooms).into_iter().filter(|leaf| leaf.state == LeafState::Enrolled);
         let ends: Vec<FarEnd> = enrolled
             .map(|leaf| FarEnd::leaf(leaf.room.clone(), author_of(leaf.peer), leaf.name.as_str()))
@@ -126,8 +126,8 @@ impl Hub {
     }
 
     /// Reports a fault if `peer`, whose key is in use at two addresses, is a leaf.
-    pub(crate) fn on_same_key(&self, peer: &PeerId, [first, second]: &[Multiaddr; 2]) {
-        let Some(Enrolment { name, .. }) = self.registry.present(peer) else { return };
+    pub(crate) fn report_duplicate_key(&self, peer: &PeerId, [first, second]: &[Multiaddr; 2]) {
+        let Some(Enrolment { name, .. }) = self.registry.enrolled_leaf(peer) else { return };
         let message = format!(
             "two boards run as the leaf '{name}' with the same key, at {first} and {second}, and their messages get lost or \
              repeated; stop the copy, remove its whole state directory, and enrol it under a name of its own"
@@ -151,7 +151,7 @@ impl Hub {
         links: &mut Links,
     ) -> Result<Option<(Greeting, LinkOutput)>, AdmissionError> {
         if self.registry.invitation(greeting).is_none() && self.check_file().is_ok() {
-            self.recall_invitation(&greeting.seed, rooms);
+            self.restore_forgotten_invitation(&greeting.seed, rooms);
         }
         let fleet = self.registry.fleet_of(&peer, greeting)?;
         let room = room_of(fleet, rooms).ok_or(AdmissionError::NotInRoom)?;
@@ -165,8 +165,8 @@ impl Hub {
             bridge.track_prefixes(&room);
         }
         let time = unix_seconds(rooms);
-        let use_of = &mut |name: &str| name_use(name, &room, rooms);
-        let Some(name) = self.registry.admit(peer, greeting, time, use_of)? else {
+        let look_up_name_use = &mut |name: &str| name_use(name, &room, rooms);
+        let Some(name) = self.registry.admit(peer, greeting, time, look_up_name_use)? else {
             logs::info!("the device {peer} waits until the history of '{room}' is searched for its name");
             return Ok(None);
         };
@@ -205,7 +205,7 @@ impl Hub {
 
     /// Registers an invitation again that this hub has created but forgotten, for example after a restore.
     /// The invitation counts as closed, since the hub may also have forgotten that it was stolen.
-    fn recall_invitation(&mut self, presented_seed: &[u8], rooms: &Rooms) -> Option<Secret> {
+    fn restore_forgotten_invitation(&mut self, presented_seed: &[u8], rooms: &Rooms) -> Option<Secret> {
         let nonce = presented_seed.first_chunk()?;
         let hash = registry::hash_of(presented_seed);
         let mut seeds =
@@ -269,7 +269,7 @@ impl Hub {
         let Ok(roster) = rooms.roster(room) else { return Ok(()) };
         let fleet = rooms.membership().meeting_point(room);
         for part in name.whole().as_str().split('/').filter(|part| !roster.has_given_name(part)) {
-            if let Some(twin) = self.look_alike(part, &fleet) {
+            if let Some(twin) = self.look_alike_label(part, &fleet) {
                 return Err(Refusal::Private(format!(
                     "'{part}' looks like the leaf {twin}; choose another name, or remove that leaf first"
                 )));
@@ -279,7 +279,7 @@ impl Hub {
     }
 
     /// Returns the label of a leaf whose name looks like `name`.
-    fn look_alike(&self, name: &str, fleet: &Room) -> Option<String> {
+    fn look_alike_label(&self, name: &str, fleet: &Room) -> Option<String> {
         let key = leaf::name_key(name);
         let mut present = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
         let (peer, twin) = present.find(|(_, one)| one.key == key && one.fleet == *fleet)?;
@@ -337,7 +337,7 @@ impl Hub {
         links: &mut Links,
     ) -> Result<Renaming, Refusal> {
         self.check_file()?;
-        let Some(mut new) = self.registry.present(&leaf.peer).cloned() else {
+        let Some(mut new) = self.registry.enrolled_leaf(&leaf.peer).cloned() else {
             return Err(Refusal::Private(format!("'{}' is no leaf of this node", leaf.name)));
         };
         let own_name = name.whole().as_str().rsplit('/').next().unwrap_or_default();
@@ -349,7 +349,7 @@ impl Hub {
         };
         let key = leaf::name_key(own_name.as_str());
         if key != new.key {
-            self.check_free(&own_name, &new.fleet, &leaf.room, rooms)?;
+            self.check_name_is_free(&own_name, &new.fleet, &leaf.room, rooms)?;
         }
         let group = if name.device().is_some() { name.person() } else { &new.group };
         let is_changed = own_name != new.name || *group != new.group;
@@ -370,8 +370,8 @@ impl Hub {
 
     /// Rejects a leaf's new name if another device has it, or if the leaf could overwrite the subjects of
     /// members.
-    fn check_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
-        let obstacle = match self.look_alike(name.as_str(), fleet) {
+    fn check_name_is_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
+        let obstacle = match self.look_alike_label(name.as_str(), fleet) {
             Some(twin) => format!("looks like the leaf {twin}"),
             None if leaf::looks_reserved(name.as_str()) => {
                 "looks like the reserved subject prefix 'all' or 'to'".into()
@@ -414,7 +414,7 @@ impl Hub {
                 new.name
             )));
         }
-        let replaced = self.registry.predecessors(&new);
+        let replaced = self.registry.leaves_replaced_by(&new);
         if let [one, other, ..] = &replaced[..] {
             return Err(Refusal::Private(format!(
                 "several leaves look like '{}', such as {one} and {other}; remove them first, or give the device another --nick",
@@ -456,13 +456,13 @@ impl Hub {
     ) -> Fleet {
         let fleet = rooms.membership().meeting_point(room);
         let crossings = rooms.log().crossings(room);
-        let value = subject.and_then(|subject| {
+        let retained = subject.and_then(|subject| {
             Some((subject, rooms.log().history().last(room, subject.hash())?.offsets().end))
         });
         let own_faults = self.faults.standing(Instant::now());
         let device = |peer: &PeerId, one: &Enrolment, state| {
             let crossing = crossings.and_then(|all| all.get(author_of(peer))).cloned().unwrap_or_default();
-            let meant = value.filter(|(subject, _)| {
+            let retained_for_leaf = retained.filter(|(subject, _)| {
                 FarEnd::leaf(room.clone(), 0, one.name.as_str()).is_for_leaf(subject.as_str())
             });
             LeafDevice {
@@ -475,7 +475,7 @@ impl Hub {
                 last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
-                has_value: meant.map(|(_, end)| crossing.passed >= end && !crossing.missed.contains(&end)),
+                has_value: retained_for_leaf.map(|(_, end)| crossing.passed >= end && !crossing.missed.contains(&end)),
                 reason: match state {
                     LeafState::Waiting => self.registry.applicant(peer).map(|waiting| waiting.reason.clone()),
                     _ => None,

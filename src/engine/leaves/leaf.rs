@@ -53,7 +53,7 @@ pub(crate) struct Leaf {
     /// The name that the hub has just given to this leaf, and that the node should adopt as its nickname.
     new_name: Option<Nick>,
     /// The enrolled name and the nickname, while a fault reports that they differ.
-    mismatch: Option<[Nick; 2]>,
+    name_mismatch: Option<[Nick; 2]>,
     faults: FaultList,
 }
 
@@ -77,7 +77,7 @@ impl Leaf {
             confirmations: Vec::new(),
             obstacle: None,
             new_name: None,
-            mismatch: None,
+            name_mismatch: None,
             faults: faults.clone(),
         }
     }
@@ -125,11 +125,11 @@ impl Leaf {
     pub(super) fn review(&mut self, rooms: &Rooms, links: &mut Links, now: Instant) {
         let Some(&(hub, _)) = self.hub() else { return };
         let nick = rooms.membership().nick();
-        let mismatch = self.enrolment(rooms).filter(|(_, name)| *name != nick);
-        let names = mismatch.map(|(_, name)| [name.clone(), nick.clone()]);
-        if names != self.mismatch {
-            self.report_mismatch(mismatch, nick);
-            self.mismatch = names;
+        let name_mismatch = self.enrolment(rooms).filter(|(_, name)| *name != nick);
+        let names = name_mismatch.map(|(_, name)| [name.clone(), nick.clone()]);
+        if names != self.name_mismatch {
+            self.report_mismatch(name_mismatch, nick);
+            self.name_mismatch = names;
         }
         links.report_faults(hub, now);
     }
@@ -213,13 +213,13 @@ impl Leaf {
             is_linked: links.has(hub),
         }));
         // The offset up to which the hub has acknowledged this leaf's messages.
-        let passed = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.passed);
+        let hub_acknowledged = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.passed);
         self.confirmations.retain_mut(|Confirmation { end, acknowledged, deadline, answer }| {
-            if passed > *acknowledged {
-                *acknowledged = passed;
+            if hub_acknowledged > *acknowledged {
+                *acknowledged = hub_acknowledged;
                 *deadline = now + CONFIRM_PATIENCE;
             }
-            if passed >= *end {
+            if hub_acknowledged >= *end {
                 reply(answer, Ok(Answer::Done));
             } else if now >= *deadline {
                 let why =

@@ -63,13 +63,13 @@ pub(super) struct Link {
     pub(super) number: u32,
     /// The frames for the task that writes to the stream.
     output: Sender<Box<Frame>>,
-    sent: Sent,
-    received: Received,
+    sent: SendState,
+    received: ReceiveState,
 }
 
 /// The state of the sending direction.
 #[derive(Default)]
-struct Sent {
+struct SendState {
     /// The log offset at which to continue reading.
     offset: u64,
     /// Messages that have been read from the log, and wait for room in the window.
@@ -77,11 +77,11 @@ struct Sent {
     /// When the `unsent` messages were read. Their `age_ms` refers to that time.
     read_at: Steady,
     /// At a hub: when it last sent its clock.
-    clock_at: Steady,
+    clock_sent_at: Steady,
     /// Messages that are sent but not acknowledged.
     in_flight: VecDeque<InFlight>,
     /// The offset up to which an immediate acknowledgement is wanted, for example by a waiting client.
-    awaited: Option<u64>,
+    awaited_offset: Option<u64>,
     /// Whether the link waits for a commit that records it, before which no message may be sent. Otherwise a
     /// crash and many restarts could make this node forget the start that the far end's mark refers to.
     is_unrecorded: bool,
@@ -89,7 +89,7 @@ struct Sent {
     handover: Option<Handover>,
     /// For a renamed leaf: the offsets that are still to be searched for retained messages under its new
     /// name.
-    renamed: Option<Range<u64>>,
+    rename_search_range: Option<Range<u64>>,
     /// At a leaf: the faults that the hub knows of.
     faults: FaultKinds,
 }
@@ -106,11 +106,11 @@ struct InFlight {
 
 /// The state of the receiving direction.
 #[derive(Default)]
-struct Received {
+struct ReceiveState {
     /// The ID of the far end's log.
     log: u64,
     /// Messages that wait for a round.
-    lines: Vec<Waiting>,
+    lines: Vec<WaitingMessage>,
     /// The total cost of `lines` in bytes.
     cost: usize,
     /// At a leaf whose hub sends its clock: measures how long frames were delayed.
@@ -120,11 +120,11 @@ struct Received {
     /// The bodies of large payloads, which the node must not drop before it has stored their messages.
     bodies: Vec<Body>,
     /// The number of messages in the round that is under way.
-    staged: u32,
+    staged_count: u32,
     /// The number of messages that are stored but not acknowledged yet.
     stored: u32,
     /// When to acknowledge the stored messages.
-    due: Option<Instant>,
+    acknowledgement_due: Option<Instant>,
     /// Whether the far end waits for the acknowledgement of all its messages.
     is_urgent: bool,
     /// Whether the hub waits for the answer to a probe.
@@ -136,18 +136,18 @@ struct Received {
 }
 
 /// A received message that waits for a round.
-struct Waiting {
+struct WaitingMessage {
     /// The message, and when it was written, in milliseconds since 1970.
     arrival: Arrival,
     /// The time on this node's steady clock to which the message's `age_ms` refers.
-    dated: Steady,
+    age_measured_at: Steady,
 }
 
-impl Sent {
+impl SendState {
     /// Removes and returns the next message, unless it has to wait for a commit or a probe.
     fn next_line(&mut self) -> Option<BridgedLine> {
         let next = self.unsent.front()?;
-        if self.is_unrecorded || self.handover.as_ref().is_some_and(|handover| handover.holds(next)) {
+        if self.is_unrecorded || self.handover.as_ref().is_some_and(|handover| handover.must_wait(next)) {
             return None;
         }
         self.unsent.pop_front()
@@ -170,15 +170,15 @@ impl Link {
             far,
             number,
             output,
-            sent: Sent { offset, ..Sent::default() },
-            received: Received { log, ..Received::default() },
+            sent: SendState { offset, ..SendState::default() },
+            received: ReceiveState { log, ..ReceiveState::default() },
         }
     }
 
     /// Notes this node's steady clock at the greetings, and the clock in the far end's greeting.
     pub(super) fn set_clocks(&mut self, own: Steady, far: Option<Steady>) {
         self.sent.read_at = own;
-        self.sent.clock_at = own;
+        self.sent.clock_sent_at = own;
         if self.far.is_hub() {
             self.received.transit = far.map(|sent| Transit::new(sent, own));
         }
@@ -187,7 +187,7 @@ impl Link {
     /// Whether the link should be replaced by a new one, whose greetings compare the clocks again. A frame
     /// also seems late if the hub's clock has stood still, and then all further frames would seem late, too.
     pub(super) fn needs_new_greeting(&self) -> bool {
-        self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged == 0
+        self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged_count == 0
     }
 
     /// Sets the number of gaps that were received and stored on earlier links.
@@ -198,13 +198,13 @@ impl Link {
     /// Queues a gap of unknown size as the link's first message.
     pub(super) fn begin_with_gap(&mut self) {
         self.sent.unsent.push_back(BridgedLine::gap(0, self.sent.offset));
-        self.sent.awaited = Some(self.sent.offset);
+        self.sent.awaited_offset = Some(self.sent.offset);
     }
 
     /// Makes the link start with the retained messages for a renamed leaf's new name, which were skipped
     /// while the leaf had another name.
     pub(super) fn begin_with_new_name(&mut self) {
-        self.sent.renamed = Some(0..self.sent.offset);
+        self.sent.rename_search_range = Some(0..self.sent.offset);
     }
 
     /// Makes the link probe the leaf before each batch of commands.
@@ -251,12 +251,12 @@ impl Link {
     }
 
     pub(super) fn owes_acknowledgement(&self) -> bool {
-        self.received.due.is_some()
+        self.received.acknowledgement_due.is_some()
     }
 
     /// Asks the far end to acknowledge the messages before `offset` without delay.
     pub(super) fn await_offset(&mut self, offset: u64) {
-        self.sent.awaited = Some(offset);
+        self.sent.awaited_offset = Some(offset);
     }
 
     /// Handles a received frame. Returns `None` if the far end has violated the protocol.
@@ -298,10 +298,10 @@ impl Link {
             if line.large.is_empty() {
                 line.age_ms = line.age_ms.saturating_add(delay_ms);
             }
-            let taken_ms = time_ms.saturating_sub(line.age_ms);
+            let written_at_ms = time_ms.saturating_sub(line.age_ms);
             self.received.cost += line.cost();
-            let line = self.for_room(line)?;
-            self.received.lines.push(Waiting { arrival: (line, taken_ms), dated: now });
+            let line = self.convert_for_room(line)?;
+            self.received.lines.push(WaitingMessage { arrival: (line, written_at_ms), age_measured_at: now });
         }
         self.received.bodies.extend(bodies);
         self.received.is_urgent |= frame.is_urgent;
@@ -317,7 +317,8 @@ impl Link {
             handover.release(end);
             let crossing = bridge.crossing(&self.far)?;
             crossing.handed = crossing.handed.max(end);
-            // The hub must still know after a crash that it has released these commands.
+            // The hub must still know after a crash that it has released these commands. So the link sends
+            // nothing until a commit has stored that.
             self.sent.is_unrecorded = true;
         }
         Some(())
@@ -326,7 +327,7 @@ impl Link {
     /// Converts a received message to the form in which it is published in the room. A message that the room
     /// cannot accept becomes a gap, since it would otherwise be resent for ever. Returns `None` if the far
     /// end may not use the subject.
-    pub(super) fn for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
+    pub(super) fn convert_for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
         if !line.large.is_empty() && self.far.is_hub() {
             let missed = &mut self.received.missed;
             let end = line.first_end.unwrap_or(line.end);
@@ -357,16 +358,16 @@ impl Link {
     pub(super) fn take_lines(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
         let received = &mut self.received;
         let mark = Mark { log: received.log, offset: received.lines.last()?.arrival.0.end };
-        received.staged = received.lines.len() as u32;
+        received.staged_count = received.lines.len() as u32;
         received.cost = 0;
         let mut lines = Vec::new();
-        for Waiting { arrival: (mut line, taken_ms), dated } in mem::take(&mut received.lines) {
-            line.age_ms = line.age_ms.saturating_add(dating::age(dated, now));
+        for WaitingMessage { arrival: (mut line, written_at_ms), age_measured_at } in mem::take(&mut received.lines) {
+            line.age_ms = line.age_ms.saturating_add(dating::age(age_measured_at, now));
             received.gaps = received.gaps.saturating_add(line.lost.is_some().into());
             if self.far.is_hub() && line.is_stale() {
                 logs::debug!("a command for '{}' is dropped, since it has QoS 0 and is late", line.subject);
             } else {
-                lines.push((line, taken_ms));
+                lines.push((line, written_at_ms));
             }
         }
         Some((
@@ -378,8 +379,8 @@ impl Link {
     /// Notes that the messages of the round are stored, and schedules their acknowledgement.
     pub(super) fn on_stored(&mut self, now: Instant) {
         let received = &mut self.received;
-        received.stored += mem::take(&mut received.staged);
-        received.due.get_or_insert(now + ACKNOWLEDGEMENT_DELAY);
+        received.stored += mem::take(&mut received.staged_count);
+        received.acknowledgement_due.get_or_insert(now + ACKNOWLEDGEMENT_DELAY);
         if received.lines.is_empty() {
             received.bodies.clear();
         }
@@ -391,11 +392,11 @@ impl Link {
     /// `faults` are this node's active faults, which a leaf reports to its hub.
     pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, faults: FaultKinds, now: Instant) -> Read {
         let mut frame = Frame::default();
-        let read = self.fill(&mut frame, bridge);
+        let read = self.fill_frame(&mut frame, bridge);
         let Link { far, sent, received, .. } = self;
         if sent.in_flight.is_empty() && sent.unsent.is_empty() {
             bridge.pass(far, sent.offset);
-            if sent.renamed.take_if(|offsets| offsets.is_empty()).is_some()
+            if sent.rename_search_range.take_if(|offsets| offsets.is_empty()).is_some()
                 && let Some(crossing) = bridge.crossing(far)
             {
                 crossing.is_renamed = false;
@@ -406,11 +407,11 @@ impl Link {
             sent.faults = faults;
             frame.faults = Some(faults.to_report());
         }
-        if sent.unsent.is_empty() && sent.awaited.is_some_and(|end| end <= sent.offset) {
-            sent.awaited = None;
+        if sent.unsent.is_empty() && sent.awaited_offset.is_some_and(|end| end <= sent.offset) {
+            sent.awaited_offset = None;
             frame.is_urgent = true;
         }
-        if received.due.take_if(|due| *due <= now || received.is_urgent).is_some() {
+        if received.acknowledgement_due.take_if(|due| *due <= now || received.is_urgent).is_some() {
             frame.stored = mem::take(&mut received.stored);
             if far.is_hub()
                 && let Some(crossing) = bridge.crossing(far)
@@ -418,14 +419,14 @@ impl Link {
                 frame.missed.clone_from(&crossing.missed);
             }
         }
-        if received.staged == 0 && received.lines.is_empty() {
+        if received.staged_count == 0 && received.lines.is_empty() {
             received.is_urgent = false;
         }
         let steady = bridge.steady();
-        let is_clock_due = steady - sent.clock_at >= millis(limits::CLOCK_INTERVAL);
+        let is_clock_due = steady - sent.clock_sent_at >= millis(limits::CLOCK_INTERVAL);
         if !far.is_hub() && (is_clock_due || frame.lines.iter().any(BridgedLine::is_perishable)) {
             frame.clock_ms = Some(steady);
-            sent.clock_at = steady;
+            sent.clock_sent_at = steady;
         }
         if frame != Frame::default() {
             if far.is_hub() && !sent.unsent.is_empty() {
@@ -449,7 +450,7 @@ impl Link {
     }
 
     /// Adds messages from the log to `frame` as far as the window allows. Returns why reading stopped.
-    fn fill(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
+    fn fill_frame(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
         let Link { far, sent, .. } = self;
         let mut cost: usize = sent.in_flight.iter().map(|line| line.cost as usize).sum();
         for _ in 0..READS_PER_TURN {
@@ -475,7 +476,7 @@ impl Link {
             }
             sent.unsent = VecDeque::new();
             sent.read_at = bridge.steady();
-            if let Some(offsets) = sent.renamed.as_mut().filter(|offsets| !offsets.is_empty()) {
+            if let Some(offsets) = sent.rename_search_range.as_mut().filter(|offsets| !offsets.is_empty()) {
                 let next = bridge.read_own_values(far, offsets.clone(), &mut sent.unsent);
                 offsets.start = next.unwrap_or(offsets.end);
                 // The leaf's mark must not move back, or it would get the retained messages under `all/`

@@ -67,13 +67,13 @@ pub(crate) struct Links {
     /// The number of the latest link. It wraps around.
     number: u32,
     /// The state of the log of each room that has had a link.
-    ends: FlatMap<Room, LogEnd>,
+    log_ends: FlatMap<Room, LogEnd>,
     /// The links that have something to do now.
     ready: FlatSet<PeerId>,
     /// The links that wait for a page of the log, in the order of their turns.
-    readers: VecDeque<PeerId>,
+    page_queue: VecDeque<PeerId>,
     /// The links whose received messages wait for a round, in the order of their turns.
-    senders: VecDeque<PeerId>,
+    round_queue: VecDeque<PeerId>,
     /// The links that may not send before a commit has recorded them. Without that record, a crash could make
     /// this node forget the start to which the far end's mark refers.
     unrecorded: FlatSet<PeerId>,
@@ -82,7 +82,7 @@ pub(crate) struct Links {
     /// The senders of the round that is under way.
     round: Vec<PeerId>,
     /// When the latest round ended.
-    round_ended: Instant,
+    round_ended_at: Instant,
     /// When to start the next round, if messages wait for one.
     round_due: Option<Instant>,
     /// When to poll all links, because some owe an acknowledgement or have unsent messages.
@@ -92,7 +92,7 @@ pub(crate) struct Links {
     /// When to poll again, unless the rooms wake the node.
     due: Option<Instant>,
     /// The token buckets for [`LEAF_RATE`]. A bucket outlasts its link.
-    rates: FlatMap<PeerId, Bucket>,
+    rate_buckets: FlatMap<PeerId, Bucket>,
     faults: FaultList,
     /// At a leaf: its active faults.
     own_faults: FaultKinds,
@@ -129,19 +129,19 @@ impl Links {
         Links {
             links: FlatMap::default(),
             number: 0,
-            ends: FlatMap::default(),
+            log_ends: FlatMap::default(),
             ready: FlatSet::default(),
-            readers: VecDeque::new(),
-            senders: VecDeque::new(),
+            page_queue: VecDeque::new(),
+            round_queue: VecDeque::new(),
             unrecorded: FlatSet::default(),
             recording: None,
             round: Vec::new(),
-            round_ended: now,
+            round_ended_at: now,
             round_due: None,
             sweep_due: None,
             clock_due: None,
             due: None,
-            rates: FlatMap::default(),
+            rate_buckets: FlatMap::default(),
             faults: faults.clone(),
             own_faults: FaultKinds::default(),
             leaf_faults: FlatMap::default(),
@@ -233,7 +233,7 @@ impl Links {
             bridge.pass(&far, offset);
         }
         self.number = self.number.wrapping_add(1);
-        self.ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far.is_hub();
+        self.log_ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
         // If the far end has messages of this node's present start, an earlier link was already recorded.
@@ -286,11 +286,11 @@ impl Links {
         }
         self.ready.insert(peer);
         if link.waiting_cost() > 0 {
-            let due = self.round_ended
+            let due = self.round_ended_at
                 + if link.is_urgent() { URGENT_ROUND_INTERVAL } else { limits::ROUND_INTERVAL };
             self.round_due = Some(self.round_due.map_or(due, |earlier| earlier.min(due)));
-            if !self.senders.contains(&peer) {
-                self.senders.push_back(peer);
+            if !self.round_queue.contains(&peer) {
+                self.round_queue.push_back(peer);
             }
         }
     }
@@ -317,7 +317,7 @@ impl Links {
             self.end_round(outcome, now);
         }
         let mut has_grown = false;
-        self.ends.retain(|room, end| {
+        self.log_ends.retain(|room, end| {
             let offset = bridge.end(room, end.is_leaf);
             if offset != end.offset {
                 end.offset = offset;
@@ -342,7 +342,7 @@ impl Links {
         // A round can finish at once, if its messages cannot be signed and encrypted.
         let has_ended = !self.round.is_empty() && bridge.can_stage();
         let has_work =
-            has_ended || !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
+            has_ended || !self.ready.is_empty() || !self.page_queue.is_empty() && !bridge.awaits_page();
         let round = if bridge.can_stage() { self.round_due } else { None };
         self.due =
             [has_work.then_some(now), round, self.sweep_due, self.clock_due].into_iter().flatten().min();
@@ -382,8 +382,8 @@ impl Links {
     /// Polls the links that are ready or wait for a page. All waiting links try the present page before the
     /// first of them asks for another.
     fn poll_links(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
-        let readers = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.readers) };
-        for peer in readers.iter().chain(std::mem::take(&mut self.ready).iter()) {
+        let page_queue = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.page_queue) };
+        for peer in page_queue.iter().chain(std::mem::take(&mut self.ready).iter()) {
             let Some(link) = self.links.get_mut(peer) else { continue };
             if link.needs_new_greeting() {
                 self.close(peer);
@@ -394,7 +394,7 @@ impl Links {
             }
             match link.poll(bridge, self.own_faults, now) {
                 Read::Until(_) => _ = self.ready.insert(*peer),
-                Read::Page if !self.readers.contains(peer) => self.readers.push_back(*peer),
+                Read::Page if !self.page_queue.contains(peer) => self.page_queue.push_back(*peer),
                 Read::Page | Read::End => {}
             }
             if link.needs_commit() {
@@ -404,10 +404,10 @@ impl Links {
                 self.sweep_due.get_or_insert(now + SWEEP_INTERVAL);
             }
         }
-        if let Some(link) = self.readers.front().and_then(|peer| self.links.get(peer))
+        if let Some(link) = self.page_queue.front().and_then(|peer| self.links.get(peer))
             && bridge.ask(&link.far.room, link.offset())
         {
-            self.readers.rotate_left(1);
+            self.page_queue.rotate_left(1);
         }
     }
 
@@ -418,35 +418,35 @@ impl Links {
         let mut marks = Vec::new();
         let mut cost = 0;
         let mut pause = limits::ROUND_INTERVAL;
-        for peer in std::mem::take(&mut self.senders) {
+        for peer in std::mem::take(&mut self.round_queue) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
-            let counted = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
-            let Some(bucket) = LEAF_RATE.take_many(self.rates.get(&peer).copied(), counted, now) else {
-                self.senders.push_back(peer);
+            let rate_limited_bytes = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
+            let Some(bucket) = LEAF_RATE.take_many(self.rate_buckets.get(&peer).copied(), rate_limited_bytes, now) else {
+                self.round_queue.push_back(peer);
                 continue;
             };
             if cost >= ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
-                self.senders.push_back(peer);
+                self.round_queue.push_back(peer);
                 pause = URGENT_ROUND_INTERVAL;
                 continue;
             }
             cost += link.waiting_cost();
-            let Some((mut own, mark)) = link.take_lines(bridge.steady()) else { continue };
+            let Some((mut sender_lines, mark)) = link.take_lines(bridge.steady()) else { continue };
             // All messages were stale. If a later link delivers them again, they are dropped again.
-            if own.is_empty() {
+            if sender_lines.is_empty() {
                 link.on_stored(now);
                 self.ready.insert(peer);
                 continue;
             }
-            rate_limit::store(&mut self.rates, limits::LEAVES, peer, bucket);
+            rate_limit::store(&mut self.rate_buckets, limits::LEAVES, peer, bucket);
             if !link.far.is_hub() {
-                limit_retained(&mut own, &link.far, bridge, &self.faults);
+                limit_retained(&mut sender_lines, &link.far, bridge, &self.faults);
             }
-            lines.append(&mut own);
+            lines.append(&mut sender_lines);
             marks.push(mark);
             self.round.push(peer);
         }
-        self.round_due = (!self.senders.is_empty()).then_some(now + pause);
+        self.round_due = (!self.round_queue.is_empty()).then_some(now + pause);
         if let Some(room) = room
             && !lines.is_empty()
         {
@@ -456,7 +456,7 @@ impl Links {
 
     /// Finishes a round. If its messages were not published, the links of their senders are closed.
     fn end_round(&mut self, outcome: Outcome, now: Instant) {
-        self.round_ended = now;
+        self.round_ended_at = now;
         self.round_due = self.round_due.map(|due| due.max(now + URGENT_ROUND_INTERVAL));
         for peer in std::mem::take(&mut self.round) {
             match (outcome, self.links.get_mut(&peer)) {

@@ -69,12 +69,12 @@ impl Registry {
 impl LeafList for Registry {
     fn all<'a>(&'a self, rooms: &'a Rooms) -> Vec<LeafEntry<'a>> {
         let membership = rooms.membership();
-        let founded = membership.order().iter().filter(|room| membership.is_founded(room));
-        founded.flat_map(|room| self.entries(&membership.meeting_point(room), room)).collect()
+        let rooms_with_key = membership.order().iter().filter(|room| membership.is_founded(room));
+        rooms_with_key.flat_map(|room| self.entries(&membership.meeting_point(room), room)).collect()
     }
 
     fn names_of(&self, peer: &PeerId) -> Option<(&Nick, &Nick)> {
-        self.present(peer).map(|enrolment| (&enrolment.group, &enrolment.name))
+        self.enrolled_leaf(peer).map(|enrolment| (&enrolment.group, &enrolment.name))
     }
 }
 

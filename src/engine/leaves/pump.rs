@@ -46,7 +46,7 @@ pub(super) struct Pumps {
     /// The channel to the node's loop.
     inputs: Sender<Box<Input>>,
     /// Enforces [`CONCURRENT_BODIES`].
-    bodies: Semaphore,
+    body_permits: Semaphore,
     /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can
     /// resume.
     partial: Mutex<PartialBody>,
@@ -70,7 +70,7 @@ pub(crate) struct Input {
 
 impl Pumps {
     pub(super) fn new(node: Handle, inputs: Sender<Box<Input>>) -> Arc<Self> {
-        Arc::new(Pumps { node, inputs, bodies: Semaphore::new(CONCURRENT_BODIES), partial: Mutex::default() })
+        Arc::new(Pumps { node, inputs, body_permits: Semaphore::new(CONCURRENT_BODIES), partial: Mutex::default() })
     }
 
     /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.
@@ -142,7 +142,7 @@ impl Pumps {
         large: Large,
         leaf: &mut Greeting,
     ) -> io::Result<()> {
-        let _turn = self.bodies.acquire().await;
+        let _turn = self.body_permits.acquire().await;
         let body = if large.size as u64 <= leaf.largest {
             Some(self.node.body(room.clone(), &large).await)
         } else {

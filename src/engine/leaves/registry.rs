@@ -40,14 +40,14 @@ const LEAF_BYTES: usize = 96 * 1024;
 
 /// Maximum number of enrolled and removed leaves together. A removal never expires, so a hub that reaches
 /// this number enrols no more leaves.
-const RECORDS: usize = 4 * limits::LEAVES;
+const MAX_LEAF_RECORDS: usize = 4 * limits::LEAVES;
 
 /// Maximum number of former names of renamed leaves that a hub withholds from new devices. Beyond one for
 /// each leaf, the oldest name becomes free.
 const FORMER_NAMES: usize = limits::LEAVES;
 
 /// Maximum size of the file `leaves`. No line has more than 256 bytes.
-const REGISTRY_BYTES: u64 = 256 * (RECORDS + FORMER_NAMES + limits::INVITATIONS + 1) as u64;
+const REGISTRY_BYTES: u64 = 256 * (MAX_LEAF_RECORDS + FORMER_NAMES + limits::INVITATIONS + 1) as u64;
 
 /// Maximum number of devices that wait for approval. The one whose latest call is oldest is evicted, and
 /// returns with its next call.
@@ -76,7 +76,7 @@ pub(crate) struct Registry {
     /// The number of enrolments since the start.
     enrolments: u64,
     /// The leaves whose enrolments may not be on disk yet, with the numbers of those enrolments.
-    unstored: FlatMap<PeerId, u64>,
+    unstored_enrolments: FlatMap<PeerId, u64>,
 }
 
 /// Why a hub does not accept a device as a leaf. The text is sent to the device.
@@ -170,7 +170,7 @@ impl Registry {
         self.revision += 1;
         if bytes.is_some_and(|bytes| !self.read(&bytes)) {
             self.file.set_damaged();
-            // A lost line may have been a removal.
+            // A lost line may have been a removal, and an open invitation would let that leaf enrol again.
             self.close_invitations(&|_| true);
         }
     }
@@ -271,38 +271,40 @@ impl Registry {
 
     /// Notes that the enrolments up to a number are on disk.
     pub(super) fn on_stored(&mut self, enrolments: u64) {
-        self.unstored.retain(|_, number| *number > enrolments);
+        self.unstored_enrolments.retain(|_, number| *number > enrolments);
     }
 
     /// Whether a crash could make the hub forget the enrolment of a leaf.
     pub(super) fn is_unstored(&self, peer: &PeerId) -> bool {
-        self.unstored.contains_key(peer)
+        self.unstored_enrolments.contains_key(peer)
     }
 
     /// Returns the enrolment of a leaf, unless the leaf was removed.
-    pub(super) fn present(&self, peer: &PeerId) -> Option<&Enrolment> {
+    pub(super) fn enrolled_leaf(&self, peer: &PeerId) -> Option<&Enrolment> {
         self.leaves.get(peer).map(|one| &**one).filter(|one| !one.is_removed)
     }
 
-    /// Adds an invitation. Returns `None` if too many invitations are open. `seconds` is the present time.
-    pub(super) fn add_invitation(&mut self, new: LeafInvitation, seconds: u32) -> Option<()> {
+    /// Adds an invitation. Returns `None` if too many invitations are open. `unix_seconds` is the present
+    /// time.
+    pub(super) fn add_invitation(&mut self, new: LeafInvitation, unix_seconds: u32) -> Option<()> {
         if self.invitations.len() >= limits::INVITATIONS {
-            self.invitations.remove(self.invitations.iter().position(|old| !old.admits(seconds))?);
+            self.invitations.remove(self.invitations.iter().position(|old| !old.admits(unix_seconds))?);
         }
-        // An invitation that the hub recognises from its seed is closed. It must not cause a write that
-        // replaces a lost file, whose absence protects the backup.
+        // Only an open invitation counts as a change. A closed one is added when the hub recognises the seed
+        // of an invitation that it has forgotten, as after the loss of its file. That must not cause a write
+        // that replaces the lost file, whose absence protects the backup.
         self.is_unsaved |= new.is_open;
         self.invitations.push(new);
         Some(())
     }
 
-    /// Closes the invitations for which `is_meant` holds, and returns the IDs of those that were open.
+    /// Closes the invitations for which `predicate` holds, and returns the IDs of those that were open.
     pub(super) fn close_invitations(
         &mut self,
-        is_meant: &dyn Fn(&LeafInvitation) -> bool,
+        predicate: &dyn Fn(&LeafInvitation) -> bool,
     ) -> Vec<InvitationId> {
         let mut closed = Vec::new();
-        for invitation in self.invitations.iter_mut().filter(|one| one.is_open && is_meant(one)) {
+        for invitation in self.invitations.iter_mut().filter(|one| one.is_open && predicate(one)) {
             invitation.is_open = false;
             self.is_unsaved = true;
             closed.push(invitation.id);
@@ -321,14 +323,14 @@ impl Registry {
     }
 
     /// Returns the name of a calling leaf, and enrols the leaf first if it is new. Returns `Ok(None)` if it
-    /// is not known yet whether the name is free. `seconds` is the present time, and `use_of` looks up how
-    /// the members use a name.
+    /// is not known yet whether the name is free. `unix_seconds` is the present time, and `look_up_name_use`
+    /// looks up how the members use a name.
     pub(super) fn admit(
         &mut self,
         peer: PeerId,
         greeting: &Greeting,
-        seconds: u32,
-        use_of: &mut dyn FnMut(&str) -> NameUse,
+        unix_seconds: u32,
+        look_up_name_use: &mut dyn FnMut(&str) -> NameUse,
     ) -> Result<Option<Nick>, AdmissionError> {
         let fleet = self.fleet_of(&peer, greeting)?.clone();
         let version = version(&greeting.version);
@@ -341,7 +343,7 @@ impl Registry {
         }
         let name: Nick = greeting.name.parse().map_err(|_| AdmissionError::InvalidNickname)?;
         leaf::check_name(name.as_str()).map_err(|e| AdmissionError::InvalidName(e.to_string()))?;
-        let name_use = use_of(name.as_str());
+        let name_use = look_up_name_use(name.as_str());
         if name_use == NameUse::Member {
             return Err(AdmissionError::NameOfMember(name));
         }
@@ -355,8 +357,8 @@ impl Registry {
             version,
             is_removed: false,
         };
-        let mut reasons = self.objections(&peer, &new, name_use);
-        if !invitation.admits(seconds) {
+        let mut reasons = self.reasons_for_approval(&peer, &new, name_use);
+        if !invitation.admits(unix_seconds) {
             reasons.insert(0, "its invitation has expired or is closed".into());
         }
         if !reasons.is_empty() {
@@ -374,7 +376,7 @@ impl Registry {
     }
 
     /// Returns the reasons why the name of a new leaf needs approval.
-    fn objections(&self, peer: &PeerId, new: &Enrolment, name_use: NameUse) -> Vec<String> {
+    fn reasons_for_approval(&self, peer: &PeerId, new: &Enrolment, name_use: NameUse) -> Vec<String> {
         let mut reasons = Vec::new();
         let others = || self.namesakes(new).filter(|(other, _)| *other != peer);
         if others().any(|(_, old)| old.name == new.name) {
@@ -415,7 +417,7 @@ impl Registry {
 
     /// Returns the leaves that an approved device would replace. There can be several, since version 0.5
     /// enrolled names that look alike. If a leaf has exactly the device's name, only that leaf is returned.
-    pub(super) fn predecessors(&self, new: &Enrolment) -> Vec<PeerId> {
+    pub(super) fn leaves_replaced_by(&self, new: &Enrolment) -> Vec<PeerId> {
         let mut present: Vec<_> = self.namesakes(new).filter(|(_, old)| !old.is_removed).collect();
         if present.iter().any(|(_, old)| old.name == new.name) {
             present.retain(|(_, old)| old.name == new.name);
@@ -425,14 +427,14 @@ impl Registry {
 
     /// Enrols a device as a leaf, and closes its invitation if that is for a single use.
     pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), AdmissionError> {
-        let most = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::most_served_peers());
-        if self.leaves.values().filter(|one| !one.is_removed).count() >= most || self.leaves.len() >= RECORDS
+        let max_leaves = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::most_served_peers());
+        if self.leaves.values().filter(|one| !one.is_removed).count() >= max_leaves || self.leaves.len() >= MAX_LEAF_RECORDS
         {
-            return Err(AdmissionError::Full(most));
+            return Err(AdmissionError::Full(max_leaves));
         }
         self.waiting.retain(|other| other.peer != peer);
         self.close_invitations(&|one| one.id == new.invitation && one.is_once);
-        if let Some(old) = self.present(&peer).cloned() {
+        if let Some(old) = self.enrolled_leaf(&peer).cloned() {
             self.moved.push((peer, old.fleet.clone()));
             self.add_former(peer, old);
         }
@@ -443,7 +445,7 @@ impl Registry {
     /// Gives a leaf the name and the group of `new`.
     pub(super) fn rename(&mut self, peer: PeerId, new: Enrolment) {
         self.former.retain(|(_, old)| old.key != new.key || old.fleet != new.fleet);
-        if let Some(old) = self.present(&peer).filter(|old| old.key != new.key).cloned() {
+        if let Some(old) = self.enrolled_leaf(&peer).filter(|old| old.key != new.key).cloned() {
             self.add_former(peer, old);
         }
         self.store(peer, new);
@@ -462,14 +464,14 @@ impl Registry {
         self.is_unsaved = true;
         if self.file.is_on_disk() {
             self.enrolments += 1;
-            self.unstored.insert(peer, self.enrolments);
+            self.unstored_enrolments.insert(peer, self.enrolments);
         }
     }
 
     /// Marks a leaf or a waiting device as removed, and returns its enrolment.
     pub(super) fn remove(&mut self, peer: &PeerId) -> Option<&Enrolment> {
         if let Some(at) = self.waiting.iter().position(|other| other.peer == *peer)
-            && self.leaves.len() < RECORDS
+            && self.leaves.len() < MAX_LEAF_RECORDS
         {
             let applicant = self.waiting.remove(at)?;
             self.leaves.insert(*peer, Box::new(applicant.enrolment));
@@ -500,9 +502,9 @@ impl Registry {
 }
 
 impl LeafInvitation {
-    /// Whether the invitation is open and has not expired at the time `seconds`.
-    pub(super) fn admits(&self, seconds: u32) -> bool {
-        self.is_open && seconds < self.expires
+    /// Whether the invitation is open and has not expired at the time `unix_seconds`.
+    pub(super) fn admits(&self, unix_seconds: u32) -> bool {
+        self.is_open && unix_seconds < self.expires
     }
 }
 

@@ -65,7 +65,7 @@ fn stored_twins_stay_leaves_and_are_told_apart_by_id_or_spelling() {
     assert_eq!(find(registry, "cellar").len(), TWINS.len());
     ask(registry, 9, TWINS[3], NameUse::Unused).expect_err("the name is taken");
     let spare = &registry.applicant(&peer(9)).expect("it waits").enrolment;
-    assert_eq!(registry.predecessors(spare), [peer(3)]);
+    assert_eq!(registry.leaves_replaced_by(spare), [peer(3)]);
 }
 
 #[test]

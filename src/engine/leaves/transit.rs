@@ -12,13 +12,13 @@ use crate::base::model::dating::Steady;
 
 /// The two clocks are assumed to drift apart by at most one part in this many. Crystals are ten times better,
 /// and NTP slews by half of that rate.
-const DRIFT_PARTS: i64 = 1000;
+const MAX_DRIFT_DIVISOR: i64 = 1000;
 
 /// The timing of the quickest frame so far, which counts as having no delay.
 #[derive(Clone, Copy)]
 pub(super) struct Transit {
     /// The leaf's clock at the arrival of that frame, minus the hub's clock at its departure.
-    offset: i64,
+    clock_offset_ms: i64,
     /// The leaf's clock at the arrival of that frame.
     arrived: Steady,
 }
@@ -27,14 +27,14 @@ impl Transit {
     /// Creates the timing of a frame that left at `sent` by the hub's clock, and `arrived` by the leaf's
     /// clock.
     pub(super) fn new(sent: Steady, arrived: Steady) -> Self {
-        Transit { offset: arrived.saturating_sub(sent), arrived }
+        Transit { clock_offset_ms: arrived.saturating_sub(sent), arrived }
     }
 
     /// Returns the milliseconds by which a frame was certainly slower than the quickest one.
     pub(super) fn delay_ms(&mut self, sent: Steady, arrived: Steady) -> u64 {
         let frame = Transit::new(sent, arrived);
-        let drift = (arrived - self.arrived) / DRIFT_PARTS;
-        let delay = frame.offset.saturating_sub(self.offset).saturating_sub(drift);
+        let drift = (arrived - self.arrived) / MAX_DRIFT_DIVISOR;
+        let delay = frame.clock_offset_ms.saturating_sub(self.clock_offset_ms).saturating_sub(drift);
         if delay <= 0 {
             *self = frame;
         }

@@ -110,18 +110,18 @@ impl Uplink {
     /// new address causes a write.
     pub(super) fn learn_addresses(&mut self, addrs: impl Iterator<Item = Multiaddr>) {
         let Some((hub, invitation)) = &self.hub else { return };
-        let mut present = Vec::new();
+        let mut current_addrs = Vec::new();
         for addr in addrs.filter_map(|addr| addr.with_p2p(*hub).ok()) {
             let fits_file =
                 addr.len() <= ADDRESS_BYTES && addr.to_string().chars().all(|c| c.is_ascii_graphic());
-            if fits_file && !invitation.addrs.contains(&addr) && !present.contains(&addr) {
-                present.push(addr);
+            if fits_file && !invitation.addrs.contains(&addr) && !current_addrs.contains(&addr) {
+                current_addrs.push(addr);
             }
         }
-        present.truncate(HUB_ADDRESSES);
-        if present.iter().any(|addr| !self.announced.contains(addr)) {
-            self.announced.retain(|addr| !present.contains(addr));
-            self.announced.splice(..0, present);
+        current_addrs.truncate(HUB_ADDRESSES);
+        if current_addrs.iter().any(|addr| !self.announced.contains(addr)) {
+            self.announced.retain(|addr| !current_addrs.contains(addr));
+            self.announced.splice(..0, current_addrs);
             self.announced.truncate(HUB_ADDRESSES);
             self.save();
         }

@@ -75,7 +75,7 @@ pub(super) struct PeerRecord {
     /// The time of expiry by the writer's clock, in seconds since 1970.
     pub(super) expires: u32,
     /// How the writer can be reached.
-    pub(super) place: AddressInfo,
+    pub(super) address_info: AddressInfo,
     /// A random number that changes with the writer's external addresses. It is never 0.
     pub(super) number: u32,
     /// The `number` of the reader's record towards whose address the writer has opened its NAT, or 0.
@@ -111,7 +111,7 @@ struct Wire {
 }
 
 /// The overhead in the plaintext: the longest signature (secp256k1 in DER), and both length prefixes.
-const FRAME_BYTES: usize = 72 + 3;
+const OVERHEAD_BYTES: usize = 72 + 3;
 
 impl PeerRecord {
     /// Signs and encrypts the record for a slot. Addresses that do not fit are omitted. Returns `None` if
@@ -124,17 +124,17 @@ impl PeerRecord {
             number: self.number,
             opened: self.opened,
             signal_seed: self.signal_seed.to_vec(),
-            nat: self.place.nat.map(|nat| nat.to_bytes().to_vec()).unwrap_or_default(),
-            ipv6: self.place.ipv6.as_ref().map(Multiaddr::to_vec).unwrap_or_default(),
-            addrs: self.place.addrs.iter().map(Multiaddr::to_vec).collect(),
-            is_dialable: self.place.is_dialable,
+            nat: self.address_info.nat.map(|nat| nat.to_bytes().to_vec()).unwrap_or_default(),
+            ipv6: self.address_info.ipv6.as_ref().map(Multiaddr::to_vec).unwrap_or_default(),
+            addrs: self.address_info.addrs.iter().map(Multiaddr::to_vec).collect(),
+            is_dialable: self.address_info.is_dialable,
         };
-        while wire.encoded_len() + FRAME_BYTES > RECORD_BYTES {
+        while wire.encoded_len() + OVERHEAD_BYTES > RECORD_BYTES {
             wire.addrs.pop()?;
         }
         let body = wire.encode_to_vec();
         let mut bytes = Vec::new();
-        for part in [&key.sign(&signed(slot, &body)).ok()?, &body] {
+        for part in [&key.sign(&bytes_to_sign(slot, &body)).ok()?, &body] {
             prost::encode_length_delimiter(part.len(), &mut bytes).ok()?;
             bytes.extend(part);
         }
@@ -163,11 +163,11 @@ impl PeerRecord {
         let body = part()?;
         let wire = Wire::decode(body).ok()?;
         let key = PublicKey::try_decode_protobuf(&wire.key).ok()?;
-        if !key.verify(&signed(slot, body), signature) {
+        if !key.verify(&bytes_to_sign(slot, body), signature) {
             return None;
         }
         let addrs = wire.addrs.into_iter().take(PRESENCE_ADDRESSES);
-        let place = AddressInfo {
+        let address_info = AddressInfo {
             nat: wire.nat.try_into().ok().and_then(Nat::from_bytes),
             ipv6: Multiaddr::try_from(wire.ipv6).ok().filter(|addr| Endpoint::from_quic(addr).is_some()),
             addrs: addrs.filter_map(|addr| addr.try_into().ok()).collect(),
@@ -177,7 +177,7 @@ impl PeerRecord {
             purpose: *[Purpose::Listing, Purpose::Call, Purpose::Answer].get(wire.purpose as usize)?,
             peer: key.to_peer_id(),
             expires: wire.expires,
-            place,
+            address_info,
             number: wire.number,
             opened: wire.opened,
             signal_seed: wire.signal_seed.try_into().ok()?,
@@ -187,8 +187,8 @@ impl PeerRecord {
     /// Whether the addresses may still be valid at `time`, in seconds since 1970. Otherwise the record is
     /// old, or a clock is wrong.
     pub(super) fn is_fresh(&self, time: u32) -> bool {
-        let left = self.expires.saturating_sub(time);
-        (1..=2 * limits::RECORD_AGE.as_secs() as u32).contains(&left)
+        let seconds_left = self.expires.saturating_sub(time);
+        (1..=2 * limits::RECORD_LIFETIME.as_secs() as u32).contains(&seconds_left)
     }
 }
 
@@ -211,9 +211,9 @@ impl SlotKey {
         Self::new(signal_seed, &[])
     }
 
-    /// Derives a slot's key pair from a secret. `of` distinguishes the slots of that secret.
-    fn new(secret: &[u8], of: &[u8]) -> Option<Self> {
-        let signer = keys::signer(*derivation(secret).secret(b"slot", of).ok()?).ok()?;
+    /// Derives a slot's key pair from a secret. `context` distinguishes the slots of that secret.
+    fn new(secret: &[u8], context: &[u8]) -> Option<Self> {
+        let signer = keys::signer(*derivation(secret).secret(b"slot", context).ok()?).ok()?;
         Some(SlotKey { public: public_ed25519(&signer)?, signer })
     }
 }
@@ -235,7 +235,7 @@ fn derivation(secret: &[u8]) -> Derivation {
 }
 
 /// Returns the bytes that the writer signs.
-fn signed(slot: &[u8; 32], body: &[u8]) -> Vec<u8> {
+fn bytes_to_sign(slot: &[u8; 32], body: &[u8]) -> Vec<u8> {
     [b"warren-card:", &slot[..], body].concat()
 }
 
@@ -250,7 +250,7 @@ mod tests {
 
     fn card(key: &Keypair, addrs: usize) -> PeerRecord {
         let relay = format!("/ip6/2001:db8::1/udp/4001/quic-v1/p2p/{}/p2p-circuit", PeerId::random());
-        let place = AddressInfo {
+        let address_info = AddressInfo {
             nat: Some(Nat::Random { ip: [203, 0, 113, 7].into() }),
             ipv6: Some("/ip6/2001:db8::7/udp/4001/quic-v1".parse().expect("valid")),
             addrs: vec![relay.parse().expect("valid"); addrs],
@@ -261,7 +261,7 @@ mod tests {
             purpose: Purpose::Call,
             peer,
             expires: u32::MAX,
-            place,
+            address_info,
             number: u32::MAX,
             opened: u32::MAX,
             signal_seed: [3; 16],
@@ -274,7 +274,7 @@ mod tests {
             let written = card(&key, 2);
             let value = written.seal(&key, &SECRET, &SLOT).expect("seals");
             let read = PeerRecord::open(&value, &SECRET, &SLOT).expect("opens");
-            assert!(read.place == written.place && read.purpose == Purpose::Call);
+            assert!(read.address_info == written.address_info && read.purpose == Purpose::Call);
             assert_eq!(
                 (read.peer, read.expires, read.number, read.signal_seed),
                 (written.peer, u32::MAX, u32::MAX, [3; 16])
@@ -290,7 +290,7 @@ mod tests {
         let key = Keypair::generate_secp256k1();
         let values = [0, 1, 50].map(|addrs| card(&key, addrs).seal(&key, &SECRET, &SLOT).expect("seals"));
         assert_eq!(values.each_ref().map(Vec::len), [12 + RECORD_BYTES + 16; 3]);
-        assert!(PeerRecord::open(&values[2], &SECRET, &SLOT).expect("opens").place.addrs.len() >= 3);
+        assert!(PeerRecord::open(&values[2], &SECRET, &SLOT).expect("opens").address_info.addrs.len() >= 3);
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) struct Probe {
     /// A UDP and a TCP socket for each host, until the probe has finished.
     sockets: Vec<[Socket; 2]>,
     /// When the sockets are evaluated.
-    end: Instant,
+    deadline: Instant,
     is_udp_blocked: bool,
 }
 
@@ -35,20 +35,20 @@ impl Probe {
             let _ = socket.connect(&host.into());
             Some(socket)
         };
-        let of_host = |host: &SocketAddr| {
+        let connect_both = |host: &SocketAddr| {
             let udp = connect(*host, Type::DGRAM)?;
             // No answer is expected. The datagram only provokes an error if the port is closed.
             let _ = udp.send(&[0]);
             Some([udp, connect(*host, Type::STREAM)?])
         };
-        let sockets = hosts.iter().take(PROBED_HOSTS).filter_map(of_host).collect();
-        Probe { sockets, end: now + PROBE_TIMEOUT, is_udp_blocked: false }
+        let sockets = hosts.iter().take(PROBED_HOSTS).filter_map(connect_both).collect();
+        Probe { sockets, deadline: now + PROBE_TIMEOUT, is_udp_blocked: false }
     }
 
     /// Evaluates the sockets once the time is up. Until then, returns when to poll again.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Instant> {
-        if now < self.end {
-            return Some(self.end);
+        if now < self.deadline {
+            return Some(self.deadline);
         }
         let is_refused = |socket: &Socket| matches!(socket.take_error(), Ok(Some(error)) if error.kind() == ErrorKind::ConnectionRefused);
         for [udp, tcp] in self.sockets.drain(..) {
@@ -75,8 +75,8 @@ mod tests {
     fn verdict(host: SocketAddr) -> Option<bool> {
         let now = Instant::now();
         let mut probe = Probe::begin(&[host], now);
-        let end = probe.poll(now).expect("it takes time");
-        assert_eq!((probe.is_udp_blocked(), probe.poll(end)), (None, None));
+        let deadline = probe.poll(now).expect("it takes time");
+        assert_eq!((probe.is_udp_blocked(), probe.poll(deadline)), (None, None));
         probe.is_udp_blocked()
     }
 

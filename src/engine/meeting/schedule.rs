@@ -77,27 +77,28 @@ const POLL_METERED_QUICK: Duration = Duration::from_secs(6);
 /// Replaces [`POLL_SLOW`] on a metered uplink. It still keeps the NAT's mapping alive.
 const POLL_METERED_SLOW: Duration = Duration::from_secs(25);
 
-/// Pause between the first two reads of a peer's record. It doubles up to [`limits::READ_QUICK`],
-/// [`READ_SLOW`] or [`READ_MISSING`].
-const READ_FIRST: Duration = Duration::from_secs(1);
+/// Pause between the first two reads of a peer's record. It doubles up to [`limits::QUICK_READ_MAX_PAUSE`],
+/// [`SLOW_READ_MAX_PAUSE`] or [`MISSING_READ_MAX_PAUSE`].
+const FIRST_READ_PAUSE: Duration = Duration::from_secs(1);
 
 /// Maximum pause between reads of an awaited peer's record after [`QUICK_PERIOD`].
-const READ_SLOW: Duration = Duration::from_secs(30);
+const SLOW_READ_MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// Maximum pause between reads of a missing member's record, to be multiplied by the number of missing
 /// members. A member that returns calls by itself, so these reads matter only if a signalling slot is jammed.
-const READ_MISSING: Duration = Duration::from_secs(20 * 60);
+const MISSING_READ_MAX_PAUSE: Duration = Duration::from_secs(20 * 60);
 
 /// The slots of yesterday and tomorrow are read once in this many reads, to find a peer with a wrong clock.
-const OTHER_DAYS: u32 = 8;
+const OTHER_DAYS_PERIOD: u32 = 8;
 
-/// Replaces [`OTHER_DAYS`] at the pace of [`READ_SLOW`], where each such read costs a lookup.
-const OTHER_DAYS_SLOW: u32 = 64;
+/// Replaces [`OTHER_DAYS_PERIOD`] at the pace of [`SLOW_READ_MAX_PAUSE`], where each such read costs a
+/// lookup.
+const OTHER_DAYS_PERIOD_SLOW: u32 = 64;
 
 /// How long to look for a peer's record before reporting to the user that the DHT has none.
 const RECORD_PATIENCE: Duration = Duration::from_secs(20);
 
-const _: () = assert!(2 * RECORD_REFRESH.as_secs() < limits::RECORD_AGE.as_secs());
+const _: () = assert!(2 * RECORD_REFRESH.as_secs() < limits::RECORD_LIFETIME.as_secs());
 
 const _: () = assert!(
     POLL_SLOW.as_secs() < POLL_METERED_SLOW.as_secs()
@@ -105,14 +106,14 @@ const _: () = assert!(
 );
 
 /// Seconds in a day. The slots of records change daily.
-const DAY: u32 = 24 * 60 * 60;
+const SECONDS_PER_DAY: u32 = 24 * 60 * 60;
 
 /// Pauses between the puts of a record that do not reach its slot.
 const RETRIES: Backoff = Backoff { first: RECORD_RETRY, most: RECORD_REFRESH };
 
 /// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the
 /// shared slots after a member has left.
-const CHANGES: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE };
+const REPUBLISH_RATE: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE };
 
 /// A relation, and whether this node looks for its other end.
 #[derive(Clone, Copy)]
@@ -164,7 +165,7 @@ pub(super) enum Action {
 pub(crate) struct PunchRequest {
     pub(crate) peer: PeerId,
     /// The peer's addresses and its NAT.
-    pub(crate) place: AddressInfo,
+    pub(crate) address_info: AddressInfo,
     pub(crate) stage: Stage,
     /// Identifies the hole punch at both ends.
     pub(crate) token: [u8; 16],
@@ -173,18 +174,18 @@ pub(crate) struct PunchRequest {
 }
 
 pub(super) struct Schedule {
-    own: Own,
+    own: LocalNode,
     entries: Vec<Entry>,
     /// When all records are republished. `None` until the external address is known.
-    refresh: Option<Instant>,
+    next_refresh: Option<Instant>,
     /// The day for which the records were published, counted from 1970.
     day: u32,
     /// The token bucket for republishing after a change.
-    changes: Option<Bucket>,
+    republish_bucket: Option<Bucket>,
     /// Whether the published records are out of date.
     is_outdated: bool,
     /// The token bucket for rewriting the shared slots.
-    departures: Option<Bucket>,
+    departure_bucket: Option<Bucket>,
     /// Whether a member has left. Its record may be the one in a shared slot.
     has_departure: bool,
     /// Whether the signalling slots must be replaced, because a peer that knew one has lost its relation.
@@ -198,11 +199,11 @@ pub(super) struct Schedule {
 }
 
 /// This node's identity, and the content of its records.
-struct Own {
+struct LocalNode {
     key: Keypair,
     peer: PeerId,
     /// This node's addresses and its NAT. `None` until the external address is known.
-    place: Option<AddressInfo>,
+    address_info: Option<AddressInfo>,
     /// See [`PeerRecord::number`].
     number: u32,
     /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so
@@ -217,9 +218,9 @@ struct SignalSlot {
     seed: SignalSeed,
     slot: TrackedSlot,
     /// When the slot was last polled.
-    polled: Option<Instant>,
+    polled_at: Option<Instant>,
     /// When this node last called a peer that will answer in this slot.
-    called: Option<Instant>,
+    called_at: Option<Instant>,
 }
 
 /// A slot, and whether the latest operation on it has reached the DHT nodes that other peers find, too.
@@ -232,15 +233,15 @@ struct TrackedSlot {
 /// The state of one relation.
 struct Entry {
     /// The relation, and whether this node looks for its other end.
-    wish: MeetingTarget,
+    target: MeetingTarget,
     /// Since when this node has been looking for the other end.
-    since: Instant,
+    searching_since: Instant,
     /// Whether the relation is an invitation or a pairing code that was created a moment ago.
     is_new: bool,
     /// When this node's record is published next, apart from the refresh of all records.
     next_put: Option<Instant>,
     /// The pause after the latest failure to publish.
-    retry: Duration,
+    retry_pause: Duration,
     /// The slot in which this node's record was last published.
     published_slot: [u8; 32],
     /// The slot of the other end's record for today.
@@ -251,7 +252,7 @@ struct Entry {
     next_read: Instant,
     /// The pause before that read.
     pause: Duration,
-    /// The number of reads since `since`.
+    /// The number of reads since `searching_since`.
     reads: u32,
     /// The other end, once its record is known.
     remote: Option<Remote>,
@@ -263,16 +264,16 @@ impl Schedule {
     pub(super) fn new(key: Keypair, now: Instant) -> Self {
         let peer = key.public().to_peer_id();
         let signal_slots = Default::default();
-        let mut own = Own { key, peer, place: None, number: 0, signal_slots };
+        let mut own = LocalNode { key, peer, address_info: None, number: 0, signal_slots };
         own.renew_signal_slots();
         Schedule {
             own,
             entries: Vec::new(),
-            refresh: None,
+            next_refresh: None,
             day: 0,
-            changes: None,
+            republish_bucket: None,
             is_outdated: false,
-            departures: None,
+            departure_bucket: None,
             has_departure: false,
             needs_new_signal_slots: false,
             quick_until: now,
@@ -285,51 +286,51 @@ impl Schedule {
     /// connected.
     pub(super) fn review(
         &mut self,
-        wishes: &[MeetingTarget],
+        targets: &[MeetingTarget],
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) {
         let mut former = std::mem::take(&mut self.entries);
         let is_running = !former.is_empty();
-        for wish in wishes {
-            let mut entry = match former.iter().position(|entry| entry.wish.relation == wish.relation) {
+        for target in targets {
+            let mut entry = match former.iter().position(|entry| entry.target.relation == target.relation) {
                 Some(at) => former.swap_remove(at),
                 None => {
                     self.quick_until = now + QUICK_PERIOD;
-                    Entry::new(*wish, is_running && wish.relation.with == With::Guests, now)
+                    Entry::new(*target, is_running && target.relation.with == With::Guests, now)
                 }
             };
             entry.is_connected =
                 entry.remote.as_ref().is_some_and(|remote| is_connected(&remote.record.peer));
-            let want = if entry.is_connected { Want::No } else { wish.want };
-            entry.wish.has_shared_slot = wish.has_shared_slot;
-            if wish.has_shared_slot && entry.wish.want == Want::No && want == Want::Missing {
+            let want = if entry.is_connected { Want::No } else { target.want };
+            entry.target.has_shared_slot = target.has_shared_slot;
+            if target.has_shared_slot && entry.target.want == Want::No && want == Want::Missing {
                 self.has_departure = true;
             }
-            let former_want = std::mem::replace(&mut entry.wish.want, want);
+            let former_want = std::mem::replace(&mut entry.target.want, want);
             if want != former_want && want != Want::No {
                 entry.restart(now);
             }
             self.entries.push(entry);
         }
-        self.needs_new_signal_slots |= former.iter().any(|entry| entry.has_record() && !entry.wish.is_open);
+        self.needs_new_signal_slots |= former.iter().any(|entry| entry.publishes_record() && !entry.target.is_open);
         self.is_outdated |= self.needs_new_signal_slots;
     }
 
     /// Returns the addresses that this node publishes.
-    pub(super) fn place(&self) -> Option<&AddressInfo> {
-        self.own.place.as_ref()
+    pub(super) fn address_info(&self) -> Option<&AddressInfo> {
+        self.own.address_info.as_ref()
     }
 
     /// Sets the addresses that this node publishes. A new external address restarts all searches.
-    pub(super) fn set_place(&mut self, place: AddressInfo, now: Instant) {
-        let former = self.own.place.as_ref();
-        self.is_outdated |= former != Some(&place);
-        if former.is_none_or(|former| former.nat != place.nat || former.ipv6 != place.ipv6) {
+    pub(super) fn set_address_info(&mut self, address_info: AddressInfo, now: Instant) {
+        let former = self.own.address_info.as_ref();
+        self.is_outdated |= former != Some(&address_info);
+        if former.is_none_or(|former| former.nat != address_info.nat || former.ipv6 != address_info.ipv6) {
             self.own.number = fastrand::u32(1..);
             self.restart_all(now);
         }
-        self.own.place = Some(place);
+        self.own.address_info = Some(address_info);
     }
 
     /// Sets whether the DHT is silent. When it answers again, everything that was asked meanwhile is asked
@@ -353,11 +354,11 @@ impl Schedule {
         let signal_index = self.own.signal_slots.iter().position(|signal_slot| signal_slot.slot.key == *slot);
         let mut shared_record = None;
         for entry in &mut self.entries {
-            let Relation { secret, with } = entry.wish.relation;
+            let Relation { secret, with } = entry.target.relation;
             let Some(record) = PeerRecord::open(value, &secret, slot) else { continue };
             let is_in_right_slot = match record.purpose {
                 Purpose::Listing => signal_index.is_none(),
-                Purpose::Call | Purpose::Answer => signal_index == Some(entry.wish.is_open.into()),
+                Purpose::Call | Purpose::Answer => signal_index == Some(entry.target.is_open.into()),
             };
             let has_wrong_writer = with.peer().is_some_and(|peer| peer != record.peer);
             if is_in_right_slot && !has_wrong_writer && record.peer != self.own.peer {
@@ -367,11 +368,12 @@ impl Schedule {
                 }
             }
         }
-        // The call uses the secret of the two members, so a shared slot leads only to a member that this node
-        // would look for anyway.
+        // A record in a room's shared slot is passed to the relation with its writer. The call uses the
+        // secret of the two members, so a shared slot leads only to a member that this node would look for
+        // anyway.
         if let Some(record) = shared_record {
             for entry in &mut self.entries {
-                if entry.wish.has_shared_slot && entry.wish.relation.with == With::Peer(record.peer) {
+                if entry.target.has_shared_slot && entry.target.relation.with == With::Peer(record.peer) {
                     entry.on_record(record.clone(), true, now);
                 }
             }
@@ -381,9 +383,9 @@ impl Schedule {
     /// Handles the end of an operation on a slot, and schedules a retry if a put has failed. `is_reached` is
     /// whether the operation has reached the DHT nodes that other peers find, too.
     pub(super) fn on_done(&mut self, slot: &[u8; 32], is_reached: bool, now: Instant) {
-        let note = |visit: &mut TrackedSlot| {
-            if visit.key == *slot {
-                visit.is_reached = is_reached;
+        let note = |tracked: &mut TrackedSlot| {
+            if tracked.key == *slot {
+                tracked.is_reached = is_reached;
             }
         };
         for signal_slot in &mut self.own.signal_slots {
@@ -393,8 +395,8 @@ impl Schedule {
             note(&mut entry.read_slot);
             note(&mut entry.called_slot);
             if entry.published_slot == *slot && entry.next_put.is_none() {
-                entry.retry = if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry) };
-                entry.next_put = (!is_reached).then_some(now + entry.retry);
+                entry.retry_pause = if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry_pause) };
+                entry.next_put = (!is_reached).then_some(now + entry.retry_pause);
             }
         }
     }
@@ -404,26 +406,26 @@ impl Schedule {
         let has_few_relations = self.entries.len() <= FEW_RELATIONS;
         let mut due = self.publish(has_few_relations, time, actions);
         let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
-        let missing = self.entries.iter().filter(|entry| entry.wish.want == Want::Missing).count() as u32;
+        let missing = self.entries.iter().filter(|entry| entry.target.want == Want::Missing).count() as u32;
         let writer = |entry: &Entry| entry.remote.as_ref().map(|remote| remote.record.peer);
-        let is_sought = |entry: &&Entry| !entry.wish.is_open && entry.wish.want != Want::No;
+        let is_sought = |entry: &&Entry| !entry.target.is_open && entry.target.want != Want::No;
         let trusted: Vec<_> = self.entries.iter().filter(is_sought).map(writer).collect();
         for entry in &mut self.entries {
             // Prefer a trusted relation with the same peer: its call achieves more, and shows strangers
             // nothing.
-            let is_redundant = entry.wish.is_open && trusted.contains(&writer(entry));
-            if self.own.place.is_some() && !self.is_silent && !is_redundant {
+            let is_redundant = entry.target.is_open && trusted.contains(&writer(entry));
+            if self.own.address_info.is_some() && !self.is_silent && !is_redundant {
                 wake(entry.call(&mut self.own, has_few_relations, time, actions));
             }
             wake(entry.read(missing, has_few_relations, time, actions));
         }
-        let has_contacts = self.entries.iter().any(|entry| entry.wish.is_contact);
-        let has_ipv6 = self.place().is_some_and(|place| place.ipv6.is_some());
+        let has_contacts = self.entries.iter().any(|entry| entry.target.is_contact);
+        let has_ipv6 = self.address_info().is_some_and(|address_info| address_info.ipv6.is_some());
         for (is_open, signal_slot) in [false, true].into_iter().zip(&mut self.own.signal_slots) {
             let is_published =
-                self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_record());
-            let pause = match signal_slot.called {
-                Some(called) if time.now < called + limits::CALL_PATIENCE => POLL_CALLING,
+                self.entries.iter().any(|entry| entry.target.is_open == is_open && entry.publishes_record());
+            let pause = match signal_slot.called_at {
+                Some(called_at) if time.now < called_at + limits::CALL_PATIENCE => POLL_CALLING,
                 _ if !is_published => continue,
                 _ if self.is_metered && time.now < self.quick_until => POLL_METERED_QUICK,
                 _ if self.is_metered => POLL_METERED_SLOW,
@@ -432,8 +434,8 @@ impl Schedule {
                 _ if has_contacts && !is_open => POLL_CONTACTS,
                 _ => POLL_SLOW,
             };
-            if signal_slot.polled.is_none_or(|polled| polled + pause <= time.now) {
-                signal_slot.polled = Some(time.now);
+            if signal_slot.polled_at.is_none_or(|polled_at| polled_at + pause <= time.now) {
+                signal_slot.polled_at = Some(time.now);
                 let slot = signal_slot.slot.key;
                 actions.push(if pause > POLL_QUICK {
                     Action::GetFromOne(slot)
@@ -441,7 +443,7 @@ impl Schedule {
                     Action::Get(slot, Urgency::Now)
                 });
             }
-            wake(signal_slot.polled.map(|polled| polled + pause));
+            wake(signal_slot.polled_at.map(|polled_at| polled_at + pause));
         }
         due
     }
@@ -453,37 +455,37 @@ impl Schedule {
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        if self.own.place.is_none() || self.is_silent {
+        if self.own.address_info.is_none() || self.is_silent {
             return None;
         }
         // The bucket after taking a token, if the records are outdated and the rate limit allows
         // republishing.
-        let changed = if self.is_outdated { CHANGES.take(self.changes, now) } else { None };
-        let today = seconds / DAY;
+        let bucket_after_republish = if self.is_outdated { REPUBLISH_RATE.take(self.republish_bucket, now) } else { None };
+        let today = seconds / SECONDS_PER_DAY;
         let is_new_day = self.day != today;
         self.day = today;
-        if changed.is_some() || is_new_day || self.refresh.is_none_or(|refresh| refresh <= now) {
+        if bucket_after_republish.is_some() || is_new_day || self.next_refresh.is_none_or(|next_refresh| next_refresh <= now) {
             // Replace the signalling slots daily, or the DHT could track this node for as long as it runs.
-            if self.needs_new_signal_slots || (is_new_day && self.refresh.is_some()) {
+            if self.needs_new_signal_slots || (is_new_day && self.next_refresh.is_some()) {
                 self.needs_new_signal_slots = false;
                 self.own.renew_signal_slots();
             }
-            self.changes = changed.or(self.changes);
+            self.republish_bucket = bucket_after_republish.or(self.republish_bucket);
             self.is_outdated = false;
-            self.refresh = Some(now + RECORD_REFRESH);
+            self.next_refresh = Some(now + RECORD_REFRESH);
             for entry in &mut self.entries {
                 entry.next_put = Some(now);
             }
         }
-        let is_shared_slot_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
+        let is_shared_slot_due = self.has_departure && REPUBLISH_RATE.admit(&mut self.departure_bucket, now);
         if is_shared_slot_due {
             self.has_departure = false;
         }
         // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate
         // limit allows rewriting a shared slot.
-        let mut due = self.refresh?;
-        for entry in self.entries.iter_mut().filter(|entry| entry.has_record()) {
-            let Relation { secret, with } = entry.wish.relation;
+        let mut due = self.next_refresh?;
+        for entry in self.entries.iter_mut().filter(|entry| entry.publishes_record()) {
+            let Relation { secret, with } = entry.target.relation;
             let is_due = entry.next_put.take_if(|at| *at <= now).is_some();
             if (is_due || (is_shared_slot_due && with == With::Members))
                 && let Some(slot) = SlotKey::of_record(&secret, with.peer().map(|_| self.own.peer), self.day)
@@ -491,16 +493,16 @@ impl Schedule {
                 let is_new = std::mem::take(&mut entry.is_new);
                 // A record that is only repeated is not urgent.
                 let is_first = std::mem::replace(&mut entry.published_slot, slot.public) != slot.public;
-                let urgency = if has_few_relations || is_first || changed.is_some() {
+                let urgency = if has_few_relations || is_first || bucket_after_republish.is_some() {
                     entry.urgency(has_few_relations || is_new)
                 } else {
                     entry.urgency(false).max(Urgency::Soon)
                 };
-                actions.extend(self.own.put(&entry.wish, (Purpose::Listing, 0), slot, urgency, seconds));
+                actions.extend(self.own.put(&entry.target, (Purpose::Listing, 0), slot, urgency, seconds));
             }
             due = entry.next_put.map_or(due, |at| at.min(due));
         }
-        Some(if self.is_outdated { due.min(CHANGES.next_token(self.changes, now)) } else { due })
+        Some(if self.is_outdated { due.min(REPUBLISH_RATE.next_token(self.republish_bucket, now)) } else { due })
     }
 
     /// Returns the most certain obstacle between this node and a peer, and that peer if it is known.
@@ -509,15 +511,15 @@ impl Schedule {
     /// is just offline, or that this node does not look for.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
         let obstacle_of = |entry: &Entry| {
-            let MeetingTarget { relation, is_open, want, .. } = entry.wish;
+            let MeetingTarget { relation, is_open, want, .. } = entry.target;
             let is_awaited = is_alone && want == Want::Awaited;
             let (obstacle, peer) = match &entry.remote {
                 _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
                 Some(remote) => Some((
-                    remote.obstacle(self.own.place.as_ref()?, is_awaited, now)?,
+                    remote.obstacle(self.own.address_info.as_ref()?, is_awaited, now)?,
                     Some(remote.record.peer),
                 )),
-                None => (is_awaited && now >= entry.since + RECORD_PATIENCE)
+                None => (is_awaited && now >= entry.searching_since + RECORD_PATIENCE)
                     .then_some((Obstacle::NoRecord, relation.with.peer())),
             }?;
             let is_proven = match obstacle {
@@ -534,7 +536,7 @@ impl Schedule {
     }
 }
 
-impl Own {
+impl LocalNode {
     /// Replaces both signalling slots by new random ones.
     fn renew_signal_slots(&mut self) {
         for signal_slot in &mut self.signal_slots {
@@ -543,7 +545,7 @@ impl Own {
             signal_slot
                 .slot
                 .track(SlotKey::of_signal_slot(&signal_slot.seed).map(|key| key.public).unwrap_or_default());
-            signal_slot.polled = None;
+            signal_slot.polled_at = None;
         }
     }
 
@@ -551,18 +553,18 @@ impl Own {
     /// `opened`.
     fn put(
         &self,
-        wish: &MeetingTarget,
+        target: &MeetingTarget,
         (purpose, opened): (Purpose, u32),
         slot: SlotKey,
         urgency: Urgency,
         seconds: u32,
     ) -> Option<Action> {
-        let place = self.place.clone()?;
-        let signal_seed = self.signal_slots[usize::from(wish.is_open)].seed;
-        let expires = seconds.saturating_add(limits::RECORD_AGE.as_secs() as u32);
+        let address_info = self.address_info.clone()?;
+        let signal_seed = self.signal_slots[usize::from(target.is_open)].seed;
+        let expires = seconds.saturating_add(limits::RECORD_LIFETIME.as_secs() as u32);
         let record =
-            PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, signal_seed };
-        Some(Action::Put(slot.signer, record.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
+            PeerRecord { purpose, peer: self.peer, expires, address_info, number: self.number, opened, signal_seed };
+        Some(Action::Put(slot.signer, record.seal(&self.key, &target.relation.secret, &slot.public)?, urgency))
     }
 }
 
@@ -577,13 +579,13 @@ impl TrackedSlot {
 }
 
 impl Entry {
-    fn new(wish: MeetingTarget, is_new: bool, now: Instant) -> Self {
+    fn new(target: MeetingTarget, is_new: bool, now: Instant) -> Self {
         Entry {
-            wish,
-            since: now,
+            target,
+            searching_since: now,
             is_new,
             next_put: Some(now),
-            retry: Duration::ZERO,
+            retry_pause: Duration::ZERO,
             published_slot: [0; 32],
             read_slot: TrackedSlot::default(),
             called_slot: TrackedSlot::default(),
@@ -596,21 +598,21 @@ impl Entry {
     }
 
     /// Whether this node publishes a record for the relation.
-    fn has_record(&self) -> bool {
-        match self.wish.relation.with {
+    fn publishes_record(&self) -> bool {
+        match self.target.relation.with {
             With::Guests | With::Members => true,
             With::Host => false,
-            With::Peer(_) => !self.wish.is_open,
+            With::Peer(_) => !self.target.is_open,
         }
     }
 
     /// Returns the urgency of publishing and reading the relation's records. `is_pressing` forces the
     /// highest.
     fn urgency(&self, is_pressing: bool) -> Urgency {
-        match (self.wish.want, self.wish.relation.with) {
+        match (self.target.want, self.target.relation.with) {
             _ if is_pressing => Urgency::Now,
             (Want::Awaited, _) | (Want::Missing, With::Members) => Urgency::Now,
-            _ if self.wish.has_shared_slot => Urgency::Later,
+            _ if self.target.has_shared_slot => Urgency::Later,
             _ => Urgency::Soon,
         }
     }
@@ -618,7 +620,7 @@ impl Entry {
     /// Handles a record of the other end. A member's records are in two slots, its own and the shared one,
     /// and one of them may date from before the member's restart.
     fn on_record(&mut self, record: PeerRecord, is_from_shared_slot: bool, now: Instant) {
-        if self.wish.has_shared_slot
+        if self.target.has_shared_slot
             && self.remote.as_ref().is_some_and(|remote| remote.outdates(&record, now))
         {
             return;
@@ -630,7 +632,7 @@ impl Entry {
 
     /// Restarts the search for the other end, and forgets earlier failures.
     fn restart(&mut self, now: Instant) {
-        self.since = now;
+        self.searching_since = now;
         self.next_read = now;
         self.pause = Duration::ZERO;
         self.reads = 0;
@@ -648,22 +650,22 @@ impl Entry {
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        let most = match self.wish.want {
+        let max_pause = match self.target.want {
             Want::No => return None,
-            Want::Missing => READ_MISSING * missing,
-            Want::Awaited if now < self.since + QUICK_PERIOD => limits::READ_QUICK,
-            Want::Awaited => READ_SLOW,
+            Want::Missing => MISSING_READ_MAX_PAUSE * missing,
+            Want::Awaited if now < self.searching_since + QUICK_PERIOD => limits::QUICK_READ_MAX_PAUSE,
+            Want::Awaited => SLOW_READ_MAX_PAUSE,
         };
         if self.next_read <= now {
-            self.pause = Backoff { first: READ_FIRST, most }.after(self.pause);
+            self.pause = Backoff { first: FIRST_READ_PAUSE, most: max_pause }.after(self.pause);
             self.next_read = now + self.pause;
             self.reads = self.reads.wrapping_add(1);
-            let Relation { secret, with } = self.wish.relation;
-            let writer = if self.wish.is_open { None } else { with.peer() };
+            let Relation { secret, with } = self.target.relation;
+            let writer = if self.target.is_open { None } else { with.peer() };
             // The other end's clock may show another day.
-            let today = seconds / DAY;
-            let turns = if most == READ_SLOW { OTHER_DAYS_SLOW } else { OTHER_DAYS };
-            let other_day = match self.reads % turns {
+            let today = seconds / SECONDS_PER_DAY;
+            let period = if max_pause == SLOW_READ_MAX_PAUSE { OTHER_DAYS_PERIOD_SLOW } else { OTHER_DAYS_PERIOD };
+            let other_day = match self.reads % period {
                 _ if self.remote.as_ref().is_some_and(|remote| remote.record.is_fresh(seconds)) => None,
                 _ if with == With::Members => None,
                 3 => Some(today.wrapping_sub(1)),
@@ -672,7 +674,7 @@ impl Entry {
             };
             for day in [today].into_iter().chain(other_day) {
                 let Some(slot) = SlotKey::of_record(&secret, writer, day) else { continue };
-                let urgency = match self.wish.want {
+                let urgency = match self.target.want {
                     _ if day == today => {
                         self.read_slot.track(slot.public);
                         self.urgency(has_few_relations)
@@ -689,27 +691,27 @@ impl Entry {
     /// Calls or answers the other end if that is due, and returns when the next call is.
     fn call(
         &mut self,
-        own: &mut Own,
+        own: &mut LocalNode,
         has_few_relations: bool,
         time: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        self.remote.take_if(|remote| remote.is_forgotten(time.now));
+        self.remote.take_if(|remote| remote.should_be_dropped(time.now));
         let remote = self.remote.as_mut()?;
-        let wish = &self.wish;
+        let target = &self.target;
         if self.is_connected {
             if remote.on_connected() {
                 actions.push(Action::Check(remote.record.peer));
             }
             return None;
         }
-        let Step { stage, signal, is_promising } = remote.step(wish, own.number, time);
-        let PeerRecord { peer, place, number, signal_seed, .. } = &remote.record;
+        let Step { stage, signal, is_likely_online } = remote.step(target, own.number, time);
+        let PeerRecord { peer, address_info, number, signal_seed, .. } = &remote.record;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
-            let is_trusted = !wish.is_open;
+            let is_trusted = !target.is_open;
             actions.push(Action::PunchRequest(PunchRequest {
                 peer: *peer,
-                place: place.clone(),
+                address_info: address_info.clone(),
                 stage,
                 token,
                 is_trusted,
@@ -718,15 +720,15 @@ impl Entry {
         if let Some((purpose, opened)) = signal
             && let Some(slot) = SlotKey::of_signal_slot(signal_seed)
         {
-            let is_pressing = has_few_relations || is_promising || wish.want == Want::Awaited;
+            let is_pressing = has_few_relations || is_likely_online || target.want == Want::Awaited;
             let urgency = if is_pressing { Urgency::Now } else { Urgency::Soon };
             self.called_slot.track(slot.public);
-            actions.extend(own.put(wish, (purpose, opened), slot, urgency, time.seconds));
+            actions.extend(own.put(target, (purpose, opened), slot, urgency, time.seconds));
             // A stranger's calls must not keep this node polling quickly.
-            if purpose == Purpose::Call && (!wish.is_open || wish.want != Want::No) {
-                own.signal_slots[usize::from(wish.is_open)].called = Some(time.now);
+            if purpose == Purpose::Call && (!target.is_open || target.want != Want::No) {
+                own.signal_slots[usize::from(target.is_open)].called_at = Some(time.now);
             }
         }
-        remote.due(wish.want)
+        remote.due(target.want)
     }
 }

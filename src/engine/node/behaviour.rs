@@ -107,7 +107,7 @@ impl Behaviour {
 
     /// Gives a relay the budget for received data that has not been read yet. Each circuit adds to the
     /// budget.
-    pub(super) fn set_unread(&mut self, budget: Arc<Budget>) {
+    pub(super) fn set_unread_budget(&mut self, budget: Arc<Budget>) {
         if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
             relay.set_unread(budget);
         }
@@ -135,7 +135,7 @@ impl Behaviour {
     }
 
     /// Whether this relay has a circuit between two peers.
-    pub(super) fn joins(&self, one: PeerId, other: PeerId) -> bool {
+    pub(super) fn has_circuit_between(&self, one: PeerId, other: PeerId) -> bool {
         self.relay_server().is_some_and(|relay| relay.joins(one, other))
     }
 
@@ -153,7 +153,7 @@ impl Behaviour {
     }
 
     /// Records whether a private room of this node lists a connected peer.
-    pub(super) fn set_listed(&mut self, peer: PeerId, is_listed: bool) {
+    pub(super) fn set_private_member(&mut self, peer: PeerId, is_listed: bool) {
         if let Some(relay) = self.relay_server_mut() {
             relay.set_member(peer, is_listed);
         }
@@ -224,6 +224,6 @@ fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
 /// Returns the maximum number of connections; see [`Admission`].
 fn max_connections(config: &Config) -> usize {
     let serves = config.is_relay && features::RELAY_SERVER.is_built;
-    let most = if serves { config.relay_limits.connections() } else { limits::CONNECTIONS };
-    most as usize
+    let maximum = if serves { config.relay_limits.connections() } else { limits::CONNECTIONS };
+    maximum as usize
 }

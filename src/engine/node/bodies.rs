@@ -34,7 +34,7 @@ use crate::{
 pub(super) struct LargeValues {
     bodies: Optional<Blobs, { features::HAS_LARGE as usize }>,
     /// The `quit` command, which waits while neighbours fetch the bodies that this node has published.
-    quit: Option<Request>,
+    pending_quit: Option<Request>,
 }
 
 /// A message that refers to a body, ready to be sent.
@@ -57,7 +57,7 @@ impl LargeValues {
             }
             bodies
         });
-        LargeValues { bodies, quit: None }
+        LargeValues { bodies, pending_quit: None }
     }
 
     /// Returns the maximum size of a body, in bytes.
@@ -92,10 +92,10 @@ impl LargeValues {
 
     /// Returns the `quit` command once it no longer waits for a body.
     pub(super) fn take_quit(&mut self) -> Option<Request> {
-        if self.quit.is_some() && self.bodies.get().is_some_and(Blobs::is_confirming) {
+        if self.pending_quit.is_some() && self.bodies.get().is_some_and(Blobs::is_confirming) {
             return None;
         }
-        self.quit.take()
+        self.pending_quit.take()
     }
 
     /// Carries out a command. Returns a message if the rooms have to send one.
@@ -157,7 +157,7 @@ impl LargeValues {
                 bodies.confirm(room.clone(), u32::MAX, None, &view);
             }
         }
-        if let Some(earlier) = self.quit.replace(request) {
+        if let Some(earlier) = self.pending_quit.replace(request) {
             reply(&earlier.answer, Ok(Answer::Done));
         }
     }

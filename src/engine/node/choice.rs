@@ -70,9 +70,9 @@ impl Choices {
         }
     }
 
-    /// Adds a room to the remembered ones. `joined` lists all rooms that the node is in.
-    pub(super) fn remember_room(&mut self, room: &Room, joined: &[Room]) {
-        self.remembered.on_joined(room, joined);
+    /// Adds a room to the remembered ones. `joined_rooms` lists all rooms that the node is in.
+    pub(super) fn remember_room(&mut self, room: &Room, joined_rooms: &[Room]) {
+        self.remembered.on_joined(room, joined_rooms);
     }
 
     /// Removes a room from the remembered ones.
@@ -80,9 +80,9 @@ impl Choices {
         self.remembered.on_left(room);
     }
 
-    /// Adds a room to the paired ones. `joined` lists all rooms that the node is in.
-    pub(super) fn add_paired_room(&mut self, room: &Room, joined: &[Room]) {
-        self.paired_rooms.with(|paired| paired.add(room, joined));
+    /// Adds a room to the paired ones. `joined_rooms` lists all rooms that the node is in.
+    pub(super) fn add_paired_room(&mut self, room: &Room, joined_rooms: &[Room]) {
+        self.paired_rooms.with(|paired| paired.add(room, joined_rooms));
     }
 
     /// Removes a room from the paired ones, and returns whether it was among them.
@@ -151,7 +151,7 @@ impl Choices {
     }
 
     /// Handles an invitation with the mark of `inviter`, and warns if the mainline DHT is off.
-    pub(super) fn on_mark(
+    pub(super) fn on_mainline_inviter(
         &mut self,
         room: &Room,
         inviter: PeerId,
@@ -181,12 +181,12 @@ impl Choices {
     }
 
     /// Reads the file `remembered` if it has just become readable, and returns whether it has.
-    pub(super) fn take_returned_remembered(&mut self) -> bool {
+    pub(super) fn take_recovered_remembered(&mut self) -> bool {
         features::HISTORY.is_built && self.remembered.take_recovered()
     }
 
     /// Reads the file `paired-rooms` if it has just become readable, and returns whether it has.
-    pub(super) fn take_returned_paired_rooms(&mut self) -> bool {
+    pub(super) fn take_recovered_paired_rooms(&mut self) -> bool {
         self.paired_rooms.get_mut().is_some_and(PairedRooms::take_recovered)
     }
 
@@ -240,7 +240,7 @@ mod tests {
     fn a_marked_invitation_asks_for_the_dht_until_the_user_chooses() {
         let config = config();
         let (mut choices, mut meeting) = start(&config);
-        choices.on_mark(&room("den"), PeerId::random(), &mut meeting, &mut rooms(), &config);
+        choices.on_mainline_inviter(&room("den"), PeerId::random(), &mut meeting, &mut rooms(), &config);
         assert!(choices.is_mainline_wanted && meeting.is_needed());
         assert_eq!(choices.mainline_choice(&meeting, &config), None);
 
@@ -254,7 +254,7 @@ mod tests {
         let config = config();
         let (mut choices, mut meeting) = start(&config);
         let mut rooms = rooms();
-        choices.on_mark(&room("den"), rooms.membership().local(), &mut meeting, &mut rooms, &config);
+        choices.on_mainline_inviter(&room("den"), rooms.membership().local(), &mut meeting, &mut rooms, &config);
         assert!(!choices.is_mainline_wanted && meeting.hosts().is_empty());
     }
 

@@ -165,7 +165,7 @@ impl Node {
             | Command::Invite { .. }
             | Command::Revoke { .. }
             | Command::Mute(_)
-            | Command::Unmute(_) => return self.change_stored(command, client, answer),
+            | Command::Unmute(_) => return self.change_and_store(command, client, answer),
             Command::Remove { room, .. } | Command::Roster(room, _) if !features::PRIVATE.is_built => {
                 self.rooms.membership().named(room).and_then(|room| Err(Refusal::NotPrivate(room)))
             }
@@ -184,7 +184,7 @@ impl Node {
             Command::Visit { room, inviter, sends_only, subject, .. } => {
                 if let Some(inviter) = inviter {
                     // The invitation says that the inviter can be found in BitTorrent's mainline DHT.
-                    self.on_mark(&room, inviter);
+                    self.on_mainline_inviter(&room, inviter);
                 }
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx)).map(|()| {
@@ -384,14 +384,14 @@ impl Node {
     }
 
     /// Returns the total traffic. It is zero in a build without the web page.
-    fn bytes(&self) -> [u64; 2] {
+    fn total_traffic(&self) -> [u64; 2] {
         if features::WEB.is_built { self.traffic.of(None) } else { [0; 2] }
     }
 
     fn counters(&mut self) -> Answer {
         Answer::Stats {
             stats: Box::new(self.stats()),
-            traffic: self.bytes(),
+            traffic: self.total_traffic(),
             lost: self.api.metrics.losses(),
             reaches: self.rooms.reaches(),
             mainline: meeting::status(&self.meeting),
@@ -411,7 +411,7 @@ impl Node {
             me: self.who_am_i(),
             stats,
             diagnosis: self.diagnosis(faults.first(), &leaves),
-            traffic: self.bytes(),
+            traffic: self.total_traffic(),
             today: self.api.today.bytes,
             keep_bytes: budget,
             reaches: self.rooms.reaches().into(),

@@ -52,7 +52,7 @@ impl RoomChanges {
 
 /// Returns a complaint if the file that should name the rooms is empty, so that the public lobby would take
 /// the place of the user's rooms.
-pub(super) fn lack_of_rooms(config: &Config, rooms: &Rooms) -> Option<String> {
+pub(super) fn empty_file_complaint(config: &Config, rooms: &Rooms) -> Option<String> {
     let file = config.source.empty_file.as_ref()?;
     (config.source.names_rooms || rooms.membership().has_private()).then(|| format!("'{file}' names no room"))
 }
@@ -86,13 +86,13 @@ mod tests {
         tests::room,
     };
 
-    fn naming(names: &[&str]) -> Config {
+    fn config_with_rooms(names: &[&str]) -> Config {
         Config { rooms: names.iter().map(|name| room(name)).collect(), ..config() }
     }
 
     #[test]
     fn a_reload_changes_only_the_rooms_that_differ() {
-        let changes = RoomChanges::between(&naming(&["den", "hall"]), &naming(&["attic", "den"]), &rooms());
+        let changes = RoomChanges::between(&config_with_rooms(&["den", "hall"]), &config_with_rooms(&["attic", "den"]), &rooms());
         let changes = changes.expect("few rooms");
         assert_eq!(changes.to_leave(), [room("hall")]);
         assert_eq!(changes.to_join(), [room("attic")]);
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_public_room_is_forbidden_unless_an_option_names_it() {
-        let mut config = naming(&["den"]);
+        let mut config = config_with_rooms(&["den"]);
         config.source.forbids_public_rooms = true;
         assert!(without_forbidden(&config.rooms, &config, &mut rooms()).is_empty());
         config.source.names_rooms = true;

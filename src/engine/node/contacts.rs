@@ -89,7 +89,7 @@ impl Contacts {
     /// Puts the contents of the file to use: the last known addresses of the contacts, and the permissions.
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
         if features::PAIRING.is_built {
-            self.paired.fill(&mut cx.connections.book, Instant::now());
+            self.paired.fill_address_book(&mut cx.connections.book, Instant::now());
             self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
         }
         self.apply(cx);
@@ -167,7 +167,7 @@ impl Contacts {
         let grantee = Grantee::Peer(peer);
         access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
         // A file that cannot be read at present may hold permissions too.
-        if self.paired.names(&grantee) || self.paired.file().obstacle().is_some() {
+        if self.paired.has_grants(&grantee) || self.paired.file().obstacle().is_some() {
             self.paired.withdraw(&grantee, &[]);
             self.apply(cx);
         }
@@ -290,7 +290,7 @@ impl Contacts {
         if rights.contains(&Right::Files) && !features::TRANSFERS.is_built {
             return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
         }
-        self.paired.grant_named(&grantee, rights, &namings)?;
+        self.paired.grant_while_named(&grantee, rights, &namings)?;
         self.review_named_rights(cx);
         Ok(grantee)
     }
@@ -315,9 +315,9 @@ impl Contacts {
             self.apply(cx);
             cx.cancel_automatic_transfers(&grantee);
         }
-        let is_meant = |right: Right| rights.is_empty() || rights.contains(&right);
+        let is_revoked = |right: Right| rights.is_empty() || rights.contains(&right);
         let mut remaining = configured_permissions(cx.config, &grantee);
-        remaining.retain(|right| right.parse().is_ok_and(is_meant));
+        remaining.retain(|right| right.parse().is_ok_and(is_revoked));
         if !remaining.is_empty() {
             return Err(Refusal::Contact(format!(
                 "the configuration still allows '{word}' to use {}; take that out of it, and run 'warren reload'",
@@ -507,7 +507,7 @@ mod tests {
             contacts.grant(pi, &[Right::Operator], cx).expect("room for it");
             let result = contacts.disallow(&pi.to_string(), &[], cx);
             assert!(matches!(result, Err(Refusal::Contact(why)) if why.contains("still allows")));
-            assert!(!contacts.stored().names(&Grantee::Peer(pi)));
+            assert!(!contacts.stored().has_grants(&Grantee::Peer(pi)));
         });
     }
 }

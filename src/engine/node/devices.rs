@@ -219,12 +219,12 @@ impl<'a> DeviceView<'a> {
             .unwrap_or_default()
     }
 
-    /// Adds the enrolled leaves to `nodes`, the fleet of nodes that this node controls remotely. `named` is
-    /// the value of `--fleet`, which restricts the rooms unless it is empty.
-    pub(super) fn add_leaves_to_fleet(&self, nodes: &mut Vec<(PeerId, Option<Nick>)>, named: &[Grantee]) {
+    /// Adds the enrolled leaves to `nodes`, the fleet of nodes that this node controls remotely. `configured`
+    /// is the value of `--fleet`, which restricts the rooms unless it is empty.
+    pub(super) fn add_leaves_to_fleet(&self, nodes: &mut Vec<(PeerId, Option<Nick>)>, configured: &[Grantee]) {
         let members = nodes.len();
         for room in self.rooms.membership().order() {
-            if !named.is_empty() && !named.contains(&Grantee::Room(room.clone())) {
+            if !configured.is_empty() && !configured.contains(&Grantee::Room(room.clone())) {
                 continue;
             }
             for leaf in self.fleet(room, None).leaves {
@@ -289,7 +289,7 @@ impl<'a> DeviceView<'a> {
         if leaves.is_empty() && self.fleet(room, None).invitations.is_empty() {
             return None;
         }
-        warn_of_name(name, room, &leaves).map(NoLeaf::UnknownName)
+        unknown_name_warning(name, room, &leaves).map(NoLeaf::UnknownName)
     }
 
     /// Returns why the hub of a room refuses this leaf, if it does.
@@ -335,7 +335,7 @@ fn sentence_about(leaves: &LeafNames, singular: &str, plural: &str) -> String {
 }
 
 /// Returns the warning for a message under `to/NAME/`, unless an enrolled leaf has exactly that name.
-fn warn_of_name(name: &str, room: &Room, leaves: &[LeafEntry<'_>]) -> Option<String> {
+fn unknown_name_warning(name: &str, room: &Room, leaves: &[LeafEntry<'_>]) -> Option<String> {
     let has = |state| leaves.iter().any(|leaf| leaf.state == state && leaf.name.as_str() == name);
     if has(LeafState::Enrolled) {
         return None;

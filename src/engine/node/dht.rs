@@ -208,7 +208,7 @@ impl Dht {
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);
         }
-        let (kademlia, mut network) = KademliaIo::of(self, rooms, swarm, book);
+        let (kademlia, mut network) = KademliaIo::split_from(self, rooms, swarm, book);
         kademlia.poll(&mut network, now);
     }
 
@@ -224,7 +224,7 @@ impl Dht {
     ) {
         let serves = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
         let dialled = connections.table.reached(&peer);
-        let (kademlia, mut network) = KademliaIo::of(self, rooms, swarm, &mut connections.book);
+        let (kademlia, mut network) = KademliaIo::split_from(self, rooms, swarm, &mut connections.book);
         kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut network, now);
     }
 
@@ -253,7 +253,7 @@ impl Dht {
             Event::Stream(event) => match *event {
                 StreamEvent::Inbound(caller, stream) => self.serve(caller, stream, Vec::new()),
                 StreamEvent::Done(StreamOutcome::Request(caller, stream, request)) => {
-                    let (kademlia, network) = KademliaIo::of(self, rooms, swarm, book);
+                    let (kademlia, network) = KademliaIo::split_from(self, rooms, swarm, book);
                     let answer = kademlia.on_request(caller, request, &network, now);
                     self.answer(caller, stream, answer, swarm);
                 }
@@ -301,7 +301,7 @@ struct KademliaIo<'a> {
 }
 
 impl<'a> KademliaIo<'a> {
-    fn of(
+    fn split_from(
         dht: &'a mut Dht,
         rooms: &'a Rooms,
         swarm: &'a mut Swarm<Behaviour>,

@@ -58,11 +58,11 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
     let best_addr = addrs.iter().find(is_public).or(addrs.first()).cloned();
     let named = connectivity.named_hosts(Instant::now());
-    let needed: Vec<_> = named.iter().filter(|host| connectivity.relies_on(host)).cloned().collect();
+    let needed_hosts: Vec<_> = named.iter().filter(|host| connectivity.relies_on(host)).cloned().collect();
     let verdict = connectivity.verdict();
     let members = membership.iter().map(|(_, members)| Members::iter(members).count()).sum();
     let picture = Picture {
-        named: &needed,
+        named: &needed_hosts,
         room: membership.order().first(),
         members,
         peers: connectivity.table().len(),
@@ -74,7 +74,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     };
 
     let is_down = |host: &NamedHost| host.state == HostState::Down;
-    let host_down = needed.iter().find(|host| is_down(host));
+    let host_down = needed_hosts.iter().find(|host| is_down(host));
     let has_only_contacts = !connectivity.is_relay() && sources.has_contacts && membership.order().is_empty();
     let meeting_advice = meeting::advice(meeting, rooms, connectivity, has_only_contacts);
     let remaining_task = match host_down {
@@ -83,7 +83,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
         None if leaves.is_only_leaf() => None,
         None => advice_on_closed_room(rooms)
             .or_else(|| meeting_advice.clone())
-            .or_else(|| advice_on_reachability(&sources, &needed)),
+            .or_else(|| advice_on_reachability(&sources, &needed_hosts)),
     };
     let findings = Findings {
         proxy: if named.iter().any(is_down) { sources.proxy_advice } else { None },
@@ -94,7 +94,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
         remaining_task,
         is_host_down: host_down.is_some(),
         has_only_contacts,
-        awaits_inviter: members == 0 && needed.len() < named.len(),
+        awaits_inviter: members == 0 && needed_hosts.len() < named.len(),
     };
     let advice = findings.advice(sources.gravest_fault);
     Diagnosis { named, uplinks: Default::default(), verdict, members, advice }
@@ -169,9 +169,9 @@ fn advice_on_closed_room(rooms: &Rooms) -> Option<String> {
     Some(format!("room '{room}' opens when this node reaches a member: check that one is online"))
 }
 
-/// Returns advice if peers in other networks cannot reach this node. `needed` are the hosts that it relies
-/// on.
-fn advice_on_reachability(sources: &Sources<'_>, needed: &[NamedHost]) -> Option<String> {
+/// Returns advice if peers in other networks cannot reach this node. `needed_hosts` are the hosts that it
+/// relies on.
+fn advice_on_reachability(sources: &Sources<'_>, needed_hosts: &[NamedHost]) -> Option<String> {
     let Sources { connectivity, listen, .. } = sources;
     let is_loopback = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
     // A user who listens on loopback only wants no peers from elsewhere.
@@ -181,7 +181,7 @@ fn advice_on_reachability(sources: &Sources<'_>, needed: &[NamedHost]) -> Option
     let open = connectivity.open_addresses();
     let mainline = meeting::status(sources.meeting);
     let ways = WaysIn {
-        named: needed,
+        named: needed_hosts,
         verdict: connectivity.verdict(),
         has_open_port: !open.iter().all(scope::is_circuit),
         has_public_relay: open.iter().any(scope::is_circuit),

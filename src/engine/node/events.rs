@@ -180,7 +180,7 @@ impl Node {
         }
         let was_relayed = self.connections.table.is_relayed(&peer);
         // Whether the connection is the dial-back of an AutoNAT test that this node has requested.
-        let is_requested = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
+        let is_dial_back = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
         let change = self.add_connection(Established { peer, id, addr: addr.clone(), is_inbound }, now);
         let is_relayed = scope::is_circuit(&addr);
         let is_punched = if features::MAINLINE.is_built {
@@ -189,7 +189,7 @@ impl Node {
             was_relayed
         };
         // A connection through a relay or a punched hole does not show that peers can dial this node.
-        let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
+        let is_unaided = is_inbound && !is_relayed && !is_punched && !is_dial_back;
         if is_inbound && !is_punched {
             self.exposure.on_inbound(&addr);
         }
@@ -255,10 +255,10 @@ impl Node {
     fn finish_hole_punch(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
         let is_punched =
             self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics) || was_relayed;
-        let is_mapped = scope::is_quic(addr)
+        let is_public_quic = scope::is_quic(addr)
             && !scope::is_circuit(addr)
             && scope::ip_of(addr).is_some_and(scope::is_public);
-        if is_punched && is_mapped && self.meeting.is_on() {
+        if is_punched && is_public_quic && self.meeting.is_on() {
             for source in [Source::Dialled, Source::Saved] {
                 self.connections.book.forget_source(peer, Some(addr), source);
             }
@@ -542,19 +542,19 @@ impl Node {
     pub(super) fn ask_peers_for_stun(&mut self) {
         let Self { swarm, connections, traversal, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
-        let is_helpful = |peer: &PeerId| {
+        let is_stun_server = |peer: &PeerId| {
             connections.bootstraps.has(peer)
                 || reservations.is_used(peer) && !reservations.is_for_members(peer)
         };
         let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
-        let connected = connections.table.addresses(is_helpful).map(|(_, addr)| addr);
+        let connected = connections.table.addresses(is_stun_server).map(|(_, addr)| addr);
         // A peer that is connected by TCP has announced its QUIC addresses. Only those at the IP address of
         // its connection are trusted.
-        let announced = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
+        let announced = connections.table.ips(is_stun_server).flat_map(|(peer, ip)| {
             let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
             addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))
         });
-        let by_name = connections.table.quic_by_name(is_helpful);
+        let by_name = connections.table.quic_by_name(is_stun_server);
         traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(announced).chain(&by_name));
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Exposure {
     /// Whether the node runs as a relay, at addresses that peers know.
     is_relay: bool,
     /// Whether the user has configured external addresses.
-    is_external: bool,
+    has_external_addrs: bool,
     /// Whether a peer at a public IPv4 address has dialled the node.
     was_dialled: bool,
     /// The listen addresses in the networks of containers, which are not announced to peers.
@@ -30,7 +30,7 @@ impl Exposure {
     pub(super) fn new(config: &Config) -> Self {
         Exposure {
             is_relay: config.is_relay,
-            is_external: !config.external.is_empty(),
+            has_external_addrs: !config.external.is_empty(),
             was_dialled: false,
             container_addrs: Vec::new(),
         }
@@ -72,7 +72,7 @@ impl Exposure {
 
     /// Whether the user has declared that peers can dial this node.
     pub(super) fn is_declared_dialable(&self) -> bool {
-        self.is_relay || self.is_external
+        self.is_relay || self.has_external_addrs
     }
 
     /// Returns whether to serve the Kademlia DHT after a verdict of AutoNAT, or `None` to change nothing.
@@ -80,13 +80,13 @@ impl Exposure {
         if self.is_relay || verdict == Reachability::Unknown {
             return None;
         }
-        Some(self.is_external || verdict == Reachability::Reachable)
+        Some(self.has_external_addrs || verdict == Reachability::Reachable)
     }
 
     /// Whether a peer outside the local network can probably dial `addr`, which is an address of this node.
     /// `is_listener` is whether the node listens on exactly that address.
     pub(super) fn is_open(&self, addr: &Multiaddr, verdict: Reachability, is_listener: bool) -> bool {
-        let is_proven = self.is_external || matches!(verdict, Reachability::Reachable | Reachability::Partly);
+        let is_proven = self.has_external_addrs || matches!(verdict, Reachability::Reachable | Reachability::Partly);
         is_open(addr, is_proven, is_listener)
     }
 
@@ -104,7 +104,7 @@ impl Exposure {
         }
         match verdict {
             Reachability::Reachable => None,
-            Reachability::Unknown if self.is_external || self.was_dialled => None,
+            Reachability::Unknown if self.has_external_addrs || self.was_dialled => None,
             Reachability::Unknown => Forwarding::needed(router?),
             Reachability::Partly | Reachability::Unreachable => {
                 Some(router.map(Forwarding::at).unwrap_or_default())

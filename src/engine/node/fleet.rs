@@ -56,7 +56,7 @@ impl Node {
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
         // Reports a fault if a leaf's key is in use at two addresses.
         if let Some((peer, addrs)) = self.connections.same_key.take_found() {
-            leaves.hub.on_same_key(&peer, &addrs);
+            leaves.hub.report_duplicate_key(&peer, &addrs);
         }
         if let Some(name) = leaves.leaf.take_new_name() {
             self.choices.set_nick(Some(&name));
@@ -99,11 +99,11 @@ impl Node {
         }
     }
 
-    /// Sets the peers to stay connected to: those of the configured addresses `named` that are still needed,
+    /// Sets the peers to stay connected to: those of the `configured` addresses that are still needed,
     /// and the hub of a leaf.
-    pub(super) fn set_bootstrap(&mut self, named: &[Multiaddr], now: Instant) {
-        let named = without_self(named, *self.swarm.local_peer_id());
-        self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(named), now);
+    pub(super) fn set_bootstrap(&mut self, configured: &[Multiaddr], now: Instant) {
+        let configured = without_self(configured, *self.swarm.local_peer_id());
+        self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(configured), now);
     }
 
     /// Reads the files of the hub and the leaf if they have become readable, and updates the faults about
@@ -113,7 +113,7 @@ impl Node {
         leaves.hub.take_recovered();
         leaves.leaf.take_recovered(&mut leaves.links);
         faults!(self.api.faults, Kind::Damaged)
-            .set(&"leaves", leaves.lost_file(&self.rooms).map(String::from));
+            .set(&"leaves", leaves.advice_on_lost_file(&self.rooms).map(String::from));
         // A relay notifies only the leaves that it refuses, so the hub has to count its circuits itself.
         let relayed = self
             .swarm
@@ -196,7 +196,7 @@ impl Node {
         {
             return Err(Refusal::NameTaken(room.clone()));
         }
-        self.name_hub(hub, former.map(|(hub, _)| hub))?;
+        self.add_hub_contact(hub, former.map(|(hub, _)| hub))?;
         self.choices.add_paired_room(room, self.rooms.membership().order());
         if let Some(leaves) = self.leaves.get_mut() {
             leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now());
@@ -206,7 +206,7 @@ impl Node {
     }
 
     /// Adds the hub as the contact named `hub`. A former hub loses that name and all its permissions.
-    fn name_hub(&mut self, hub: PeerId, former: Option<PeerId>) -> Result<(), Refusal> {
+    fn add_hub_contact(&mut self, hub: PeerId, former: Option<PeerId>) -> Result<(), Refusal> {
         if let Some(former) = former.filter(|former| *former != hub) {
             self.with_contacts(|contacts, cx| contacts.remove(former, cx));
         }
@@ -253,7 +253,7 @@ impl Node {
                 Err(refusal) => Err(refusal),
             },
             command => match self.change_fleet(command) {
-                Ok(Some(answer)) => return self.confirm_change(answer, request.answer),
+                Ok(Some(answer)) => return self.answer_when_written(answer, request.answer),
                 other => other,
             },
         };
@@ -266,7 +266,7 @@ impl Node {
     /// hub are gone.
     fn join_hub(&mut self, request: Request) -> Option<Request> {
         let (sender, result) = async_channel::bounded(1);
-        self.change_stored(request.command, request.client, sender);
+        self.change_and_store(request.command, request.client, sender);
         let leaves = self.leaves.get()?;
         let writes = vec![leaves.leaf.file().written(), self.contacts.stored().file().written()];
         leaves.reply_when_written(result, writes, request.answer);
@@ -303,7 +303,7 @@ impl Node {
     }
 
     /// Sends the answer of [`Self::change_fleet`] when all files that the command has changed are on disk.
-    fn confirm_change(&mut self, answer: Answer, client: Reply) -> Option<Request> {
+    fn answer_when_written(&mut self, answer: Answer, client: Reply) -> Option<Request> {
         let mut writes = vec![self.leaves.get_mut()?.hub.save().written()];
         let (mut sender, result) = async_channel::bounded(1);
         match &answer {
@@ -352,7 +352,7 @@ impl Node {
             RosterCommand::Approve { board, is_forced } => {
                 let Approval { room, peer, replaced: removed, dropped_commands } =
                     leaves.hub.approve(board, room, *is_forced, rooms, &mut leaves.links)?;
-                let mut access = self.end_access(&removed);
+                let mut access = self.revoke_access(&removed);
                 access.dropped_commands = dropped_commands;
                 let change = RosterChange::Leaves { approved: Some(peer), removed, closed: None, access };
                 self.fleet_answer(&room, change).map(Some)
@@ -461,14 +461,14 @@ impl Node {
         };
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let closed = leaves.hub.remove(peer, keeps_invitation, rooms, &mut leaves.links);
-        let access = self.end_access(&[peer]);
+        let access = self.revoke_access(&[peer]);
         self.fleet_answer(&room, RosterChange::Leaves { approved: None, removed: vec![peer], closed, access })
             .map(Some)
     }
 
     /// Revokes the permissions of removed leaves, closes all that is open with them, and reports what access
     /// they still have.
-    fn end_access(&mut self, removed: &[PeerId]) -> Box<LeafAccess> {
+    fn revoke_access(&mut self, removed: &[PeerId]) -> Box<LeafAccess> {
         let mut access = Box::<LeafAccess>::default();
         for &peer in removed {
             self.with_contacts(|contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));

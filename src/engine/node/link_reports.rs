@@ -21,7 +21,7 @@ pub(super) struct LinkReports {
     /// The summary at the latest poll. `None`: a report is needed whatever the summary is.
     summary: Option<Summary>,
     /// When the latest report was made.
-    reported: Option<Instant>,
+    reported_at: Option<Instant>,
     /// When the next report is made, if one is needed.
     due: Option<Instant>,
 }
@@ -65,11 +65,11 @@ impl LinkReports {
         });
         if summary != self.summary {
             self.summary = summary;
-            self.due = Some(self.reported.map_or(now, |reported| reported + REPORT_INTERVAL));
+            self.due = Some(self.reported_at.map_or(now, |reported_at| reported_at + REPORT_INTERVAL));
         }
         if self.due.is_some_and(|due| due <= now) {
             self.due = None;
-            self.reported = Some(now);
+            self.reported_at = Some(now);
             rooms.membership().report_links(leaves.link_states(room, rooms));
         }
     }

@@ -97,8 +97,8 @@ impl Listening {
     /// so, the caller has to remove the listener, and the next attempt is due.
     pub(super) fn on_expired(&mut self, listener: ListenerId, now: Instant) -> bool {
         let is_lost = |entry: &&mut ListenAddr| {
-            let has_one = scope::ip_of(&entry.addr).is_some_and(|ip| !ip.is_unspecified());
-            has_one && matches!(entry.state, ListenState::Listening(id) if id == listener)
+            let has_specific_ip = scope::ip_of(&entry.addr).is_some_and(|ip| !ip.is_unspecified());
+            has_specific_ip && matches!(entry.state, ListenState::Listening(id) if id == listener)
         };
         let Some(lost) = self.0.iter_mut().find(is_lost) else { return false };
         lost.state = ListenState::Waiting(now);

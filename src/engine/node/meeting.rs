@@ -82,23 +82,21 @@ pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meetin
 
 /// Does the work that is due. Returns a warning for the user if a new problem has appeared.
 pub(super) fn poll(meeting: &mut Meeting, cx: &mut Context<'_>, now: Instant) -> Option<String> {
-    if !meeting.is_due(now) {
+    if !meeting.schedule_and_check_due(now) {
         return None;
     }
-    meeting.follow(cx.rooms);
-    let wishes = wishes(meeting, cx);
-    let place = own_place(meeting, cx);
-    let requests = meeting.poll(&wishes, place, &|peer| cx.connections.table.has(peer), now);
-    // `check` lists the peers whose connections need a ping, and `reach` those to dial or punch towards.
-    for peer in requests.check {
+    meeting.update_room_relations(cx.rooms);
+    let targets = targets(meeting, cx);
+    let address_info = own_address_info(meeting, cx);
+    let requests = meeting.poll(&targets, address_info, &|peer| cx.connections.table.has(peer), now);
+    for peer in requests.peers_to_check {
         cx.connections.check(peer);
     }
-    for request in requests.reach {
-        reach(request, meeting.nat(), cx, now);
+    for request in requests.peers_to_reach {
+        dial_and_punch(request, meeting.nat(), cx, now);
     }
     let trouble = trouble(meeting, cx.rooms, &cx.connectivity(), now);
-    // `news` leaves out a problem that was already reported.
-    Some(describe(meeting.news(trouble)?, cx.rooms))
+    Some(describe(meeting.record_if_new(trouble)?, cx.rooms))
 }
 
 /// Returns the state of the DHT client, or `None` while the DHT is off.
@@ -174,20 +172,20 @@ fn describe((obstacle, peer): Trouble, rooms: &Rooms) -> String {
 }
 
 /// Collects one [`MeetingTarget`] for each relation, which says whether the node looks for the other end.
-struct WishList<'a> {
-    wishes: Vec<MeetingTarget>,
+struct TargetList<'a> {
+    targets: Vec<MeetingTarget>,
     /// The relations of the joined private rooms.
     room_relations: &'a [(Room, Relation)],
     contacts: &'a Paired,
     is_connected: &'a dyn Fn(&PeerId) -> bool,
 }
 
-impl WishList<'_> {
+impl TargetList<'_> {
     /// Adds a relation, unless it is listed already. `is_open`: its secret is derived from a peer ID, so
     /// anybody can know it. `want` is `Missing` for an absent member, which calls by itself when it returns,
     /// and `Awaited` for a peer that does not know that this node waits for it.
     fn add(&mut self, relation: Relation, is_open: bool, want: Want) {
-        if self.wishes.iter().any(|wish| wish.relation == relation) {
+        if self.targets.iter().any(|target| target.relation == relation) {
             return;
         }
         let is_connected = matches!(relation.with, With::Peer(peer) if (self.is_connected)(&peer));
@@ -198,7 +196,7 @@ impl WishList<'_> {
                 .iter()
                 .any(|(room, other)| *other == relation && self.has_shared_slot(room));
         let is_contact = self.contacts.relations().any(|other| other == relation);
-        self.wishes.push(MeetingTarget { relation, is_open, has_shared_slot, is_contact, want });
+        self.targets.push(MeetingTarget { relation, is_open, has_shared_slot, is_contact, want });
     }
 
     /// Whether a room has a shared slot: one entry in the DHT that all its members write.
@@ -209,13 +207,13 @@ impl WishList<'_> {
 
 /// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID
 /// alone.
-fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
+fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let connections = &*cx.connections;
     let membership = cx.rooms.membership();
-    let room_relations = meeting.of_rooms();
+    let room_relations = meeting.room_relations();
     let is_connected = |peer: &PeerId| connections.table.has(peer);
     let mut list =
-        WishList { wishes: Vec::new(), room_relations, contacts: cx.contacts, is_connected: &is_connected };
+        TargetList { targets: Vec::new(), room_relations, contacts: cx.contacts, is_connected: &is_connected };
     if let Some(pairing) = cx.pairing {
         for relation in pairing.relations() {
             list.add(relation, false, Want::Awaited);
@@ -259,12 +257,12 @@ fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     if cx.exposure.is_relay() || has_invited || membership.order().iter().any(is_public) {
         list.add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
     }
-    list.wishes
+    list.targets
 }
 
 /// Returns where peers can reach this node, or `None` until the DHT has reported an external address.
-fn own_place(meeting: &Meeting, cx: &Context<'_>) -> Option<AddressInfo> {
-    let (seen, ipv6) = meeting.seen();
+fn own_address_info(meeting: &Meeting, cx: &Context<'_>) -> Option<AddressInfo> {
+    let (seen, ipv6) = meeting.observed_addresses();
     let ipv6 = ipv6.map(quic_multiaddr);
     // Only STUN can detect that seemingly random ports come from one block.
     let nat = match (seen, cx.traversal.nat()) {
@@ -300,18 +298,18 @@ fn addresses_to_publish(mut addrs: Vec<Multiaddr>, external: Ipv4Addr, is_dialab
 }
 
 /// Dials a peer at the addresses that need no hole punch, and starts a punch. `own` is this node's NAT.
-fn reach(request: PunchRequest, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
-    let PunchRequest { peer, place, stage, token, is_trusted } = request;
-    let AddressInfo { nat: other, ipv6, addrs, .. } = place;
+fn dial_and_punch(request: PunchRequest, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
+    let PunchRequest { peer, address_info, stage, token, is_trusted } = request;
+    let AddressInfo { nat: other, ipv6, addrs, .. } = address_info;
     let ipv4 = match other {
         Some(nat) if Nat::can_punch(own, other) == Some(true) => Some(quic_multiaddr((nat.ip(), 1).into())),
         _ => None,
     };
     // `on_address_record` clears the targets to which this node must not send.
-    let mut targets = vec![ipv4, ipv6];
-    cx.connections.on_address_record(peer, addrs, &mut targets, is_trusted, cx.swarm, now);
-    let ipv6 = targets[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
-    let other = if targets[0].is_some() { other } else { None };
+    let mut punch_addrs = vec![ipv4, ipv6];
+    cx.connections.on_address_record(peer, addrs, &mut punch_addrs, is_trusted, cx.swarm, now);
+    let ipv6 = punch_addrs[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
+    let other = if punch_addrs[0].is_some() { other } else { None };
     logs::debug!("the mainline DHT has an address record of {peer}");
     cx.traversal.approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
 }
@@ -333,8 +331,8 @@ mod tests {
     #[test]
     fn a_relation_is_listed_once_and_a_connected_peer_is_not_looked_for() {
         let [here, away] = peers();
-        let mut list = WishList {
-            wishes: Vec::new(),
+        let mut list = TargetList {
+            targets: Vec::new(),
             room_relations: &[
                 (room("den"), relation(With::Peer(away))),
                 (room("den"), relation(With::Members)),
@@ -345,8 +343,8 @@ mod tests {
         list.add(relation(With::Peer(here)), false, Want::Awaited);
         list.add(relation(With::Peer(away)), false, Want::Awaited);
         list.add(relation(With::Peer(away)), false, Want::No);
-        let wishes = list.wishes.iter().map(|wish| (wish.want, wish.has_shared_slot));
-        assert!(wishes.eq([(Want::No, false), (Want::Awaited, true)]));
+        let targets = list.targets.iter().map(|target| (target.want, target.has_shared_slot));
+        assert!(targets.eq([(Want::No, false), (Want::Awaited, true)]));
     }
 
     #[test]

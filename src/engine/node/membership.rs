@@ -15,7 +15,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{
     Node, StartFault,
-    configured_rooms::{lack_of_rooms, without_forbidden},
+    configured_rooms::{empty_file_complaint, without_forbidden},
     paired_rooms::Reply,
 };
 use crate::{
@@ -53,12 +53,11 @@ impl Node {
         let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
         let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
         // An unattended node with private rooms must not fall back to the public lobby.
-        let is_forgotten =
+        let must_avoid_lobby =
             is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
-        // `lack` is the reason, if there is one, why the default rooms must not be joined.
-        let lack =
-            lack_of_rooms(config, &self.rooms).or(is_forgotten.then(|| "no room is remembered".into()));
-        let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
+        let why_no_rooms =
+            empty_file_complaint(config, &self.rooms).or(must_avoid_lobby.then(|| "no room is remembered".into()));
+        let rooms = if remembered.is_empty() && why_no_rooms.is_none() { &config.rooms } else { &remembered };
         let rooms = &without_forbidden(rooms, config, &mut self.rooms);
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
@@ -66,12 +65,12 @@ impl Node {
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
-        if let Some(lack) = lack
+        if let Some(why_no_rooms) = why_no_rooms
             && self.rooms.membership().order().is_empty()
         {
             self.rooms
                 .membership_mut()
-                .report(format!("{lack}, so this node is in no room; join one, or give --room"));
+                .report(format!("{why_no_rooms}, so this node is in no room; join one, or give --room"));
         }
         // When the node runs at a terminal, `remember_room` puts each room in front of the others. The first
         // room is therefore remembered once more, so that it stays the first.
@@ -86,22 +85,22 @@ impl Node {
             self.choices.set_nick(config.nick.as_ref());
         }
         for (room, inviter) in &config.inviters {
-            self.on_mark(room, *inviter);
+            self.on_mainline_inviter(room, *inviter);
         }
         Ok(())
     }
 
     /// Joins the rooms that were closed or unknown while a state file could not be read.
-    pub(super) fn join_returned(&mut self) {
+    pub(super) fn join_recovered_rooms(&mut self) {
         let order = self.rooms.membership().order().to_vec();
         let mut rooms = self.in_rooms(|rooms, cx| rooms.take_recovered(cx));
-        let is_remembered = self.choices.take_returned_remembered();
-        let is_paired = self.choices.take_returned_paired_rooms();
-        if rooms.is_empty() && !is_remembered && !is_paired {
+        let has_recovered_remembered = self.choices.take_recovered_remembered();
+        let has_recovered_paired = self.choices.take_recovered_paired_rooms();
+        if rooms.is_empty() && !has_recovered_remembered && !has_recovered_paired {
             return;
         }
         let config = &self.reloads.config().clone();
-        if is_remembered {
+        if has_recovered_remembered {
             if let Some(nick) = self.choices.remembered().nick() {
                 self.rooms.set_nick(nick);
             }
@@ -178,7 +177,7 @@ impl Node {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
                 self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
-                let joined = self.joined(room);
+                let joined = self.joined_answer(room);
                 let answer = self.choices.after_writes(answer, &mut self.rooms);
                 self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
             }
@@ -188,10 +187,10 @@ impl Node {
 
     /// Carries out a command that may change the private rooms or the muted peers, and answers when the
     /// change is stored.
-    pub(super) fn change_stored(&mut self, command: Command, client: u32, answer: Reply) {
-        let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
+    pub(super) fn change_and_store(&mut self, command: Command, client: u32, answer: Reply) {
+        let accepts_private_room = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
-            Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
+            Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined_answer(room)),
             Command::Invite { room, role, name: guest, terms } => {
                 let name = room.as_ref().or(self.rooms.membership().order().first());
                 // The command would have created a private room, but that room exists already.
@@ -218,7 +217,7 @@ impl Node {
             _ => Ok(Answer::Done),
         };
         let stored = match &result {
-            Ok(Answer::Joined { .. }) if !is_accepted => return reply(&answer, result),
+            Ok(Answer::Joined { .. }) if !accepts_private_room => return reply(&answer, result),
             Err(_) | Ok(Answer::Invitation { invitation: Invitation { secret: None, .. }, .. }) => {
                 return reply(&answer, result);
             }
@@ -227,7 +226,7 @@ impl Node {
         };
         let answer = self.choices.after_writes(answer, &mut self.rooms);
         self.rooms.membership_mut().answer_when_stored(stored, result, answer);
-        if is_accepted {
+        if accepts_private_room {
             // The event that the room has opened waits for the key file too, so that the answer comes first.
             self.rooms.membership_mut().open_when_stored();
         }
@@ -237,11 +236,11 @@ impl Node {
     pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
         self.join(room.clone())?;
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
-        Ok(self.joined(room))
+        Ok(self.joined_answer(room))
     }
 
     /// Builds the answer to a command that has joined a room.
-    pub(super) fn joined(&self, room: Room) -> Answer {
+    pub(super) fn joined_answer(&self, room: Room) -> Answer {
         Answer::Joined { is_private: self.rooms.membership().is_private(&room), room }
     }
 
@@ -269,7 +268,7 @@ impl Node {
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         let inviter = Invitation::take_mark(&mut addrs);
         if let Some(inviter) = inviter {
-            self.on_mark(&room, inviter);
+            self.on_mainline_inviter(&room, inviter);
         }
         let local = *self.swarm.local_peer_id();
         for addr in addrs.iter().filter(|addr| peer_of(addr) != Some(local)) {
@@ -280,9 +279,9 @@ impl Node {
         // The direct dials fail from any other network, so their failures are not reported to the user. The
         // result that matters comes from the mainline DHT, or from the dial through the relay.
         if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
-            let matters = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
+            let is_failure_reported = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
             // `asked` has the dials whose failure a frontend is told of.
-            self.connections.table.asked.retain(|_, addr| matters(addr));
+            self.connections.table.asked.retain(|_, addr| is_failure_reported(addr));
         }
         Ok(room)
     }
@@ -301,9 +300,9 @@ impl Node {
             Some(room) if role.is_some() => room,
             room => self.rooms.membership().named(room)?,
         };
-        let was_founded = self.rooms.membership().is_founded(&room);
+        let had_key = self.rooms.membership().is_founded(&room);
         let secret = self.in_rooms(|rooms, cx| rooms.invite_as(&room, role, guest, terms, cx))?;
-        if secret.is_some() && !was_founded {
+        if secret.is_some() && !had_key {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         if role.is_some() {
@@ -326,8 +325,8 @@ impl Node {
     }
 
     /// Handles an invitation whose inviter can be found in the mainline DHT.
-    pub(super) fn on_mark(&mut self, room: &Room, inviter: PeerId) {
-        self.choices.on_mark(room, inviter, &mut self.meeting, &mut self.rooms, self.reloads.config());
+    pub(super) fn on_mainline_inviter(&mut self, room: &Room, inviter: PeerId) {
+        self.choices.on_mainline_inviter(room, inviter, &mut self.meeting, &mut self.rooms, self.reloads.config());
     }
 
     /// Turns the mainline DHT on or off, and answers when the choice is stored.

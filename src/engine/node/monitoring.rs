@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use super::{configured_rooms::lack_of_rooms, devices::DeviceView, relaying::Relaying};
+use super::{configured_rooms::empty_file_complaint, devices::DeviceView, relaying::Relaying};
 use crate::{
     base::{features::METRICS, metrics::DialOutcome},
     engine::{
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The error for a build without metrics.
-const BUILT: Result<(), Refusal> =
+const REQUIRE_METRICS: Result<(), Refusal> =
     if METRICS.is_built { Ok(()) } else { Err(Refusal::NotBuilt(METRICS.noun)) };
 
 /// Collects the metrics about devices, and those of a relay.
@@ -41,7 +41,7 @@ pub(super) fn collect(
     relaying: &Relaying,
     refused: [u32; 2],
 ) -> Result<Arc<Monitoring>, Refusal> {
-    BUILT?;
+    REQUIRE_METRICS?;
     let mut all = Monitoring::default();
     if let Some((registrations, refusals)) = relaying.counters(refused) {
         all.registrations = registrations;
@@ -100,7 +100,7 @@ pub(super) struct Readiness {
 
 impl Readiness {
     pub(super) fn new(started: Instant) -> Self {
-        Readiness { alone_after: started + limits::READY_ALONE, was_ready: false }
+        Readiness { alone_after: started + limits::READY_ALONE_DELAY, was_ready: false }
     }
 
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.
@@ -114,19 +114,19 @@ impl Readiness {
         bootstraps: &BootstrapPeers,
         now: Instant,
     ) -> Result<(), Refusal> {
-        BUILT?;
+        REQUIRE_METRICS?;
         let membership = rooms.membership();
-        if let Some(lack) = lack_of_rooms(config, rooms)
+        if let Some(why_no_rooms) = empty_file_complaint(config, rooms)
             && membership.order().is_empty()
         {
-            return Err(Refusal::NotAdmitted(lack));
+            return Err(Refusal::NotAdmitted(why_no_rooms));
         }
-        let is_settled = |host: NamedHost| {
-            let is_nobody = host.state == HostState::Unused
+        let allows_being_first = |host: NamedHost| {
+            let leads_to_nobody = host.state == HostState::Unused
                 || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
-            (is_nobody || host.state == HostState::Up) && now >= self.alone_after
+            (leads_to_nobody || host.state == HostState::Up) && now >= self.alone_after
         };
-        let is_first = bootstraps.named(now).all(is_settled);
+        let is_first = bootstraps.named(now).all(allows_being_first);
         for room in membership.order() {
             // A guest, which has joined by an invitation and is not in the roster yet, got its key from a
             // member, and so is not the first.
@@ -167,7 +167,7 @@ mod tests {
         let node = node(&config);
         let now = Instant::now();
         let unanswered = BootstrapPeers::new([addr("/ip4/192.0.2.1/tcp/1")], now);
-        let later = now + limits::READY_ALONE;
+        let later = now + limits::READY_ALONE_DELAY;
         let mut readiness = Readiness::new(now);
         assert!(readiness.check(&config, &node.rooms, &unanswered, later).is_err());
         assert!(readiness.check(&config, &node.rooms, &BootstrapPeers::new([], now), later).is_ok());

@@ -40,7 +40,7 @@ pub(super) struct PairedRooms {
     /// The rooms, the oldest first.
     rooms: Vec<Room>,
     /// The rooms that were left while the file could not be read.
-    left: Vec<Room>,
+    left_while_unreadable: Vec<Room>,
 }
 
 impl PairedRooms {
@@ -50,7 +50,7 @@ impl PairedRooms {
             files::remove_leftovers(path);
         }
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults);
-        let mut this = PairedRooms { file, rooms: Vec::new(), left: Vec::new() };
+        let mut this = PairedRooms { file, rooms: Vec::new(), left_while_unreadable: Vec::new() };
         this.read(bytes);
         this
     }
@@ -60,7 +60,7 @@ impl PairedRooms {
     pub(super) fn take_recovered(&mut self) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
         self.read(bytes);
-        self.rooms.retain(|room| !self.left.contains(room));
+        self.rooms.retain(|room| !self.left_while_unreadable.contains(room));
         self.save();
         true
     }
@@ -87,12 +87,12 @@ impl PairedRooms {
         self.file.flush()
     }
 
-    /// Adds a room. If the list is full, it first drops the rooms that are not among the `joined` ones.
-    pub(super) fn add(&mut self, room: &Room, joined: &[Room]) {
-        self.left.retain(|other| other != room);
+    /// Adds a room. If the list is full, it first drops the rooms that are not in `joined_rooms`.
+    pub(super) fn add(&mut self, room: &Room, joined_rooms: &[Room]) {
+        self.left_while_unreadable.retain(|other| other != room);
         if !self.rooms.contains(room) {
             if self.rooms.len() >= limits::ROOMS {
-                self.rooms.retain(|other| joined.contains(other));
+                self.rooms.retain(|other| joined_rooms.contains(other));
             }
             self.rooms.push(room.clone());
             self.save();
@@ -101,8 +101,8 @@ impl PairedRooms {
 
     /// Removes a room, and returns whether it was in the list.
     pub(super) fn remove(&mut self, room: &Room) -> bool {
-        if self.file.obstacle().is_some() && !self.left.contains(room) {
-            self.left.push(room.clone());
+        if self.file.obstacle().is_some() && !self.left_while_unreadable.contains(room) {
+            self.left_while_unreadable.push(room.clone());
         }
         let was_there = self.rooms.contains(room);
         if was_there {

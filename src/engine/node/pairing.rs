@@ -5,8 +5,8 @@
 //! with its permissions and its room.
 //!
 //! A *contact* is a peer that this node knows by a name. A *client* is a frontend that gives commands,
-//! identified by a number, and a `wish` is its request to pair. The *meeting point* of a pairing is the name
-//! under which the two ends find each other in Kademlia.
+//! identified by a number, and a `request` is its command to pair. The *meeting point* of a pairing is the
+//! name under which the two ends find each other in Kademlia.
 
 mod greeting;
 
@@ -33,17 +33,17 @@ use crate::{
 };
 
 impl Node {
-    /// Opens a pairing in place of the client's current one. Without a `wish`, it only closes the current
+    /// Opens a pairing in place of the client's current one. Without a `request`, it only closes the current
     /// one.
     pub(super) fn pair(
         &mut self,
-        wish: Option<Box<PairRequest>>,
+        request: Option<Box<PairRequest>>,
         client: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        let has_room = wish.as_ref().is_some_and(|wish| wish.room.is_some());
-        let result = match wish {
-            Some(wish) => self.open_pairing(*wish, client),
+        let has_room = request.as_ref().is_some_and(|request| request.room.is_some());
+        let result = match request {
+            Some(request) => self.open_pairing(*request, client),
             None if self.withdraw_pairing(client) => Ok(Answer::Done),
             None => Err(Refusal::Contact("no pairing is open".into())),
         };
@@ -63,11 +63,11 @@ impl Node {
         was_open
     }
 
-    /// Closes the first pairing that `is_meant`, and revokes its invitation if that is unused.
-    fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
-        let open = self.pairing.get_mut()?.close(is_meant)?;
+    /// Closes the first pairing for which `predicate` holds, and revokes its invitation if that is unused.
+    fn close_pairing(&mut self, predicate: &dyn Fn(&Open) -> bool) -> Option<Open> {
+        let open = self.pairing.get_mut()?.close(predicate)?;
         self.dht.on_left(&open.meeting_point);
-        if let Some((room, id)) = open.wish.room.as_ref().zip(open.unused)
+        if let Some((room, id)) = open.request.room.as_ref().zip(open.unused_invitation)
             && let Err(refusal) = self.rooms.edit_rosters().revoke_invitation(room, id)
         {
             logs::warn!("the invitation {id} of a pairing stays open: {refusal}");
@@ -97,8 +97,7 @@ impl Node {
             && pairing.is_seeking()
         {
             for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
-                // `suspect` adds the peer to those that are asked whether they are the host.
-                pairing.suspect(*peer, None, now);
+                pairing.add_possible_host(*peer, None, now);
             }
             pairing.poll(now);
         }
@@ -127,7 +126,7 @@ impl Node {
     pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
         if let Some(pairing) = self.pairing.get_mut() {
             for (peer, _) in &peers {
-                pairing.suspect(*peer, Some(name), now);
+                pairing.add_possible_host(*peer, Some(name), now);
             }
         }
         self.connections.on_found(name, peers, &self.rooms, &mut self.swarm, now);
@@ -139,7 +138,7 @@ impl Node {
             return;
         }
         match event {
-            pairing::Event::Met(number, wish, partner) => {
+            pairing::Event::Met(number, request, partner) => {
                 let mut outcome = PairOutcome {
                     number,
                     contact: None,
@@ -147,7 +146,7 @@ impl Node {
                     is_incomplete: false,
                     message: String::new(),
                 };
-                if let Err(refusal) = self.add_partner(&wish, &partner, &mut outcome) {
+                if let Err(refusal) = self.add_partner(&request, &partner, &mut outcome) {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
@@ -175,27 +174,27 @@ impl Node {
 
     /// Opens a pairing for a client. A request without a code makes this node the host, with a new code. If
     /// the request has a room, the other end gets an invitation to it.
-    fn open_pairing(&mut self, wish: PairRequest, client: u32) -> Result<Answer, Refusal> {
+    fn open_pairing(&mut self, request: PairRequest, client: u32) -> Result<Answer, Refusal> {
         let refusal = |why: &str| Refusal::Contact(why.into());
-        let made = if wish.code.is_none() { pairing::new_code() } else { None };
-        let code = wish.code.clone().or(made.clone()).ok_or(refusal("the system has no random numbers"))?;
+        let new_code = if request.code.is_none() { pairing::new_code() } else { None };
+        let code = request.code.clone().or(new_code.clone()).ok_or(refusal("the system has no random numbers"))?;
         if let Some(pairing) = self.pairing.get()
             && let Some(why) = pairing.obstacle(&code, client)
         {
             return Err(refusal(why));
         }
-        if let Some(name) = &wish.name {
+        if let Some(name) = &request.name {
             // The name may belong to a contact already, since the same peer may pair again.
             let stored = self.contacts.stored();
             stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
         // The room, if the invitation below is about to create it.
-        let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
+        let founded = request.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
         let name = own_name(&self.rooms);
         let mut invitation = None;
-        if let Some(room) = &wish.room {
+        if let Some(room) = &request.room {
             // If both ends named a new room, each would create its own.
-            if made.is_none() && !self.rooms.membership().is_private(room) {
+            if new_code.is_none() && !self.rooms.membership().is_private(room) {
                 return Err(Refusal::Contact(format!(
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
                 )));
@@ -203,30 +202,30 @@ impl Node {
             invitation = Some(self.invite(
                 Some(room.clone()),
                 Some(Role::Member),
-                wish.roster_name.as_ref(),
+                request.roster_name.as_ref(),
                 Terms::ONCE,
                 client,
             )?);
         }
         // The invitation's ID, by which it is revoked if the pairing ends without using it.
-        let unused = invitation
+        let unused_invitation = invitation
             .as_ref()
             .and_then(|invitation| issue(&self.rooms, invitation, Terms::ONCE))
             .map(|issue| issue.id);
-        let greeting = Greeting::compose(&name, &wish.rights, invitation.as_ref());
-        let wait = wish.wait;
+        let greeting = Greeting::compose(&name, &request.rights, invitation.as_ref());
+        let wait = request.wait;
         self.withdraw_pairing(client);
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
-        let open = pairing.open(&code, wish, greeting, client);
-        open.unused = unused;
+        let open = pairing.open(&code, request, greeting, client);
+        open.unused_invitation = unused_invitation;
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         let number = open.number;
-        let options = if made.is_some() {
+        let options = if new_code.is_some() {
             directions(&self.connectivity(), &self.meeting, self.reloads.config())
         } else {
             Vec::new()
         };
-        Ok(Answer::Pairing { number, code: made, wait, founded, options })
+        Ok(Answer::Pairing { number, code: new_code, wait, founded, options })
     }
 
     /// Stores the other end as a contact with its permissions, and joins the room to which it invites.
@@ -235,7 +234,7 @@ impl Node {
     /// succeeded.
     fn add_partner(
         &mut self,
-        wish: &PairRequest,
+        request: &PairRequest,
         Partner { peer, secret, greeting, has_refused, .. }: &Partner,
         outcome: &mut PairOutcome,
     ) -> Result<(), Refusal> {
@@ -243,26 +242,26 @@ impl Node {
             return Err(Refusal::Contact("the other end has refused the contact, and says why".into()));
         }
         let greeting = Greeting::parse(greeting);
-        let nick = greeting.nick(peer, wish.roster_name.as_ref());
-        let name = wish.name.clone().unwrap_or_else(|| self.contacts.stored().free_name(&nick, peer));
+        let nick = greeting.nick(peer, request.roster_name.as_ref());
+        let name = request.name.clone().unwrap_or_else(|| self.contacts.stored().choose_unused_name(&nick, peer));
         self.contacts.add(name.clone(), *peer, *secret)?;
         outcome.contact = Some((*peer, name.clone()));
         outcome.message = format!("paired with {name} ({peer})\n");
         // This includes the permissions of an earlier pairing, and those that the configuration gives to this
         // name.
-        let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &wish.rights, cx))?;
-        let mut ours = holder.rights.into_iter().chain(holder.configured);
-        outcome.message += &format!("what {name} may use here: {}", format_rights(&mut ours));
-        let theirs = format_rights(&mut greeting.rights().map(|right| right.to_string()));
-        outcome.message += &format!("\nwhat {name} has granted you: {theirs}");
-        if theirs.split(", ").any(|right| right == "port 22") {
+        let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &request.rights, cx))?;
+        let mut granted_here = holder.rights.into_iter().chain(holder.configured);
+        outcome.message += &format!("what {name} may use here: {}", format_rights(&mut granted_here));
+        let granted_there = format_rights(&mut greeting.rights().map(|right| right.to_string()));
+        outcome.message += &format!("\nwhat {name} has granted you: {granted_there}");
+        if granted_there.split(", ").any(|right| right == "port 22") {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
         }
-        if let Some(room) = &wish.room {
+        if let Some(room) = &request.room {
             self.rooms.on_guest_paired(room, *peer);
             if !self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer))
                 && let Some(id) =
-                    self.pairing.get_mut().and_then(|pairing| pairing.on_invited(outcome.number))
+                    self.pairing.get_mut().and_then(|pairing| pairing.take_used_invitation(outcome.number))
             {
                 // This prolongs the invitation if this node's clock is wrong.
                 self.rooms.edit_rosters().secure_paired_invitation(room, id);
@@ -296,8 +295,8 @@ impl Node {
 
 /// Explains to the user why a pairing has expired.
 fn expiry_message(open: &Open, now: Instant) -> String {
-    let seconds = open.wish.wait.as_secs();
-    if open.is_cut_short(now) {
+    let seconds = open.request.wait.as_secs();
+    if open.expired_only_by_wall_clock(now) {
         "the code has expired, because this machine has slept or its clock was set; pair again".into()
     } else if open.is_host() {
         format!("nobody came within {seconds} s, and the code has expired")

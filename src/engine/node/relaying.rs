@@ -68,8 +68,7 @@ impl Relaying {
         table: &ConnectionTable,
     ) {
         let Some(attestor) = self.attestor.get_mut() else { return };
-        // `joins` says whether this relay has a circuit between two peers.
-        let seen = table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
+        let seen = table.ips(|peer| behaviour.has_circuit_between(caller.peer, *peer)).collect();
         attestor.answer(caller, stream, seen);
     }
 
@@ -111,7 +110,7 @@ impl Relaying {
 /// stops relaying for it.
 pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
     if RELAYS_FOR_MEMBERS {
-        behaviour.set_listed(peer, rooms.membership().lists(&peer));
+        behaviour.set_private_member(peer, rooms.membership().lists(&peer));
     }
 }
 

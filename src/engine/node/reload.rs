@@ -18,7 +18,7 @@ use self::executable::Executable;
 use super::{
     Node,
     behaviour::Behaviour,
-    configured_rooms::{RoomChanges, lack_of_rooms, without_forbidden},
+    configured_rooms::{RoomChanges, empty_file_complaint, without_forbidden},
     nick_of, settings,
 };
 use crate::{
@@ -42,7 +42,7 @@ pub(super) type Reread = Box<Result<Config, ConfigError>>;
 pub(super) struct Reloads {
     config: Config,
     /// The options at the start, some of which only a restart can change.
-    start: ConfigSource,
+    source_at_start: ConfigSource,
     /// The program's file at the start, which only a restart can change as well.
     executable: Executable,
     /// Receives the result while a thread reads the file.
@@ -56,7 +56,7 @@ impl Reloads {
         report_skipped(&[], config);
         Reloads {
             config: config.clone(),
-            start: config.source.clone(),
+            source_at_start: config.source.clone(),
             executable: Executable::new(config),
             reading: None,
             client: None,
@@ -118,7 +118,7 @@ impl Reloads {
     fn compare(&self, new: &mut Config) -> OptionChanges {
         new.faults = self.config.faults.clone();
         new.proxy = self.config.proxy.clone();
-        new.changes(&self.config.source, &self.start)
+        new.changes(&self.config.source, &self.source_at_start)
     }
 
     /// Puts a new configuration in force, and adds the changed files of the MQTT server to `changes`.
@@ -219,11 +219,10 @@ impl Node {
         {
             return Err(Refusal::Reload(why));
         }
-        // `lack` is the reason why the new configuration leaves the node without a room to join.
-        if let Some(lack) = lack_of_rooms(&new, &self.rooms) {
+        if let Some(why_no_rooms) = empty_file_complaint(&new, &self.rooms) {
             self.rooms
                 .membership_mut()
-                .report(format!("{lack}; put a room or an invitation into it, and reload"));
+                .report(format!("{why_no_rooms}; put a room or an invitation into it, and reload"));
             new.rooms.clear();
         }
         new.rooms = without_forbidden(&new.rooms, &new, &mut self.rooms);
@@ -272,8 +271,7 @@ impl Node {
         }
         for inviter in &new.inviters {
             if features::MAINLINE.is_built && !self.reloads.config().inviters.contains(inviter) {
-                // This records that the room's inviter can be found in the mainline DHT.
-                self.on_mark(&inviter.0, inviter.1);
+                self.on_mainline_inviter(&inviter.0, inviter.1);
             }
         }
         if new.names_lobby() != self.reloads.config().names_lobby() {

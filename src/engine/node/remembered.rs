@@ -68,8 +68,8 @@ impl Remembered {
             files::remove_leftovers(path);
         }
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, &config.faults);
-        let (this, is_whole) = Self::parse(bytes.as_deref());
-        if !is_whole {
+        let (this, is_valid) = Self::parse(bytes.as_deref());
+        if !is_valid {
             file.set_damaged();
         }
         Remembered { file, is_on: config.remembers, is_interactive: config.is_interactive, ..this }
@@ -79,16 +79,16 @@ impl Remembered {
     pub(crate) fn parse(bytes: Option<&[u8]>) -> (Self, bool) {
         let text = bytes.map_or(HEADER.into(), text_input::decode);
         let mut this = Remembered { text, ..Remembered::default() };
-        let is_whole = this.read();
-        (this, is_whole)
+        let is_valid = this.read();
+        (this, is_valid)
     }
 
     /// Reads the file if it has just become readable, and returns whether it has. Choices since the start win
     /// over those in the file.
     pub(super) fn take_recovered(&mut self) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
-        let (mut stored, is_whole) = Self::parse(bytes.as_deref());
-        if !is_whole {
+        let (mut stored, is_valid) = Self::parse(bytes.as_deref());
+        if !is_valid {
             self.file.set_damaged();
         }
         // Unless the user joined the lobby explicitly, it was only a substitute for the rooms that could not
@@ -110,14 +110,14 @@ impl Remembered {
     /// Parses the valid lines of `text`, and returns whether all lines were valid.
     fn read(&mut self) -> bool {
         let text = std::mem::take(&mut self.text);
-        let mut is_whole = text.starts_with(HEADER);
+        let mut is_valid = text.starts_with(HEADER);
         for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
             if self.read_line(line).is_none() {
-                is_whole = false;
+                is_valid = false;
             }
         }
         self.text = text;
-        is_whole
+        is_valid
     }
 
     /// Parses one line. Returns `None` if the line is invalid.
@@ -223,16 +223,16 @@ impl Remembered {
         }
     }
 
-    /// Remembers a room. If the list is full, it first drops the rooms that are not among the `joined` ones.
+    /// Remembers a room. If the list is full, it first drops the rooms that are not in `joined_rooms`.
     ///
     /// At a terminal the room goes to the front, because typed lines go to this room now, and should after a
     /// restart. Otherwise it goes to the end, because programs rely on the order in which they joined.
-    pub(super) fn on_joined(&mut self, room: &Room, joined: &[Room]) {
+    pub(super) fn on_joined(&mut self, room: &Room, joined_rooms: &[Room]) {
         if !self.is_on() || !self.is_interactive && self.rooms.contains(room) {
             return;
         }
         let is_full = self.rooms.len() >= limits::ROOMS && !self.rooms.contains(room);
-        self.rooms.retain(|other| other != room && (!is_full || joined.contains(other)));
+        self.rooms.retain(|other| other != room && (!is_full || joined_rooms.contains(other)));
         self.rooms.insert(if self.is_interactive { 0 } else { self.rooms.len() }, room.clone());
         self.save();
     }
@@ -284,15 +284,15 @@ mod tests {
 
     fn read(text: &str) -> (Remembered, bool) {
         let mut read = Remembered { text: text.into(), is_on: true, ..Remembered::default() };
-        let is_whole = read.read();
-        (read, is_whole)
+        let is_valid = read.read();
+        (read, is_valid)
     }
 
     #[test]
     fn a_damaged_line_costs_only_itself_and_is_never_a_yes() {
-        let (read, is_whole) =
+        let (read, is_valid) =
             read("warren remembered 1\nmainline o\nroom a b\nnick Ada L.\n\u{fffd}\nroom den\n");
-        assert!(!is_whole && read.mainline.is_none());
+        assert!(!is_valid && read.mainline.is_none());
         assert_eq!((read.rooms(), read.nick()), (rooms(&["den"]), "Ada L.".parse().ok()));
     }
 
@@ -303,8 +303,8 @@ mod tests {
         {
             let mut before = Remembered { is_on: true, is_interactive, ..Remembered::default() };
             [0, 1, 2, 1].into_iter().for_each(|at| before.on_joined(&joined[at], &joined));
-            let (after, is_whole) = read(&before.text);
-            assert_eq!((after.rooms(), is_whole), (rooms(&wanted), true));
+            let (after, is_valid) = read(&before.text);
+            assert_eq!((after.rooms(), is_valid), (rooms(&wanted), true));
         }
     }
 

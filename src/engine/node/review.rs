@@ -18,36 +18,36 @@ use crate::{
 
 /// Minimum interval between two reviews, unless a client asks for the faults or a room changes. Usually no
 /// timer is set for it, so that an idle node stays asleep.
-const FAULT_REVIEW: Duration = Duration::from_secs(5);
+const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time for which a configured host (a bootstrap peer, a relay or a STUN server) has to be down before that
 /// is a fault. A mere restart of the host needs no attention.
-const FAULT_HOST_DOWN: Duration = Duration::from_secs(60);
+const HOST_DOWN_GRACE: Duration = Duration::from_secs(60);
 
 /// The schedule of the reviews.
 pub(super) struct FaultReview {
     /// When the latest review began.
-    reviewed: Instant,
+    reviewed_at: Instant,
 }
 
 impl FaultReview {
     pub(super) fn new(now: Instant) -> Self {
-        FaultReview { reviewed: now }
+        FaultReview { reviewed_at: now }
     }
 
     /// Returns when to wake up for a review. An idle node does so only to retry a file that it could not
     /// read.
     pub(super) fn next_timeout(&self, faults: &FaultList) -> Option<Instant> {
-        faults.has(Kind::Unreadable).then(|| self.reviewed + FAULT_REVIEW)
+        faults.has(Kind::Unreadable).then(|| self.reviewed_at + REVIEW_INTERVAL)
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        now >= self.reviewed + FAULT_REVIEW
+        now >= self.reviewed_at + REVIEW_INTERVAL
     }
 
     /// Begins a review, and ends the faults whose probes find no cause any more.
     fn begin(&mut self, faults: &FaultList, now: Instant) {
-        self.reviewed = now;
+        self.reviewed_at = now;
         faults.probe(now);
     }
 }
@@ -67,19 +67,19 @@ impl Node {
     }
 
     /// Puts the state files to use that could not be read at the start, and have become readable.
-    fn take_returned_files(&mut self, now: Instant) {
+    fn take_recovered_files(&mut self, now: Instant) {
         self.connections.take_recovered(now);
         self.mail.with(|mail| mail.take_recovered(&mut self.seen, now));
         self.transfers.with(|transfers| transfers.take_recovered(&self.rooms));
         self.with_contacts(Contacts::take_recovered);
-        self.join_returned();
+        self.join_recovered_rooms();
     }
 
     /// Brings the list of faults up to date.
     pub(super) fn review_faults(&mut self, now: Instant) {
         self.api.review.begin(&self.api.faults, now);
         self.reloads.review_executable();
-        self.take_returned_files(now);
+        self.take_recovered_files(now);
         self.rooms.review_faults(&self.api.faults);
         pressure::review_fault(now, &self.api.faults);
         let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();
@@ -98,7 +98,7 @@ impl Node {
 
 /// Keeps a fault active for each of the `hosts` that has been down for long enough, and for no other host.
 fn report_hosts_down(hosts: &[NamedHost], faults: &FaultList) {
-    let is_down = |host: &&NamedHost| host.state == HostState::Down && host.lasted >= FAULT_HOST_DOWN;
+    let is_down = |host: &&NamedHost| host.state == HostState::Down && host.lasted >= HOST_DOWN_GRACE;
     let fault = |host: &NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(host));
     faults!(faults, Kind::HostDown).set_all(hosts.iter().filter(is_down).map(fault).collect());
 }
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn an_idle_node_wakes_only_for_an_unreadable_file() {
         let start = Instant::now();
-        let due = start + FAULT_REVIEW;
+        let due = start + REVIEW_INTERVAL;
         let faults = FaultList::default();
         let mut review = FaultReview::new(start);
         assert_eq!(review.next_timeout(&faults), None);
@@ -127,8 +127,8 @@ mod tests {
         let faults = FaultList::default();
         for (state, lasted, is_fault) in [
             (HostState::Down, Duration::ZERO, false),
-            (HostState::Down, FAULT_HOST_DOWN, true),
-            (HostState::Up, FAULT_HOST_DOWN, false),
+            (HostState::Down, HOST_DOWN_GRACE, true),
+            (HostState::Up, HOST_DOWN_GRACE, false),
         ] {
             let addr = "/ip4/192.0.2.1/tcp/1".into();
             let host =

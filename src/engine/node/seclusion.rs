@@ -49,17 +49,17 @@ impl Seclusion {
         true
     }
 
-    /// Returns the addresses to stay connected to: those of the configured bootstrap peers (`named`) that are
+    /// Returns the addresses to stay connected to: those of the `configured` bootstrap peers that are
     /// still needed, and those of the hub.
     pub(super) fn bootstrap_addrs(
         &self,
-        named: impl Iterator<Item = Multiaddr>,
+        configured: impl Iterator<Item = Multiaddr>,
     ) -> impl Iterator<Item = Multiaddr> {
         let is_needed = |addr: &Multiaddr| {
             !self.hub_addrs.contains(addr)
                 && (!self.is_direct || peer_of(addr) == self.hub_addrs.first().and_then(peer_of))
         };
-        named.filter(is_needed).chain(self.hub_addrs.iter().cloned())
+        configured.filter(is_needed).chain(self.hub_addrs.iter().cloned())
     }
 }
 
@@ -86,11 +86,11 @@ mod tests {
     #[test]
     fn a_direct_link_makes_other_bootstrap_peers_unnecessary() {
         let hub = [at(1, 1)];
-        let named = [at(1, 1), at(1, 2), at(2, 3)];
+        let configured = [at(1, 1), at(1, 2), at(2, 3)];
         let mut seclusion = Seclusion::default();
         seclusion.update(|| hub.iter(), true, false);
-        assert!(seclusion.bootstrap_addrs(named.iter().cloned()).eq([at(1, 2), at(2, 3), at(1, 1)]));
+        assert!(seclusion.bootstrap_addrs(configured.iter().cloned()).eq([at(1, 2), at(2, 3), at(1, 1)]));
         seclusion.update(|| hub.iter(), true, true);
-        assert!(seclusion.bootstrap_addrs(named.iter().cloned()).eq([at(1, 2), at(1, 1)]));
+        assert!(seclusion.bootstrap_addrs(configured.iter().cloned()).eq([at(1, 2), at(1, 1)]));
     }
 }

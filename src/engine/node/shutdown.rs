@@ -21,7 +21,7 @@ use crate::{
 
 /// Maximum wait for peers to receive the last messages, after the MQTT server has delayed the shutdown.
 /// OpenWrt kills a service 5 s after asking it to stop.
-const MQTT_DELIVERY: Duration = Duration::from_millis(2500);
+const MQTT_DELIVERY_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// The state of the node's shutdown.
 #[derive(Default)]
@@ -29,7 +29,7 @@ pub(super) struct Shutdown {
     /// The channel for the answer to the `quit` command, if a client has requested the shutdown.
     client: Option<Sender<Result<Answer, Refusal>>>,
     /// Whether the MQTT server has delayed the shutdown, to send its last messages.
-    was_held: bool,
+    was_delayed_by_mqtt: bool,
     /// Set when the node has written its files, or has failed to.
     saved: Arc<OnceLock<()>>,
 }
@@ -43,9 +43,9 @@ impl Shutdown {
     /// Whether the loop can stop now. If not, the MQTT server finishes its work first, and then stops the
     /// node again.
     pub(super) fn may_begin(&mut self, event_bus: &EventBus) -> bool {
-        let is_held = features::MQTT.is_built && event_bus.announce_end();
-        self.was_held |= is_held;
-        !is_held
+        let is_delayed_by_mqtt = features::MQTT.is_built && event_bus.announce_end();
+        self.was_delayed_by_mqtt |= is_delayed_by_mqtt;
+        !is_delayed_by_mqtt
     }
 
     /// Returns the cell that is set when the files are written.
@@ -55,7 +55,7 @@ impl Shutdown {
 
     /// Returns how long to wait until peers have the last messages, or `None` if the node does not wait.
     fn delivery_time(&self) -> Option<Duration> {
-        if self.client.is_some() { Some(DELIVERY) } else { self.was_held.then_some(MQTT_DELIVERY) }
+        if self.client.is_some() { Some(DELIVERY) } else { self.was_delayed_by_mqtt.then_some(MQTT_DELIVERY_TIMEOUT) }
     }
 
     /// Answers the `quit` command, with a failure if data of the user could not be stored.
@@ -96,7 +96,7 @@ impl Node {
         if let Some(time) = self.api.shutdown.delivery_time()
             && self.rooms.has_just_sent()
         {
-            self.deliver(time).await;
+            self.wait_for_delivery(time).await;
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
@@ -132,7 +132,7 @@ impl Node {
     ///
     /// Pings follow the messages on the same connections. There are two rounds, since the first pings may
     /// overtake some messages.
-    async fn deliver(&mut self, timeout: Duration) {
+    async fn wait_for_delivery(&mut self, timeout: Duration) {
         let end = Instant::now() + timeout;
         let mut pings = 0;
         while Instant::now() < end {
@@ -198,8 +198,8 @@ mod tests {
         let mut shutdown = Shutdown::default();
         assert!(shutdown.may_begin(&EventBus::default()));
         assert_eq!(shutdown.delivery_time(), None);
-        shutdown.was_held = true;
-        assert_eq!(shutdown.delivery_time(), Some(MQTT_DELIVERY));
+        shutdown.was_delayed_by_mqtt = true;
+        assert_eq!(shutdown.delivery_time(), Some(MQTT_DELIVERY_TIMEOUT));
         shutdown.on_quit(bounded(1).0);
         assert_eq!(shutdown.delivery_time(), Some(DELIVERY));
     }

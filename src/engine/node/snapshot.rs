@@ -85,9 +85,9 @@ fn transport_and_path(addr: &Multiaddr) -> [&'static str; 2] {
     [if is_quic { "quic" } else { "tcp" }, path]
 }
 
-/// Adds 1 to the counter with the labels `words`. A `By<N>` is a list of counters, each with `N` labels.
-fn count<const N: usize>(by: &mut By<N>, words: [&'static str; N]) {
-    if let Some((_, number)) = by.iter_mut().find(|(other, _)| *other == words) {
+/// Adds 1 to the counter with these `labels`. A `By<N>` is a list of counters, each with `N` labels.
+fn count<const N: usize>(counters: &mut By<N>, labels: [&'static str; N]) {
+    if let Some((_, number)) = counters.iter_mut().find(|(other, _)| *other == labels) {
         *number += 1;
     }
 }

@@ -7,7 +7,7 @@ use crate::base::delay::Delay;
 
 /// If a timer fires this late, the node had to wait for the CPU. By then, a quarter of the timeout for a ping
 /// that checks a connection has passed.
-const LATE: Duration = Duration::from_millis(500);
+const LATE_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// Number of late timers within [`STARVED_SPAN`] that show a lack of CPU. A single pause does not cause that
 /// many.
@@ -21,22 +21,22 @@ const STARVED_SPAN: Duration = Duration::from_secs(30);
 pub(super) struct Timer {
     delay: Delay,
     /// The time by which the loop should have woken up.
-    expected: Option<Instant>,
+    expected_wake_up: Option<Instant>,
     /// The latest readings of both clocks. The monotonic clock stands still while the machine sleeps.
     clocks: (Instant, SystemTime),
     /// The latest times at which the loop was late, the earliest first.
-    late: [Option<Instant>; STARVED_TIMES],
+    late_times: [Option<Instant>; STARVED_TIMES],
 }
 
 impl Timer {
     pub(super) fn new(now: Instant, wall: SystemTime) -> Self {
-        Timer { delay: Delay::never(), expected: None, clocks: (now, wall), late: Default::default() }
+        Timer { delay: Delay::never(), expected_wake_up: None, clocks: (now, wall), late_times: Default::default() }
     }
 
     /// Sets the deadline. With `None` the timer never fires.
     pub(super) fn set(&mut self, due: Option<Instant>) {
         self.delay.set(due);
-        self.expected = due.map(|due| due.max(self.clocks.0));
+        self.expected_wake_up = due.map(|due| due.max(self.clocks.0));
     }
 
     /// Completes at the deadline.
@@ -51,17 +51,18 @@ impl Timer {
 
     /// Whether the loop has been late repeatedly. That shows a lack of CPU, and not sleep.
     pub(super) fn is_starved(&self, now: Instant) -> bool {
-        self.late[0].is_some_and(|first| now < first + STARVED_SPAN)
+        self.late_times[0].is_some_and(|first| now < first + STARVED_SPAN)
     }
 
-    /// Whether this machine slept, or the program was stopped, since the last call.
+    /// Records the readings of both clocks, and whether the timer was late. Returns whether this machine
+    /// slept, or the program was stopped, since the last call.
     pub(super) fn has_slept(&mut self, now: Instant, wall: SystemTime) -> bool {
         let (before, wall_before) = std::mem::replace(&mut self.clocks, (now, wall));
         let elapsed = wall.duration_since(wall_before).unwrap_or_default();
-        let delay = self.expected.map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
-        if delay > LATE {
-            self.late[0] = Some(now);
-            self.late.rotate_left(1);
+        let delay = self.expected_wake_up.map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
+        if delay > LATE_THRESHOLD {
+            self.late_times[0] = Some(now);
+            self.late_times.rotate_left(1);
         }
         delay > limits::SLEPT && !self.is_starved(now) || elapsed > now.duration_since(before) + limits::SLEPT
     }

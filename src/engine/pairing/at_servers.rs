@@ -25,7 +25,7 @@ use crate::{
 
 /// Interval at which a build without Kademlia announces or looks up a pairing at its relays, and the timeout
 /// for each request. A user is waiting, and a request costs less than 1 kB.
-const PAIRING_SERVERS_PACE: Duration = Duration::from_secs(5);
+const SERVER_REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Pairing {
     /// Returns when to call [`Self::ask_servers`].
@@ -33,17 +33,17 @@ impl Pairing {
         (!features::KAD.is_built && !self.open.is_empty()).then_some(self.servers_due)
     }
 
-    /// Announces or looks up each waiting pairing at each server. `own` are the addresses of this node.
+    /// Announces or looks up each waiting pairing at each server. `own_addrs` are the addresses of this node.
     pub(crate) fn ask_servers(
         &mut self,
         servers: &[PeerId],
-        own: &[Multiaddr],
+        own_addrs: &[Multiaddr],
         networks: &Networks,
         now: Instant,
     ) {
-        self.servers_due = now + PAIRING_SERVERS_PACE;
+        self.servers_due = now + SERVER_REQUEST_INTERVAL;
         for open in self.open.iter().filter(|open| !open.has_met()) {
-            let announced = open.is_host().then(|| (self.local, own.to_vec()));
+            let announced = open.is_host().then(|| (self.local, own_addrs.to_vec()));
             let request = single::request(RoomKey::new(&open.meeting_point), announced);
             for server in servers {
                 if !self.protocol.has_room() {
@@ -55,7 +55,7 @@ impl Pairing {
                 let point = open.meeting_point.clone();
                 self.protocol.spawn(async move {
                     let ask = async { single::ask(stream.await?, request, networks).await };
-                    let found = io_timeout(PAIRING_SERVERS_PACE, ask).await;
+                    let found = io_timeout(SERVER_REQUEST_INTERVAL, ask).await;
                     found.map_or(TaskResult::Nothing, |peers| TaskResult::Found(point, peers))
                 });
             }

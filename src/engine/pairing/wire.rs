@@ -106,11 +106,11 @@ pub(super) async fn exchange(
     [local, peer]: [PeerId; 2],
     ends: &[Weak<LocalEnd>],
 ) -> io::Result<Met> {
-    let ours: Bytes = random::bytes()?;
-    let mut theirs: Bytes = [0; 32];
-    send(stream, &ours).await?;
-    stream.read_exact(&mut theirs).await?;
-    let mut parts = [[local.to_bytes(), ours.into()].concat(), [peer.to_bytes(), theirs.into()].concat()];
+    let own_nonce: Bytes = random::bytes()?;
+    let mut peer_nonce: Bytes = [0; 32];
+    send(stream, &own_nonce).await?;
+    stream.read_exact(&mut peer_nonce).await?;
+    let mut parts = [[local.to_bytes(), own_nonce.into()].concat(), [peer.to_bytes(), peer_nonce.into()].concat()];
     if !is_host {
         parts.reverse();
     }
@@ -127,7 +127,7 @@ pub(super) async fn exchange(
     let end = ends.iter().filter_map(Weak::upgrade).find(|end| end.admits(peer, role, &transcript, &proof));
     if is_host {
         // Answer even without a match, so that the guest knows that it need not ask again.
-        let proof = end.as_ref().map_or(ours, |end| end.derive("host", &transcript));
+        let proof = end.as_ref().map_or(own_nonce, |end| end.derive("host", &transcript));
         send(stream, &proof).await?;
     }
     let end = end.ok_or_else(denied)?;

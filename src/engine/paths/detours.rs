@@ -26,7 +26,7 @@ pub(super) struct Detours(Vec<Host>);
 struct Host {
     addr: Multiaddr,
     /// The address of the other transport at the same port.
-    twin: Multiaddr,
+    other_transport: Multiaddr,
     /// The regular dial that began the latest round.
     dial: ConnectionId,
     /// The number of earlier rounds.
@@ -56,27 +56,27 @@ impl Detours {
     ) {
         for addr in addrs {
             let is_over = |host: &Host| host.step.is_none() && host.due <= now;
-            let known = self.0.iter().position(|host| host.addr == *addr || host.twin == *addr);
+            let known = self.0.iter().position(|host| host.addr == *addr || host.other_transport == *addr);
             if known.is_some_and(|at| self.0[at].dial == dial || !is_over(&self.0[at])) {
                 continue;
             }
-            let Some(twin) = twin(addr) else { continue };
+            let Some(other_transport) = other_transport(addr) else { continue };
             let rounds = known.map_or(0, |at| self.0.remove(at).rounds + 1);
             if self.0.len() == limits::ENTRIES {
                 let Some(at) = self.0.iter().position(is_over) else { return };
                 self.0.remove(at);
             }
-            let is_worth_trying = !(scope::is_quic(&twin) || outages.is_knocking(addr))
+            let is_worth_trying = !(scope::is_quic(&other_transport) || outages.is_knocking(addr))
                 || rounds < QUIC_GUESS_ROUNDS
                 || rounds.is_multiple_of(QUIC_GUESS_ROUNDS);
-            let step = Some(if is_worth_trying && !addrs.contains(&twin) {
+            let step = Some(if is_worth_trying && !addrs.contains(&other_transport) {
                 Step::OtherTransport
             } else {
                 Step::Proxy
             });
             self.0.push(Host {
                 addr: addr.clone(),
-                twin,
+                other_transport,
                 dial,
                 rounds,
                 step,
@@ -90,7 +90,7 @@ impl Detours {
         self.0.retain(|host| {
             scope::peer_of(&host.addr) != Some(peer)
                 && !addr.starts_with(&host.addr)
-                && !addr.starts_with(&host.twin)
+                && !addr.starts_with(&host.other_transport)
         });
     }
 
@@ -112,26 +112,26 @@ impl Detours {
                 host.due = now + DETOUR_PAUSE;
             }
         }
-        let is_twin = step == Step::OtherTransport || scope::is_quic(&host.addr);
-        let addr = if is_twin { &host.twin } else { &host.addr };
+        let uses_other_transport = step == Step::OtherTransport || scope::is_quic(&host.addr);
+        let addr = if uses_other_transport { &host.other_transport } else { &host.addr };
         Some((step, addr.clone()))
     }
 }
 
 /// Returns the address of the other transport (TCP or QUIC) at the same host and port, which is where a relay
 /// listens. Returns `None` for loopback, where nothing blocks a transport.
-pub(super) fn twin(addr: &Multiaddr) -> Option<Multiaddr> {
+pub(super) fn other_transport(addr: &Multiaddr) -> Option<Multiaddr> {
     let mut parts = addr.iter();
     let host = Multiaddr::empty().with(parts.next().filter(|host| match host {
         Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => name != "localhost",
         _ => scope::ip_of(addr).is_some_and(|ip| !ip.is_loopback()),
     })?);
-    let twin = match parts.next()? {
+    let other_transport = match parts.next()? {
         Protocol::Tcp(port) => host.with(Protocol::Udp(port)).with(Protocol::QuicV1),
         Protocol::Udp(port) if parts.next()? == Protocol::QuicV1 => host.with(Protocol::Tcp(port)),
         _ => return None,
     };
-    parts.try_fold(twin, |twin, part| matches!(part, Protocol::P2p(_)).then(|| twin.with(part)))
+    parts.try_fold(other_transport, |other_transport, part| matches!(part, Protocol::P2p(_)).then(|| other_transport.with(part)))
 }
 
 #[cfg(test)]

@@ -32,9 +32,9 @@ const REUNION_DIALS: u8 = 3;
 
 /// The lost hosts and neighbours, the oldest first.
 #[derive(Default)]
-pub(super) struct Outages(Vec<Lost>);
+pub(super) struct Outages(Vec<LostPeer>);
 
-struct Lost {
+struct LostPeer {
     peer: PeerId,
     since: Instant,
     /// For a host: the address at which to knock, and the address at which to dial. `None` for a neighbour.
@@ -66,7 +66,7 @@ impl Outages {
             self.0.remove(self.0.iter().position(|lost| lost.host_addrs.is_none()).unwrap_or(0));
         }
         let due = host_addrs.is_some().then(|| now + limits::KNOCK_PAUSE);
-        self.0.push(Lost { peer, since: now, host_addrs, due, tries: 0 });
+        self.0.push(LostPeer { peer, since: now, host_addrs, due, tries: 0 });
     }
 
     /// Stops the knocks at a host that has answered, and returns the address to dial. A host that answers the
@@ -98,7 +98,7 @@ impl Outages {
     /// Whether the host at this address is getting knocks, and has answered none of them.
     pub(super) fn is_knocking(&self, addr: &Multiaddr) -> bool {
         let is_there =
-            |lost: &Lost| lost.host_addrs.as_ref().is_some_and(|(_, dialled)| dialled.starts_with(addr));
+            |lost: &LostPeer| lost.host_addrs.as_ref().is_some_and(|(_, dialled)| dialled.starts_with(addr));
         self.0.iter().any(|lost| lost.due.is_some() && is_there(lost))
     }
 
@@ -112,7 +112,7 @@ impl Outages {
         let lost = self.0.iter_mut().find(|lost| lost.due.is_some_and(|due| due <= now))?;
         let outage = now.duration_since(lost.since);
         lost.tries = lost.tries.saturating_add(1);
-        let (due, pause, goes_on) = match &lost.host_addrs {
+        let (due, pause, should_continue) = match &lost.host_addrs {
             Some((socket, _)) => {
                 let divisor = if is_metered { KNOCK_DIVISOR_METERED } else { KNOCK_DIVISOR };
                 let pause = limits::KNOCK_PAUSE.max(outage / divisor);
@@ -120,7 +120,7 @@ impl Outages {
             }
             None => (Due::Dial(lost.peer), limits::DETOUR_STEP, lost.tries < REUNION_DIALS),
         };
-        lost.due = goes_on.then(|| now + pause);
+        lost.due = should_continue.then(|| now + pause);
         Some(due)
     }
 }

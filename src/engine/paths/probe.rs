@@ -48,10 +48,10 @@ const _: () = assert!(PROBE_BYTES as u64 / limits::PROBE_DURATION.as_secs() < SL
 
 /// A measurement is discarded if this node is stalled for this long, since that could make a good path seem
 /// slow.
-const STALL: Duration = Duration::from_secs(1);
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Timeout for the handshake of a probe. Both transports send their first packet three times within this.
-const PROBE_HANDSHAKE: Duration = Duration::from_secs(4);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Number of bytes in the last probe, which only tests whether a full packet passes.
 const LAST_PROBE_BYTES: usize = 2048;
@@ -74,7 +74,7 @@ pub(super) struct Witness {
 }
 
 impl Measure for Probes {
-    async fn suspect(&mut self, time: Duration) -> u32 {
+    async fn suspect_rate(&mut self, time: Duration) -> u32 {
         let (peer, Some(connection)) = self.suspect else { return 0 };
         let stream = self.streams.open_on(peer, connection, PING);
         let rate = rate(stream.map(|stream| stream.map(Unsecured::new)).boxed(), time).await;
@@ -82,7 +82,7 @@ impl Measure for Probes {
         rate
     }
 
-    async fn witness(&mut self) -> Option<(u32, u32)> {
+    async fn witness_rates(&mut self) -> Option<(u32, u32)> {
         let Witness { quic, tcp, has_quic } = self.witness.take()?;
         // Use a new key, or the witness would take these connections for replacements of the existing one.
         let (mut transport, driver) =
@@ -106,8 +106,8 @@ async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
     let mut measuring = pin!(measuring);
     loop {
         let began = Instant::now();
-        match timeout(STALL / 4, &mut measuring).await {
-            _ if began.elapsed() > STALL => return None,
+        match timeout(STALL_THRESHOLD / 4, &mut measuring).await {
+            _ if began.elapsed() > STALL_THRESHOLD => return None,
             None => {}
             done => return done,
         }
@@ -118,7 +118,7 @@ async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
 fn measure_new_connection(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
     let dial = transport.dial(addr, DialOpts { role: Endpoint::Dialer, port_use: PortUse::New });
     Box::pin(async move {
-        let (_, muxer) = timeout(PROBE_HANDSHAKE, dial.ok()?).await?.ok()?;
+        let (_, muxer) = timeout(HANDSHAKE_TIMEOUT, dial.ok()?).await?.ok()?;
         let mut connection = DrivenConnection(muxer);
         // A new connection permits a stream at once.
         let stream = poll_fn(|cx| connection.poll_open(cx)).now_or_never()?.ok()?;
@@ -133,17 +133,17 @@ fn measure_new_connection(transport: &mut Authenticated, addr: Multiaddr) -> Box
 async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration) -> u32 {
     let began = Instant::now();
     let mut sent = 0;
-    let mut returned = 0;
-    let all = if time == limits::LAST_PROBE_DURATION { LAST_PROBE_BYTES } else { PROBE_BYTES };
+    let mut echoed_bytes = 0;
+    let total_bytes = if time == limits::LAST_PROBE_DURATION { LAST_PROBE_BYTES } else { PROBE_BYTES };
     let exchange = async {
         let mut stream = pin!(stream.await?);
         let mut bytes = [0; 1024];
         poll_fn(|cx| {
-            while returned < all {
-                let most = all.min(PROBE_FIRST_BYTES + 2 * returned);
-                while sent < most
+            while echoed_bytes < total_bytes {
+                let send_limit = total_bytes.min(PROBE_FIRST_BYTES + 2 * echoed_bytes);
+                while sent < send_limit
                     && let Poll::Ready(count @ 1..) =
-                        stream.as_mut().poll_write(cx, &bytes[..bytes.len().min(most - sent)])?
+                        stream.as_mut().poll_write(cx, &bytes[..bytes.len().min(send_limit - sent)])?
                 {
                     sent += count;
                 }
@@ -151,7 +151,7 @@ async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration)
                 let _ = stream.as_mut().poll_flush(cx)?;
                 match ready!(stream.as_mut().poll_read(cx, &mut bytes))? {
                     0 => break,
-                    count => returned += count,
+                    count => echoed_bytes += count,
                 }
             }
             io::Result::Ok(()).into()
@@ -160,6 +160,6 @@ async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration)
     };
     match timeout(time, exchange).await {
         Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => u32::MAX,
-        _ => returned as u32 * 1000 / (began.elapsed().as_millis() as u32).max(1),
+        _ => echoed_bytes as u32 * 1000 / (began.elapsed().as_millis() as u32).max(1),
     }
 }

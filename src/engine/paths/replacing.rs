@@ -18,7 +18,7 @@ use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
 use super::{
     Event, Paths,
-    detours::twin,
+    detours::other_transport,
     limits,
     probe::{Probes, Witness},
     trial::{self, SymptomPauses, Verdict},
@@ -56,7 +56,7 @@ pub(super) struct Replacing {
 
 struct Trial {
     /// The transport's report that has started the trial.
-    strain: PathReport,
+    report: PathReport,
     /// The connection on trial, or `None` if it is closed already.
     connection: Option<ConnectionId>,
     /// The host at which the two transports are compared.
@@ -77,14 +77,14 @@ struct Shun {
 impl Paths {
     /// Starts a trial for a connection with a symptom, unless a trial is running, the peer is on a local
     /// network, or the symptom is being ignored.
-    pub(super) fn on_strain(
+    pub(super) fn on_path_report(
         &mut self,
-        strain: PathReport,
+        report: PathReport,
         connections: &Connections,
         network: &dyn Network,
         now: Instant,
     ) {
-        let PathReport { peer, ip, symptom, .. } = strain;
+        let PathReport { peer, ip, symptom, .. } = report;
         let table = &connections.table;
         if self.replacing.trial.is_some()
             || connections.book.networks().is_neighbour(ip)
@@ -102,7 +102,7 @@ impl Paths {
         // comparison.
         if witness.is_some() || symptom == Symptom::Void {
             let tcp = witness.as_ref().map(|witness| witness.tcp.clone());
-            self.replacing.trial = Some(Trial { strain, connection, witness: host, tcp });
+            self.replacing.trial = Some(Trial { report, connection, witness: host, tcp });
             let probes = Probes {
                 streams: self.streams.clone(),
                 suspect: (peer, connection),
@@ -134,7 +134,7 @@ impl Paths {
         let is_quic = scope::is_quic(&addr);
         let is_other =
             |other: &Multiaddr| scope::ip_of(other) == Some(ip) && scope::is_quic(other) != is_quic;
-        let other = book.dialable(peer).into_iter().find(is_other).or_else(|| twin(&addr))?;
+        let other = book.dialable(peer).into_iter().find(is_other).or_else(|| other_transport(&addr))?;
         let (quic, tcp) = if is_quic { (addr, other) } else { (other, addr) };
         Some(((peer, ip), Witness { has_quic: is_quic || book.is_confirmed(peer, &quic), quic, tcp }))
     }
@@ -154,11 +154,11 @@ impl Replacing {
         network: &mut dyn Network,
         now: Instant,
     ) -> Option<Multiaddr> {
-        let Trial { strain, connection, witness, tcp } = self.trial.take()?;
+        let Trial { report, connection, witness, tcp } = self.trial.take()?;
         match verdict {
             Verdict::TcpIsBetter => {
-                logs::info!("QUIC carries far less than TCP: replacing the connection to {}", strain.peer);
-                for (peer, ip) in [Some((strain.peer, strain.ip)), witness].into_iter().flatten() {
+                logs::info!("QUIC carries far less than TCP: replacing the connection to {}", report.peer);
+                for (peer, ip) in [Some((report.peer, report.ip)), witness].into_iter().flatten() {
                     if self.shuns.len() == limits::ENTRIES {
                         self.shuns.remove(0);
                     }
@@ -174,14 +174,14 @@ impl Replacing {
                 }
             }
             // `is_void` says whether the connection's packets still vanish.
-            Verdict::Silent if strain.is_void.load(Relaxed) => {
-                logs::info!("no data reaches {} any more: closing that connection", strain.peer);
+            Verdict::Silent if report.is_void.load(Relaxed) => {
+                logs::info!("no data reaches {} any more: closing that connection", report.peer);
                 if let Some(id) = connection {
                     network.close(id);
                 }
             }
-            Verdict::Slow => self.pauses.on_slow(now),
-            Verdict::Silent | Verdict::Keep => self.pauses.on_kept(strain.symptom, now),
+            Verdict::Slow => self.pauses.pause_all_symptoms(now),
+            Verdict::Silent | Verdict::Keep => self.pauses.pause_symptom(report.symptom, now),
         }
         None
     }
@@ -200,9 +200,9 @@ impl Replacing {
                 self.shuns.remove(at);
                 self.update_transport();
             }
-            // Shunning has not helped, so the next trial must wait.
+            // The peer is not connected at all, so shunning has not helped, and the next trial must wait.
             if is_lost {
-                self.pauses.on_slow(now);
+                self.pauses.pause_all_symptoms(now);
             }
         }
     }

@@ -41,18 +41,18 @@ pub(crate) enum Verdict {
 /// The measurements that a trial needs. Rates are in bytes per second.
 pub(super) trait Measure {
     /// Measures the rate of the connection on trial, for at most `time`.
-    async fn suspect(&mut self, time: Duration) -> u32;
+    async fn suspect_rate(&mut self, time: Duration) -> u32;
     /// Measures the rates of QUIC and of TCP at the witness. Returns `None` unless both are known.
-    async fn witness(&mut self) -> Option<(u32, u32)>;
+    async fn witness_rates(&mut self) -> Option<(u32, u32)>;
 }
 
 /// Runs a trial.
 pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
-    let rate = measure.suspect(limits::PROBE_DURATION).await;
+    let rate = measure.suspect_rate(limits::PROBE_DURATION).await;
     if rate >= SLOW_RATE {
         return Verdict::Keep;
     }
-    let compared = measure.witness().await;
+    let compared = measure.witness_rates().await;
     let (quic, tcp) = compared.unwrap_or_default();
     let is_beaten = |rate: u32| tcp >= SLOW_RATE && rate < SLOW_RATE.min(tcp / TCP_ADVANTAGE);
     let is_worse = is_beaten(rate.max(quic));
@@ -60,8 +60,8 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
         return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
     }
     // Measure again: an outage may have ended meanwhile, just in time to favour TCP.
-    match measure.suspect(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION }).await {
-        again if is_worse && is_beaten(again) => Verdict::TcpIsBetter,
+    match measure.suspect_rate(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION }).await {
+        second_rate if is_worse && is_beaten(second_rate) => Verdict::TcpIsBetter,
         0 => Verdict::Silent,
         _ if !is_worse && compared.is_some() => Verdict::Slow,
         _ => Verdict::Keep,
@@ -84,16 +84,16 @@ impl SymptomPauses {
     }
 
     /// Ignores all symptoms for a while, since a path that is slow by itself shows each of them now and then.
-    pub(super) fn on_slow(&mut self, now: Instant) {
+    pub(super) fn pause_all_symptoms(&mut self, now: Instant) {
         for symptom in [Symptom::Trickle, Symptom::Loss, Symptom::Void] {
-            self.on_kept(symptom, now);
+            self.pause_symptom(symptom, now);
             let (_, pause) = &mut self.0[symptom as usize];
             *pause = SLOW_PAUSE.max(*pause);
         }
     }
 
     /// Ignores a symptom for a time that grows while the symptom keeps coming back.
-    pub(super) fn on_kept(&mut self, symptom: Symptom, now: Instant) {
+    pub(super) fn pause_symptom(&mut self, symptom: Symptom, now: Instant) {
         let (since, pause) = &mut self.0[symptom as usize];
         let has_lasted = now < *since + *pause + TRIAL_PAUSE.most;
         *since = now;
@@ -111,11 +111,11 @@ mod tests {
     struct Line(Vec<u32>, Option<(u32, u32)>);
 
     impl Measure for Line {
-        async fn suspect(&mut self, _: Duration) -> u32 {
+        async fn suspect_rate(&mut self, _: Duration) -> u32 {
             self.0.remove(0)
         }
 
-        async fn witness(&mut self) -> Option<(u32, u32)> {
+        async fn witness_rates(&mut self) -> Option<(u32, u32)> {
             self.1
         }
     }
@@ -144,7 +144,7 @@ mod tests {
         let (mut pauses, mut trials) = (SymptomPauses::new(start), 0);
         for now in (0..24 * 3600).map(|second| start + Duration::from_secs(second)) {
             if pauses.allows(Symptom::Trickle, now) {
-                pauses.on_kept(Symptom::Trickle, now);
+                pauses.pause_symptom(Symptom::Trickle, now);
                 trials += 1;
             }
             assert!(pauses.allows(Symptom::Void, now));

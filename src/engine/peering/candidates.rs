@@ -188,15 +188,15 @@ impl Candidates {
     /// Returns the times at which candidates of a room may become due.
     fn candidates_due(&self, room: &Room, view: &impl ConnectionView, now: Instant) -> Vec<Instant> {
         let Some(candidates) = self.rooms.get(room) else { return Vec::new() };
-        let certain = view.neighbours(room);
-        let expected = neighbours(room, candidates, view);
+        let actual_neighbours = view.neighbours(room);
+        let expected_neighbours = neighbours(room, candidates, view);
         let mut due: Vec<Instant> = candidates
             .iter()
             .filter(|(peer, _)| !view.is_connected(peer))
-            .filter(|(peer, _)| certain < limits::ROOM_NEIGHBOURS || !view.is_member(room, peer))
+            .filter(|(peer, _)| actual_neighbours < limits::ROOM_NEIGHBOURS || !view.is_member(room, peer))
             .filter_map(|(peer, since)| {
                 let due = view.due(peer)?;
-                Some(if certain < limits::ROOM_NEIGHBOURS {
+                Some(if actual_neighbours < limits::ROOM_NEIGHBOURS {
                     due
                 } else {
                     due.max(*since + limits::SILENT_CANDIDATE)
@@ -205,7 +205,7 @@ impl Candidates {
             .collect();
         // A pending dial may fail, or its peer may not become a neighbour: evaluate again after
         // PENDING_NEIGHBOUR.
-        if certain < limits::ROOM_NEIGHBOURS && expected > certain {
+        if actual_neighbours < limits::ROOM_NEIGHBOURS && expected_neighbours > actual_neighbours {
             due.push(now + limits::PENDING_NEIGHBOUR);
         }
         due
@@ -237,7 +237,7 @@ mod tests {
         neighbours: BTreeMap<Room, usize>,
         members: BTreeSet<(Room, PeerId)>,
         /// Whether peers that are being dialled are promising.
-        is_promising_enabled: bool,
+        has_pending_neighbours: bool,
     }
 
     impl ConnectionView for FakeView {
@@ -262,7 +262,7 @@ mod tests {
         }
 
         fn is_pending_neighbour(&self, _: &Room, peer: &PeerId) -> bool {
-            self.is_promising_enabled && self.is_connected(peer)
+            self.has_pending_neighbours && self.is_connected(peer)
         }
 
         fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     fn pending_dials_count_for_a_while() {
         let (mut view, now) =
-            (FakeView { is_promising_enabled: true, ..FakeView::default() }, Instant::now());
+            (FakeView { has_pending_neighbours: true, ..FakeView::default() }, Instant::now());
         let peers = peers::<20>();
         let candidates = in_room(&peers, &view);
         view.members = peers.iter().map(|peer| (room("one"), *peer)).collect();

@@ -28,7 +28,7 @@ const COMEBACK_TRIES: u8 = 7;
 const COMEBACK_PAUSE: Duration = Duration::from_secs(3);
 
 /// A dial that has lasted this long is considered to hang. A circuit takes about five round trips.
-const DIAL_HANGS: Duration = Duration::from_millis(1500);
+const DIAL_HANG_THRESHOLD: Duration = Duration::from_millis(1500);
 
 // A relay's rate limit must leave room for regular dials.
 const _: () = assert!(COMEBACKS * (COMEBACK_TRIES as usize) < RELAY_BURST_PER_PEER as usize);
@@ -41,7 +41,7 @@ struct Comeback {
     peer: PeerId,
     due: Instant,
     /// The number of remaining attempts.
-    left: u8,
+    tries_left: u8,
     /// The extra dials so far.
     dials: Vec<ConnectionId>,
 }
@@ -53,7 +53,7 @@ impl Comebacks {
             self.0.remove(0);
         }
         let due = now + COMEBACK_PAUSE;
-        self.0.push(Comeback { peer, due, left: COMEBACK_TRIES, dials: Vec::new() });
+        self.0.push(Comeback { peer, due, tries_left: COMEBACK_TRIES, dials: Vec::new() });
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -76,12 +76,12 @@ impl Connections {
             if now < comeback.due {
                 return true;
             }
-            if comeback.left == 0 || table.has(&peer) {
+            if comeback.tries_left == 0 || table.has(&peer) {
                 return false;
             }
             comeback.due = now + COMEBACK_PAUSE;
-            comeback.left -= 1;
-            let hangs = dialing.values().any(|dial| dial.peer == peer && now >= dial.since + DIAL_HANGS);
+            comeback.tries_left -= 1;
+            let hangs = dialing.values().any(|dial| dial.peer == peer && now >= dial.since + DIAL_HANG_THRESHOLD);
             let mut addrs = book.dialable(peer);
             addrs.retain(|addr| scope::relay_of(addr).is_some_and(|relay| table.has(&relay)));
             one_circuit_each(&mut addrs, table);

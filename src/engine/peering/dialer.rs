@@ -90,7 +90,7 @@ impl Connections {
         }
         let lost: Vec<PeerId> = self.expected.with_sign(Sign::LostConnection, now).collect();
         for (room, peer) in private.key_holders(&lost) {
-            if peer != self.local && !self.table.has(&peer) && self.expected.may_hurry(peer, now) {
+            if peer != self.local && !self.table.has(&peer) && self.expected.try_hurry(peer, now) {
                 self.bootstraps.end_back_off(&peer, now);
                 self.book.end_back_off(peer, now);
                 let Self { book, dialing, table, candidates, .. } = self;
@@ -163,9 +163,9 @@ impl Connections {
             // While nodes are short of CPU, dials are rate-limited, unless this node still looks for members.
             if self.is_strained
                 && !self.candidates.is_seeking(&self.view(rooms, now))
-                && !STRAINED_DIALS.admit(&mut self.strained_dials, now)
+                && !STRAINED_DIALS.admit(&mut self.strained_dial_bucket, now)
             {
-                self.due = Some(STRAINED_DIALS.next_token(self.strained_dials, now));
+                self.due = Some(STRAINED_DIALS.next_token(self.strained_dial_bucket, now));
                 return;
             }
             let Some(mut addrs) = self.book.due(peer, now) else { break };

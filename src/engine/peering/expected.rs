@@ -11,11 +11,11 @@ use libp2p::PeerId;
 use crate::base::flat::FlatMap;
 
 /// How long a peer is expected after a sign of it. The next dial of either end comes within a few seconds.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SIGN_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Maximum number of remembered peers. A node has fewer neighbours than that in a room. The oldest entry is
 /// evicted.
-const PEERS: usize = 16;
+const MAX_PEERS: usize = 16;
 
 /// The reason why a peer is expected.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,8 +37,8 @@ pub(super) struct ExpectedPeers {
 
 impl ExpectedPeers {
     pub(super) fn add(&mut self, peer: PeerId, sign: Sign, now: Instant) {
-        self.signs.retain(|(other, _, time)| *other != peer && now < *time + PATIENCE);
-        if self.signs.len() >= PEERS {
+        self.signs.retain(|(other, _, time)| *other != peer && now < *time + SIGN_LIFETIME);
+        if self.signs.len() >= MAX_PEERS {
             self.signs.remove(0);
         }
         self.signs.push((peer, sign, now));
@@ -47,13 +47,13 @@ impl ExpectedPeers {
     /// Returns the peers whose latest sign is recent, and of this kind.
     pub(super) fn with_sign(&self, wanted: Sign, now: Instant) -> impl Iterator<Item = PeerId> {
         let recent =
-            self.signs.iter().filter(move |(_, sign, time)| *sign == wanted && now < *time + PATIENCE);
+            self.signs.iter().filter(move |(_, sign, time)| *sign == wanted && now < *time + SIGN_LIFETIME);
         recent.map(|(peer, ..)| *peer)
     }
 
     /// Returns whether a peer may be dialled without waiting for its back-off. That is allowed only once
     /// during each wait for a key.
-    pub(super) fn may_hurry(&mut self, peer: PeerId, now: Instant) -> bool {
+    pub(super) fn try_hurry(&mut self, peer: PeerId, now: Instant) -> bool {
         let is_first = !self.hurried.contains_key(&peer);
         if is_first {
             self.hurried.insert(peer, now);

@@ -229,10 +229,10 @@ impl Connections {
 
     /// Checks the connected bootstrap peers and relays, because a user asks for their state.
     pub fn check_named(&mut self, network: &dyn Network, now: Instant) {
-        if self.named_due.is_some_and(|due| now < due) {
+        if self.next_host_check.is_some_and(|due| now < due) {
             return;
         }
-        self.named_due = Some(now + limits::NAMED_CHECK);
+        self.next_host_check = Some(now + limits::NAMED_CHECK);
         for (peer, entry) in &self.table.peers {
             if self.bootstraps.has(peer) || network.is_relay_in_use(peer) {
                 self.checks.request_all(*peer, entry);

@@ -36,12 +36,12 @@ pub(crate) fn card(input: &[u8]) -> bool {
         plaintext.extend(part);
     }
     let Some(card) = PeerRecord::open(&encrypted(plaintext), SECRET, SLOT) else { return false };
-    assert!(card.place.addrs.len() <= limits::PRESENCE_ADDRESSES && !card.is_fresh(card.expires));
-    assert!(card.place.nat.is_none_or(|nat| Nat::from_bytes(nat.to_bytes()) == Some(nat)));
+    assert!(card.address_info.addrs.len() <= limits::PRESENCE_ADDRESSES && !card.is_fresh(card.expires));
+    assert!(card.address_info.nat.is_none_or(|nat| Nat::from_bytes(nat.to_bytes()) == Some(nat)));
     // Only addresses are left out of one that is too long.
     if let Some(value) = card.seal(&WRITER, SECRET, SLOT) {
         let Some(again) = PeerRecord::open(&value, SECRET, SLOT) else { panic!("an own card does not open") };
-        assert!(card.place.addrs.starts_with(&again.place.addrs) && card.place.ipv6 == again.place.ipv6);
+        assert!(card.address_info.addrs.starts_with(&again.address_info.addrs) && card.address_info.ipv6 == again.address_info.ipv6);
         assert!(
             (card.purpose, card.number, card.signal_seed) == (again.purpose, again.number, again.signal_seed)
         );

@@ -6,7 +6,7 @@ use super::*;
 use crate::{base::identity::public_ed25519, net::nat::hole_punch::udp::Nat};
 
 const TICK: Duration = Duration::from_millis(250);
-const NOON: u32 = 20_000 * DAY + DAY / 2;
+const NOON: u32 = 20_000 * SECONDS_PER_DAY + SECONDS_PER_DAY / 2;
 
 struct World {
     start: Instant,
@@ -25,8 +25,8 @@ struct Node {
     key: Keypair,
     peer: PeerId,
     schedule: Schedule,
-    wishes: Vec<MeetingTarget>,
-    place: AddressInfo,
+    targets: Vec<MeetingTarget>,
+    address_info: AddressInfo,
     is_on: bool,
     /// Seconds by which its clock is ahead.
     skew: i32,
@@ -42,12 +42,12 @@ struct Node {
     reaches: Vec<PunchRequest>,
 }
 
-fn place(host: u8) -> AddressInfo {
+fn address_info(host: u8) -> AddressInfo {
     let addr = std::net::SocketAddrV4::new([203, 0, 113, host].into(), 4001);
     AddressInfo { nat: Some(Nat::EndpointIndependent { addr, knows_blocks: true }), ..AddressInfo::default() }
 }
 
-fn wish(secret: u8, with: With, want: Want) -> MeetingTarget {
+fn target(secret: u8, with: With, want: Want) -> MeetingTarget {
     MeetingTarget {
         relation: Relation { secret: [secret; 32], with },
         is_open: false,
@@ -64,13 +64,13 @@ impl World {
         let node = |host| {
             let key = Keypair::generate_ed25519();
             let (peer, schedule) = (key.public().to_peer_id(), Schedule::new(key.clone(), now));
-            let (wishes, seen, reaches) = Default::default();
+            let (targets, seen, reaches) = Default::default();
             Node {
                 key,
                 peer,
                 schedule,
-                wishes,
-                place: place(host),
+                targets,
+                address_info: address_info(host),
                 is_on: false,
                 skew: 0,
                 seen,
@@ -89,8 +89,8 @@ impl World {
     /// Node 0 has invited all others.
     fn invited(nodes: u8) -> Self {
         let mut world = World::new(nodes);
-        world.nodes.iter_mut().for_each(|node| node.wishes = vec![wish(1, With::Host, Want::Awaited)]);
-        world.nodes[0].wishes = vec![wish(1, With::Guests, Want::No)];
+        world.nodes.iter_mut().for_each(|node| node.targets = vec![target(1, With::Host, Want::Awaited)]);
+        world.nodes[0].targets = vec![target(1, With::Guests, Want::No)];
         world
     }
 
@@ -101,8 +101,8 @@ impl World {
         for (own, node) in world.nodes.iter_mut().enumerate() {
             let secret = |other: usize| (own.min(other) * 16 + own.max(other)) as u8;
             let others = peers.iter().enumerate().filter(|(other, _)| *other != own);
-            node.wishes =
-                others.map(|(other, peer)| wish(secret(other), With::Peer(*peer), Want::Missing)).collect();
+            node.targets =
+                others.map(|(other, peer)| target(secret(other), With::Peer(*peer), Want::Missing)).collect();
         }
         world
     }
@@ -112,8 +112,8 @@ impl World {
         let mut world = World::members(nodes);
         for node in &mut world.nodes {
             node.room = Urgency::Soon;
-            node.wishes.iter_mut().for_each(|wish| wish.has_shared_slot = true);
-            node.wishes.push(wish(255, With::Members, Want::Missing));
+            node.targets.iter_mut().for_each(|target| target.has_shared_slot = true);
+            node.targets.push(target(255, With::Members, Want::Missing));
         }
         world
     }
@@ -150,8 +150,8 @@ impl World {
             return;
         }
         let seconds = (NOON + (now - self.start).as_secs() as u32).wrapping_add_signed(node.skew);
-        node.schedule.review(&node.wishes, &|peer| self.met.contains(&(node.peer, *peer)), now);
-        node.schedule.set_place(node.place.clone(), now);
+        node.schedule.review(&node.targets, &|peer| self.met.contains(&(node.peer, *peer)), now);
+        node.schedule.set_address_info(node.address_info.clone(), now);
         let due = node.schedule.poll(Time { now, seconds }, &mut actions);
         assert!(due.is_none_or(|due| due > now), "the node would spin");
         actions.into_iter().for_each(|action| self.act(at, action));
@@ -192,10 +192,10 @@ impl World {
                 }
             }
             Action::PunchRequest(reach) => {
-                let (own, peer, nat) = (node.peer, reach.peer, node.place.nat);
-                self.open.push((at, reach.place.nat));
+                let (own, peer, nat) = (node.peer, reach.peer, node.address_info.nat);
+                self.open.push((at, reach.address_info.nat));
                 let there =
-                    self.nodes.iter().position(|node| node.is_on && node.place.nat == reach.place.nat);
+                    self.nodes.iter().position(|node| node.is_on && node.address_info.nat == reach.address_info.nat);
                 if let Some(there) = there.filter(|_| reach.stage == Stage::Go) {
                     assert!(
                         self.open.contains(&(there, nat)),
@@ -247,7 +247,7 @@ fn a_node_that_waits_for_many_asks_little_and_is_found_within_half_a_minute() {
     world.start(0);
     world.run_by(2 * 60 * 60, Duration::from_secs(2));
     (world.nodes[0].gets, world.nodes[0].puts) = (0, 0);
-    world.run_by(u64::from(DAY), Duration::from_secs(5));
+    world.run_by(u64::from(SECONDS_PER_DAY), Duration::from_secs(5));
     let Node { gets, puts, .. } = world.nodes[0];
     assert!(gets < 4_450 && puts < 12 * 28, "{gets} gets, {puts} puts");
     world.start(12);
@@ -277,7 +277,7 @@ fn members_that_restart_at_new_addresses_meet_again() {
         world.run(5);
         assert!(world.have_met(0, 1));
         (0..2).for_each(|at| world.stop(at));
-        (world.nodes[0].place, world.nodes[1].place) = (place(10), place(11));
+        (world.nodes[0].address_info, world.nodes[1].address_info) = (address_info(10), address_info(11));
         world.start(0);
         world.run_by(pause, Duration::from_secs(1));
         world.start(1);
@@ -292,14 +292,14 @@ fn a_node_whose_address_changes_meets_again() {
     (0..2).for_each(|at| world.start(at));
     world.run_by(20 * 60, Duration::from_secs(1));
     world.met.clear();
-    world.nodes[1].place = place(9);
+    world.nodes[1].address_info = address_info(9);
     world.run(30);
     assert!(world.have_met(0, 1));
 }
 
 #[test]
 fn clocks_may_differ_by_a_day() {
-    for skew in [-(DAY as i32), -3 * 60 * 60, 3 * 60 * 60, DAY as i32] {
+    for skew in [-(SECONDS_PER_DAY as i32), -3 * 60 * 60, 3 * 60 * 60, SECONDS_PER_DAY as i32] {
         let mut world = World::invited(2);
         world.nodes[1].skew = skew;
         world.start(0);
@@ -334,7 +334,7 @@ fn a_removed_member_cannot_keep_the_others_from_meeting() {
     // Member 1 sleeps through the removal of member 2, which jams every bell that it ever learns.
     world.stop(1);
     let removed = world.nodes[2].peer;
-    world.nodes[0].wishes.retain(|wish| wish.relation.with != With::Peer(removed));
+    world.nodes[0].targets.retain(|target| target.relation.with != With::Peer(removed));
     world.met.clear();
     for is_awake in [false, true] {
         if is_awake {
@@ -355,10 +355,10 @@ fn a_removed_member_cannot_keep_the_others_from_meeting() {
 fn a_card_of_another_peer_than_the_relations_is_ignored() {
     let mut world = World::new(3);
     let expected = world.nodes[0].peer;
-    let open = |with, want| MeetingTarget { is_open: true, ..wish(1, with, want) };
-    world.nodes[1].wishes = vec![open(With::Peer(expected), Want::Awaited)];
+    let open = |with, want| MeetingTarget { is_open: true, ..target(1, with, want) };
+    world.nodes[1].targets = vec![open(With::Peer(expected), Want::Awaited)];
     for host in [2, 0] {
-        world.nodes[host].wishes = vec![open(With::Guests, Want::No)];
+        world.nodes[host].targets = vec![open(With::Guests, Want::No)];
     }
     (1..3).for_each(|at| world.start(at));
     world.run(30);
@@ -375,16 +375,16 @@ fn both_ends_learn_why_they_do_not_meet() {
         ..AddressInfo::default()
     };
     for (places, seconds, obstacle) in
-        [([random(1), random(2)], 10, Obstacle::RandomPorts), ([random(1), place(2)], 45, Obstacle::NoPath)]
+        [([random(1), random(2)], 10, Obstacle::RandomPorts), ([random(1), address_info(2)], 45, Obstacle::NoPath)]
     {
         let mut world = World::invited(2);
         world.is_walled = true;
-        world.nodes.iter_mut().zip(places).for_each(|(node, place)| node.place = place);
+        world.nodes.iter_mut().zip(places).for_each(|(node, address_info)| node.address_info = address_info);
         world.start(1);
         world.run(RECORD_PATIENCE.as_secs() + 1);
         assert_eq!(world.obstacle(1), Some(Obstacle::NoRecord));
         world.start(0);
-        world.run(seconds + limits::READ_QUICK.as_secs());
+        world.run(seconds + limits::QUICK_READ_MAX_PAUSE.as_secs());
         assert_eq!([world.obstacle(0), world.obstacle(1)], [Some(obstacle); 2]);
         assert!(obstacle.advice("bob").contains("relay"));
         let (host, guest) = (&world.nodes[0], &world.nodes[1]);
@@ -423,9 +423,9 @@ fn a_card_that_missed_its_slot_is_put_again_soon() {
 
 #[test]
 fn a_peer_is_not_blamed_for_a_slot_that_this_node_did_not_reach() {
-    for (has_record, proven) in [(false, Obstacle::NoRecord), (true, Obstacle::NoAnswer)] {
+    for (publishes_record, proven) in [(false, Obstacle::NoRecord), (true, Obstacle::NoAnswer)] {
         let mut world = World::invited(2);
-        (usize::from(!has_record)..2).for_each(|at| world.start(at));
+        (usize::from(!publishes_record)..2).for_each(|at| world.start(at));
         world.run_by(1, Duration::from_secs(1));
         world.stop(0);
         for (is_far, obstacle) in [(true, Obstacle::OutOfReach), (false, proven)] {
@@ -451,7 +451,7 @@ fn two_of_many_members_meet_by_the_board_with_urgent_work_alone() {
 #[test]
 fn a_member_that_stays_takes_the_board_over_from_one_that_leaves() {
     let mut world = World::at_board(5);
-    world.nodes[0].wishes.last_mut().expect("the board").want = Want::No;
+    world.nodes[0].targets.last_mut().expect("the board").want = Want::No;
     (0..2).for_each(|at| world.start(at));
     world.run(30);
     world.stop(1);
@@ -464,7 +464,7 @@ fn a_member_that_stays_takes_the_board_over_from_one_that_leaves() {
 #[test]
 fn members_with_different_boards_meet_by_their_own_cards() {
     let mut world = World::at_board(5);
-    world.nodes[0].wishes.last_mut().expect("the board").relation.secret = [254; 32];
+    world.nodes[0].targets.last_mut().expect("the board").relation.secret = [254; 32];
     for at in 0..2 {
         world.nodes[at].room = Urgency::Later;
         world.start(at);
@@ -478,7 +478,7 @@ fn an_idle_node_answers_a_contact_within_seven_seconds() {
     for phase in [0, 2, 4, 6, 8] {
         let mut world = World::members(2);
         for (node, want) in world.nodes.iter_mut().zip([Want::No, Want::Awaited]) {
-            node.wishes[0] = MeetingTarget { is_contact: true, want, ..node.wishes[0] };
+            node.targets[0] = MeetingTarget { is_contact: true, want, ..node.targets[0] };
         }
         world.start(0);
         world.run(QUICK_PERIOD.as_secs() + phase);

@@ -57,7 +57,7 @@ impl Access {
         let own_key = party.seal_key();
         let own_id = own.peer.to_bytes();
         let mut others: Vec<_> = member.roster().all_present().filter(|other| other.peer != own_id).collect();
-        if others.len() >= limits::BOARD_MEMBERS
+        if others.len() >= limits::SHARED_SLOT_MIN_MEMBERS
             && member.hold.is_none()
             && let Ok(secret) =
                 keys::Derivation::new(b"warren-board", member.ring.present().secret()).secret(b"meet", &[])
