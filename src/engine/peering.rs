@@ -395,7 +395,7 @@ impl Connections {
                 self.book.on_room_member(peer);
                 self.add_candidate(&room, peer, rooms, network, now);
                 if has_surplus(rooms) {
-                    self.prune_by(Some(now + CONNECTION_YOUNG));
+                    self.schedule_pruning(Some(now + CONNECTION_YOUNG));
                 }
             }
             RoomEvent::Addresses(room, peer, addrs) => {
@@ -477,7 +477,7 @@ impl Connections {
         self.hearsay.on_connected(&addr, now);
         self.book.connected(peer, (!is_inbound).then_some(&addr), now);
         self.schedule_dials(now);
-        self.make_room((peer, id), rooms, network);
+        self.enforce_connection_limit((peer, id), rooms, network);
         if self.table.len().saturating_sub(network.served()) > CONNECTIONS_HIGH {
             self.prune_to_low_water(rooms, network, now);
         }

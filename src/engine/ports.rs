@@ -117,23 +117,23 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
 pub(crate) fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     // If this fails, clients only have to wait sooner.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised(limit)), ..limit });
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised_file_limit(limit)), ..limit });
 }
 
 /// Returns how many peers a relay or a hub (a node through which small devices reach a room) can serve
 /// besides the connections that any node has. Each peer needs a descriptor if it uses TCP.
-pub(crate) fn most_served_peers() -> usize {
-    served_peers_within(raised(getrlimit(Resource::Nofile)))
+pub(crate) fn max_served_peers() -> usize {
+    served_peers_within(raised_file_limit(getrlimit(Resource::Nofile)))
 }
 
-/// Returns [`most_served_peers`] for a limit of open files.
+/// Returns [`max_served_peers`] for a limit of open files.
 pub(crate) fn served_peers_within(files: u64) -> usize {
-    let others = FILES_RESERVED + u64::from(CONNECTIONS + PENDING_INBOUND + PENDING_OUTBOUND);
-    usize::try_from(files.saturating_sub(others)).unwrap_or(usize::MAX)
+    let reserved_files = FILES_RESERVED + u64::from(CONNECTIONS + PENDING_INBOUND + PENDING_OUTBOUND);
+    usize::try_from(files.saturating_sub(reserved_files)).unwrap_or(usize::MAX)
 }
 
 /// Returns the limit of open files after [`raise_file_limit`].
-fn raised(Rlimit { current, maximum }: Rlimit) -> u64 {
+fn raised_file_limit(Rlimit { current, maximum }: Rlimit) -> u64 {
     maximum.unwrap_or(u64::MAX).min(FILES_WANTED).max(current.unwrap_or(u64::MAX))
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn spare_files() -> usize {
 }
 
 /// Whether another client would use one of the last, reserved descriptors.
-fn is_at_reserve() -> bool {
+fn would_use_reserved_file() -> bool {
     Socket::new(Domain::UNIX, Type::DGRAM, None).and_then(|probe| Caller::Network.admit(&probe)).is_err()
 }
 
@@ -157,24 +157,24 @@ fn cannot_listen(port: &Port, why: &io::Error) -> Refusal {
 impl Listener {
     /// Creates a listener for each socket that [`bind`] has returned.
     pub(crate) fn all(sockets: Vec<Socket>, peer: PeerId, service: &Service) -> Result<Vec<Self>, Refusal> {
-        let mut all = Vec::new();
+        let mut listeners = Vec::new();
         for socket in sockets {
             let udp = service.is_udp().then(|| UdpPort::new(&socket));
             let socket = PolledSocket::new(Arc::new(socket)).map_err(|e| Refusal::Tunnel(e.to_string()))?;
             let service = service.clone();
             let clients = Vec::new();
-            all.push(Listener { peer, service, socket, udp, clients, newcomer: None, pause: None });
+            listeners.push(Listener { peer, service, socket, udp, clients, newcomer: None, pause: None });
         }
-        Ok(all)
+        Ok(listeners)
     }
 
     /// Polls all listeners, and forwards their datagrams. Returns the request for a new client's channel, or
     /// the reason why a client was not served.
-    pub(crate) fn poll_all(all: &mut [Self], cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
-        for at in 0..all.len() {
-            if let ready @ Poll::Ready(_) = all[at].poll(cx) {
+    pub(crate) fn poll_all(listeners: &mut [Self], cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
+        for at in 0..listeners.len() {
+            if let ready @ Poll::Ready(_) = listeners[at].poll(cx) {
                 // Move the listener to the end, so that all take turns and `add` finds it there.
-                all.swap(at, all.len() - 1);
+                listeners.swap(at, listeners.len() - 1);
                 return ready;
             }
         }
@@ -182,8 +182,8 @@ impl Listener {
     }
 
     /// Registers the client whose channel [`Self::poll_all`] has just requested.
-    pub(crate) fn add(all: &mut [Self], answers: Answers) {
-        if let [.., last] = all {
+    pub(crate) fn add(listeners: &mut [Self], answers: Answers) {
+        if let [.., last] = listeners {
             last.clients.push(Client {
                 answers: Box::pin(answers),
                 is_open: false,
@@ -240,10 +240,10 @@ impl Listener {
             self.pause = None;
         }
         let count = self.clients.len();
-        let is_full = |most| {
-            count >= most
+        let is_full = |max_clients| {
+            count >= max_clients
                 || count >= limits::SERVICE_CHANNELS && spare_files() == 0
-                || count > 0 && is_at_reserve()
+                || count > 0 && would_use_reserved_file()
         };
         let Some(udp) = &mut self.udp else {
             let mut accepted = None;
@@ -256,11 +256,11 @@ impl Listener {
             return Poll::Ready(Ok(accepted));
         };
         let length = ready!(self.socket.poll_read(cx, |socket| udp.receive(socket)))?;
-        let is_known = |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
-        if let Some(at) = self.clients.iter().rposition(is_known) {
+        let is_from_sender = |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
+        if let Some(at) = self.clients.iter().rposition(is_from_sender) {
             let client = self.clients.remove(at);
             if let Some(flow) = &client.flow {
-                udp.pass(length, flow.socket.get_ref());
+                udp.forward(length, flow.socket.get_ref());
             }
             self.clients.push(client);
             return Poll::Ready(Ok(None));
@@ -270,7 +270,7 @@ impl Listener {
         }
         let (ours, theirs) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;
         let socket = PolledSocket::new(Arc::new(ours))?;
-        udp.pass(length, socket.get_ref());
+        udp.forward(length, socket.get_ref());
         self.newcomer = Some(Flow { origin: udp.origin, socket });
         Poll::Ready(Ok(Some(theirs)))
     }

@@ -39,11 +39,11 @@ use crate::{
 
 /// Number of neighbours in each room that get this node's beats. The second one covers the seconds in which
 /// the first is replaced.
-const WATCHERS: usize = 2;
+const WATCHERS_PER_ROOM: usize = 2;
 
 /// Maximum number of peers whose beats a node watches. The centre of a star gets beats on all its
 /// connections.
-const WATCHED: usize = 128;
+const MAX_WATCHED_PEERS: usize = 128;
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pulse/1.0.0");
 
@@ -63,12 +63,12 @@ pub(crate) struct Pulse {
     /// When this node last had a peer to watch, or had no watcher to request beats from.
     last_watching: Instant,
     /// The neighbours that took part in this protocol at the latest review.
-    known: FlatSet<PeerId>,
+    reviewed_neighbours: FlatSet<PeerId>,
     /// The peers for which a ping is under way. A second one would displace the stream of their regular
     /// pings.
-    pinged: FlatSet<PeerId>,
+    pings_under_way: FlatSet<PeerId>,
     /// When to review the neighbours, and look for further watchers.
-    due: Instant,
+    review_due: Instant,
     /// The earliest time for the next round of pings.
     next_pings: Instant,
 }
@@ -94,18 +94,18 @@ pub(crate) enum PulseResult {
 }
 
 impl Pulse {
-    pub(crate) fn new(own: Option<OfflineAfter>, streams: &Streams, now: Instant) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL, WATCHED, own.is_some());
+    pub(crate) fn new(offline_after: Option<OfflineAfter>, streams: &Streams, now: Instant) -> Self {
+        let protocol = Protocol::new(streams, PROTOCOL, MAX_WATCHED_PEERS, offline_after.is_some());
         Pulse {
-            patience: own.map(|own| Patience::new(own, now)),
-            known: FlatSet::default(),
-            pinged: FlatSet::default(),
+            patience: offline_after.map(|offline_after| Patience::new(offline_after, now)),
+            reviewed_neighbours: FlatSet::default(),
+            pings_under_way: FlatSet::default(),
             protocol,
             streams: streams.clone(),
             watchers: FlatSet::default(),
             requesters: FlatSet::default(),
             last_watching: now,
-            due: now,
+            review_due: now,
             next_pings: now,
         }
     }
@@ -116,7 +116,7 @@ impl Pulse {
 
     /// Schedules a review, since a member has announced itself and may become this node's first watcher.
     pub(crate) fn on_announcement(&mut self, now: Instant) {
-        self.due = self.due.min(now);
+        self.review_due = self.review_due.min(now);
     }
 
     /// Whether the patience has grown because this node or its neighbours were late.
@@ -125,7 +125,7 @@ impl Pulse {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.patience.is_some().then_some(self.due)
+        self.patience.is_some().then_some(self.review_due)
     }
 
     /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in doubt.
@@ -135,27 +135,27 @@ impl Pulse {
         for _ in 0..rooms.membership_mut().take_false_suspicions() {
             patience.on_needless_doubt(now);
         }
-        if now > self.due + patience.tolerance() {
+        if now > self.review_due + patience.tolerance() {
             patience.on_late(now);
         } else if patience.relax(now) && !patience.has_grown() {
             // Other members may have declared this node offline meanwhile.
             rooms.membership_mut().announce_in_turn(now);
         }
-        // `own.beat()` is the interval between beats, `own.silence()` the wait for a beat, `own.ping()` the
-        // time that a ping may take, and `own.slack()` the allowance for a late timer. All are fractions of
-        // the timeout.
-        let own = patience.time();
-        rooms.membership_mut().set_patience(own);
-        if now >= self.due {
-            self.due = now + patience.least().beat();
+        // The timeout's methods return fractions of it: `beat()` is the interval between beats, `silence()`
+        // the wait for a beat, `ping()` the time that a ping may take, and `slack()` the allowance for a late
+        // timer.
+        let own_timeout = patience.timeout();
+        rooms.membership_mut().set_patience(own_timeout);
+        if now >= self.review_due {
+            self.review_due = now + patience.configured().beat();
             let neighbours = successors(rooms, usize::MAX);
             for peer in neighbours.iter() {
                 // A new member may hang before it has a watcher.
-                if !self.known.contains(peer) && !self.is_strained() {
-                    self.ping(*peer, own.beat(), own);
+                if !self.reviewed_neighbours.contains(peer) && !self.is_strained() {
+                    self.ping(*peer, own_timeout.beat(), own_timeout);
                 }
             }
-            self.known = neighbours;
+            self.reviewed_neighbours = neighbours;
             if self.protocol.is_serving() || self.watchers.is_empty() {
                 self.last_watching = now;
             }
@@ -163,56 +163,56 @@ impl Pulse {
                 if self.watchers.insert(peer) {
                     let stream = self.protocol.open(peer);
                     self.spawn(
-                        async move { beat(peer, stream.await.ok().map(Box::new), own, false).await }.boxed(),
+                        async move { beat(peer, stream.await.ok().map(Box::new), own_timeout, false).await }.boxed(),
                     );
                 }
             }
         }
         for peer in rooms.membership_mut().take_doubted_neighbours() {
-            self.ping(peer, Duration::ZERO, own);
+            self.ping(peer, Duration::ZERO, own_timeout);
         }
     }
 
     pub(crate) fn on_event(&mut self, event: StreamEvent<PulseResult>, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
-        let own = patience.time();
+        let own_timeout = patience.timeout();
         let has_grown = patience.has_grown();
         if let StreamEvent::Done(
             PulseResult::Pinged(peer, _) | PulseResult::Unanswered(peer, _) | PulseResult::NotPinged(peer),
         ) = &event
         {
-            self.pinged.remove(peer);
+            self.pings_under_way.remove(peer);
         }
         match event {
-            StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own, false),
+            StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own_timeout, false),
             // The patience has grown since these waits began, so wait again. Asking the room would add to the
             // load.
-            StreamEvent::Done(PulseResult::Missed(caller, stream, time)) if has_grown && time < own => {
-                self.watch(caller, stream, own, true)
+            StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout)) if has_grown && applied_timeout < own_timeout => {
+                self.watch(caller, stream, own_timeout, true)
             }
-            StreamEvent::Done(PulseResult::Unanswered(peer, time)) if time < own => {
-                self.ping(peer, Duration::ZERO, own)
+            StreamEvent::Done(PulseResult::Unanswered(peer, applied_timeout)) if applied_timeout < own_timeout => {
+                self.ping(peer, Duration::ZERO, own_timeout)
             }
-            StreamEvent::Done(PulseResult::Missed(caller, stream, time)) => {
+            StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout)) => {
                 rooms.membership_mut().on_silent(&caller.peer, now);
-                if now >= self.next_pings && !has_grown && self.known.contains(&caller.peer) {
-                    self.next_pings = now + 2 * own.silence();
+                if now >= self.next_pings && !has_grown && self.reviewed_neighbours.contains(&caller.peer) {
+                    self.next_pings = now + 2 * own_timeout.silence();
                     for peer in successors(rooms, usize::MAX).iter() {
-                        self.ping(*peer, Duration::ZERO, own);
+                        self.ping(*peer, Duration::ZERO, own_timeout);
                     }
                 }
-                self.watch(caller, stream, time, true);
+                self.watch(caller, stream, applied_timeout, true);
             }
-            StreamEvent::Done(PulseResult::Recovered(caller, stream, time)) => {
+            StreamEvent::Done(PulseResult::Recovered(caller, stream, applied_timeout)) => {
                 // Any peer can send beats, and a stranger must not slow the room down.
-                if self.known.contains(&caller.peer) {
+                if self.reviewed_neighbours.contains(&caller.peer) {
                     patience.on_late(now);
                 }
                 rooms.membership_mut().on_alive(&caller.peer);
-                self.watch(caller, stream, time, false);
+                self.watch(caller, stream, applied_timeout, false);
             }
             StreamEvent::Done(PulseResult::Pinged(peer, took)) => {
-                if took > own.ping() {
+                if took > own_timeout.ping() {
                     patience.on_late(now);
                 }
                 rooms.membership_mut().on_alive(&peer);
@@ -220,20 +220,20 @@ impl Pulse {
             StreamEvent::Done(PulseResult::Unanswered(peer, _)) => {
                 rooms.membership_mut().on_silent(&peer, now)
             }
-            StreamEvent::Done(PulseResult::Requested(caller, stream, time)) => {
-                if self.known.contains(&caller.peer) {
+            StreamEvent::Done(PulseResult::Requested(caller, stream, applied_timeout)) => {
+                if self.reviewed_neighbours.contains(&caller.peer) {
                     self.requesters.insert(caller.peer);
                 }
-                self.watch(caller, stream, time, false);
+                self.watch(caller, stream, applied_timeout, false);
             }
             StreamEvent::Done(PulseResult::Ended(peer)) => {
                 self.requesters.remove(&peer);
-                if self.known.contains(&peer) && !has_grown {
-                    self.ping(peer, Duration::ZERO, own);
+                if self.reviewed_neighbours.contains(&peer) && !has_grown {
+                    self.ping(peer, Duration::ZERO, own_timeout);
                 }
             }
             StreamEvent::Done(PulseResult::BeatDue(peer, stream)) => {
-                self.on_beat_due(peer, stream, own, rooms, now)
+                self.on_beat_due(peer, stream, own_timeout, rooms, now)
             }
             StreamEvent::Done(PulseResult::NotPinged(_)) => {}
         }
@@ -244,35 +244,35 @@ impl Pulse {
         &mut self,
         peer: PeerId,
         stream: Option<Box<Stream>>,
-        own: OfflineAfter,
+        own_timeout: OfflineAfter,
         rooms: &Rooms,
         now: Instant,
     ) {
         if stream.is_none() || !self.wanted_watchers(rooms).contains(&peer) {
             self.watchers.remove(&peer);
-            self.due = now;
+            self.review_due = now;
             return;
         }
         // The neighbours of a newcomer need a moment to choose it as a watcher by themselves.
-        let requests_beats = now >= self.last_watching + 2 * own.silence();
+        let requests_beats = now >= self.last_watching + 2 * own_timeout.silence();
         if requests_beats {
             self.last_watching = now;
         }
-        self.spawn(beat(peer, stream, own, requests_beats).boxed());
+        self.spawn(beat(peer, stream, own_timeout, requests_beats).boxed());
     }
 
     /// Returns the neighbours that should get this node's beats.
     fn wanted_watchers(&self, rooms: &Rooms) -> FlatSet<PeerId> {
-        let mut wanted = successors(rooms, WATCHERS);
-        for peer in self.requesters.iter().filter(|peer| self.known.contains(peer)) {
+        let mut wanted = successors(rooms, WATCHERS_PER_ROOM);
+        for peer in self.requesters.iter().filter(|peer| self.reviewed_neighbours.contains(peer)) {
             wanted.insert(*peer);
         }
         wanted
     }
 
     /// Pings a peer after `delay`, unless a ping is under way.
-    fn ping(&mut self, peer: PeerId, delay: Duration, own: OfflineAfter) {
-        if !self.pinged.insert(peer) {
+    fn ping(&mut self, peer: PeerId, delay: Duration, own_timeout: OfflineAfter) {
+        if !self.pings_under_way.insert(peer) {
             return;
         }
         let streams = self.streams.clone();
@@ -282,10 +282,10 @@ impl Pulse {
             let began = Instant::now();
             // The timeout is random, so that one neighbour times out first and asks the room on behalf of
             // all.
-            match timeout_awake(own.ping() / 100 * fastrand::u32(150..250), own, exchange).await {
+            match timeout_awake(own_timeout.ping() / 100 * fastrand::u32(150..250), own_timeout, exchange).await {
                 Some(Ok(_)) => PulseResult::Pinged(peer, began.elapsed()),
                 Some(Err(_)) => PulseResult::NotPinged(peer),
-                None => PulseResult::Unanswered(peer, own),
+                None => PulseResult::Unanswered(peer, own_timeout),
             }
         }));
     }
@@ -296,29 +296,29 @@ impl Pulse {
 
     /// Starts a task that reads a peer's beats until one is missed, or until the next one arrives if
     /// `has_missed`.
-    fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut time: OfflineAfter, has_missed: bool) {
+    fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut peer_timeout: OfflineAfter, has_missed: bool) {
         let watch = async move {
             let mut byte = [0];
             let mut is_late = false;
             loop {
-                let limit = if is_late { time.slack() } else { time.silence() };
-                match timeout_awake(limit, time, stream.read_exact(&mut byte)).await {
+                let limit = if is_late { peer_timeout.slack() } else { peer_timeout.silence() };
+                match timeout_awake(limit, peer_timeout, stream.read_exact(&mut byte)).await {
                     Some(Ok(())) if has_missed => {
                         return PulseResult::Recovered(
                             caller,
                             stream,
-                            OfflineAfter::new(byte[0].into()).unwrap_or(time),
+                            OfflineAfter::new(byte[0].into()).unwrap_or(peer_timeout),
                         );
                     }
                     Some(Ok(())) if byte[0] == BEAT_REQUEST => {
-                        return PulseResult::Requested(caller, stream, time);
+                        return PulseResult::Requested(caller, stream, peer_timeout);
                     }
                     Some(Ok(())) => {
-                        time = OfflineAfter::new(byte[0].into()).unwrap_or(time);
+                        peer_timeout = OfflineAfter::new(byte[0].into()).unwrap_or(peer_timeout);
                         is_late = false;
                     }
                     Some(Err(_)) => return PulseResult::Ended(caller.peer),
-                    None if is_late => return PulseResult::Missed(caller, stream, time),
+                    None if is_late => return PulseResult::Missed(caller, stream, peer_timeout),
                     // This node may have been stalled itself, with the beat waiting in its socket.
                     None => is_late = true,
                 }
@@ -330,12 +330,12 @@ impl Pulse {
 
 /// Like `timeout`, but starts once more if this node was stalled when the time ran out. Its peers may share
 /// the busy processor.
-async fn timeout_awake<T>(limit: Duration, own: OfflineAfter, work: impl Future<Output = T>) -> Option<T> {
+async fn timeout_awake<T>(limit: Duration, own_timeout: OfflineAfter, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     for _ in 0..2 {
-        let latest = Instant::now() + limit + own.slack();
+        let stalled_after = Instant::now() + limit + own_timeout.slack();
         match timeout(limit, &mut work).await {
-            None if Instant::now() > latest => {}
+            None if Instant::now() > stalled_after => {}
             result => return result,
         }
     }
@@ -346,17 +346,17 @@ async fn timeout_awake<T>(limit: Duration, own: OfflineAfter, work: impl Future<
 async fn beat(
     peer: PeerId,
     mut stream: Option<Box<Stream>>,
-    own: OfflineAfter,
+    own_timeout: OfflineAfter,
     requests_beats: bool,
 ) -> PulseResult {
-    let bytes = [BEAT_REQUEST, own.seconds()];
+    let bytes = [BEAT_REQUEST, own_timeout.seconds()];
     let bytes = if requests_beats { &bytes[..] } else { &bytes[1..] };
     if let Some(open) = &mut stream
         && (open.write_all(bytes).await.is_err() || open.flush().await.is_err())
     {
         stream = None;
     }
-    Delay::new(own.beat()).await;
+    Delay::new(own_timeout.beat()).await;
     PulseResult::BeatDue(peer, stream)
 }
 
@@ -384,14 +384,14 @@ mod tests {
 
     #[test]
     fn a_node_that_has_stood_still_waits_once_more() {
-        let (own, limit) = (OfflineAfter::new(1).expect("valid"), Duration::from_millis(300));
+        let (own_timeout, limit) = (OfflineAfter::new(1).expect("valid"), Duration::from_millis(300));
         let (sender, answer) = futures::channel::oneshot::channel();
-        let mut wait = pin!(timeout_awake(limit, own, answer));
+        let mut wait = pin!(timeout_awake(limit, own_timeout, answer));
         assert_eq!((&mut wait).now_or_never(), None);
-        std::thread::sleep(limit + 2 * own.slack());
+        std::thread::sleep(limit + 2 * own_timeout.slack());
         assert_eq!((&mut wait).now_or_never(), None);
         sender.send(()).expect("it still waits");
         assert_eq!(smol::block_on(wait), Some(Ok(())));
-        assert_eq!(smol::block_on(timeout_awake(limit, own, std::future::pending::<()>())), None);
+        assert_eq!(smol::block_on(timeout_awake(limit, own_timeout, std::future::pending::<()>())), None);
     }
 }

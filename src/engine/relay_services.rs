@@ -46,7 +46,7 @@ pub(crate) struct RelayServices {
     /// The number of dial-backs that AutoNAT has not admitted.
     refused_dials: u32,
     /// The refusals at the latest review.
-    reviewed: Refusals,
+    reported_refusals: Refusals,
 }
 
 /// A request that the node has to pass to [`RelayServices::on_rendezvous`] or
@@ -63,7 +63,7 @@ impl RelayServices {
             rendezvous: Responder::new(streams, rendezvous::PROTOCOL, is_relay).keeping_streams(streams),
             dial_backs: Responder::new(streams, v1::PROTOCOL, is_relay),
             refused_dials: 0,
-            reviewed: Refusals::default(),
+            reported_refusals: Refusals::default(),
         }
     }
 
@@ -76,8 +76,8 @@ impl RelayServices {
     }
 
     pub(crate) fn on_rendezvous(&mut self, request: Request, relay: &RelayLimits, now: Instant) {
-        let most = relay.reservations * limits::REGISTRATIONS_PER_RESERVATION;
-        let response = self.point.on_request(request.caller, &request.bytes, most, now);
+        let max_registrations = relay.reservations * limits::REGISTRATIONS_PER_RESERVATION;
+        let response = self.point.on_request(request.caller, &request.bytes, max_registrations, now);
         self.rendezvous.respond(request, future::ready(response).boxed());
     }
 
@@ -95,13 +95,13 @@ impl RelayServices {
         let observed = table.ips(|peer| *peer == client).map(|(_, ip)| ip).collect();
         let policy = DialPolicy { client, observed, networks: networks.clone() };
         // A relayed connection does not show the client's address.
-        let seen = table
+        let direct_addr = table
             .addresses(|peer| *peer == client)
             .map(|(_, addr)| addr)
             .find(|addr| !scope::is_circuit(addr));
-        let dials = seen
+        let dials = direct_addr
             .ok_or(DialBackError::Refused)
-            .and_then(|seen| v1::targets(&request.bytes, seen, &policy))
+            .and_then(|direct_addr| v1::targets(&request.bytes, direct_addr, &policy))
             .and_then(|targets| {
                 if autonat.admit(&policy, now) {
                     return autonat.dial_for_v1(client, targets);
@@ -123,10 +123,11 @@ impl RelayServices {
         [reservations, circuits, registrations, discoveries, self.refused_dials]
     }
 
-    /// Reports a fault if a request was refused since the last call. `of_relay` is as for [`Self::refusals`].
-    pub(crate) fn review(&mut self, of_relay: [u32; 2], faults: &FaultList) {
-        let refusals = self.refusals(of_relay);
-        let before = std::mem::replace(&mut self.reviewed, refusals);
+    /// Reports a fault if a request was refused since the last call. `relay_refusals` is as for
+    /// [`Self::refusals`].
+    pub(crate) fn review(&mut self, relay_refusals: [u32; 2], faults: &FaultList) {
+        let refusals = self.refusals(relay_refusals);
+        let before = std::mem::replace(&mut self.reported_refusals, refusals);
         let Some(request) =
             (0..REQUESTS.len()).find(|at| before[*at] != refusals[*at]).map(|at| REQUESTS[at])
         else {

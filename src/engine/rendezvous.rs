@@ -59,14 +59,14 @@ pub struct Rendezvous {
     /// Whether the Internet connection is paid for by volume.
     pub(crate) is_metered: bool,
     /// Whether this node has a reservation at a relay.
-    is_findable: bool,
+    has_reservation: bool,
 }
 
 /// The queries for one room.
 struct RoomTasks {
     key: RoomKey,
     /// The announcements of this node as a provider of the key.
-    provide: Task,
+    announcement: Task,
     lookup: Task,
     /// Whether enough members of the room are neighbours.
     satisfied: bool,
@@ -82,19 +82,19 @@ struct Task {
     /// The number of known DHT nodes when the latest query started.
     routes: usize,
     /// When the latest query started.
-    started: Option<Instant>,
+    last_start: Option<Instant>,
     /// Whether the content of the query has changed while it was in progress.
     is_outdated: bool,
 }
 
 impl Task {
     fn new(now: Instant, delay: Duration) -> Self {
-        Task { due: now, delay, busy: false, routes: 0, started: None, is_outdated: false }
+        Task { due: now, delay, busy: false, routes: 0, last_start: None, is_outdated: false }
     }
 
     /// Schedules the next query after the current delay, shortened by up to a fifth, and doubles the delay up
     /// to `most`. `min_interval` is for [`Self::repeat`], and `jitter` is a random number in 0..1.
-    fn wait(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
+    fn schedule_next(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
         self.busy = false;
         let delay = Backoff { first: self.delay, most }.advance(&mut self.delay);
         self.due = now + backoff::shorten(delay, 0.2, jitter);
@@ -107,7 +107,7 @@ impl Task {
     /// its latest start.
     fn repeat(&mut self, min_interval: Duration, now: Instant) {
         self.is_outdated = self.busy;
-        let earliest = self.started.map_or(now, |started| now.max(started + min_interval));
+        let earliest = self.last_start.map_or(now, |last_start| now.max(last_start + min_interval));
         self.due = self.due.min(earliest);
     }
 
@@ -124,7 +124,7 @@ impl Task {
 
 impl RoomTasks {
     /// Returns the delay before queries are repeated because the DHT has grown.
-    fn pause(&self, steady_interval: Duration) -> Duration {
+    fn delay_after_growth(&self, steady_interval: Duration) -> Duration {
         if self.satisfied { steady_interval } else { limits::DHT_LOOKUP_FIRST }
     }
 
@@ -145,7 +145,7 @@ impl Rendezvous {
             steady_interval,
             pace: None,
             is_metered: false,
-            is_findable: false,
+            has_reservation: false,
         }
     }
 
@@ -153,7 +153,7 @@ impl Rendezvous {
     pub fn joined(&mut self, room: &Room, key: RoomKey, now: Instant) {
         let state = RoomTasks {
             key,
-            provide: Task::new(now, limits::DHT_PROVIDE_FIRST),
+            announcement: Task::new(now, limits::DHT_PROVIDE_FIRST),
             lookup: Task::new(now, limits::DHT_LOOKUP_FIRST),
             satisfied: false,
         };
@@ -196,10 +196,10 @@ impl Rendezvous {
             return;
         }
         for state in self.rooms.values_mut() {
-            let pause = state.pause(self.steady_interval);
-            for task in [&mut state.provide, &mut state.lookup] {
+            let delay_after_growth = state.delay_after_growth(self.steady_interval);
+            for task in [&mut state.announcement, &mut state.lookup] {
                 if !task.busy && task.is_outgrown(routes) {
-                    task.run_soon(now, pause);
+                    task.run_soon(now, delay_after_growth);
                 }
             }
         }
@@ -209,14 +209,14 @@ impl Rendezvous {
     pub fn moved(&mut self, now: Instant) {
         self.held_until = None;
         for state in self.rooms.values_mut() {
-            state.provide.repeat(state.min_interval(self.steady_interval), now);
+            state.announcement.repeat(state.min_interval(self.steady_interval), now);
         }
     }
 
     /// Sets whether this node has a reservation at a relay. A change resets the longest interval of lookups,
     /// since members may have missed this node.
-    pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) {
-        if std::mem::replace(&mut self.is_findable, is_findable) != is_findable {
+    pub(crate) fn set_findable(&mut self, has_reservation: bool, now: Instant) {
+        if std::mem::replace(&mut self.has_reservation, has_reservation) != has_reservation {
             for state in self.rooms.values_mut().filter(|state| !state.satisfied) {
                 state.lookup.delay = state.lookup.delay.min(limits::DHT_LOOKUP_MOST);
                 state.lookup.run_soon(now, limits::DHT_LOOKUP_MOST);
@@ -228,14 +228,14 @@ impl Rendezvous {
     /// dials a dozen nodes. No query is postponed beyond its longest regular interval.
     pub(crate) fn on_strain(&mut self, now: Instant) {
         for state in self.rooms.values_mut().filter(|state| state.satisfied) {
-            for (task, most) in [
-                (&mut state.provide, limits::DHT_PROVIDE_MOST),
+            for (task, max_delay) in [
+                (&mut state.announcement, limits::DHT_PROVIDE_MOST),
                 (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED),
             ] {
-                if let Some(started) = task.started
+                if let Some(last_start) = task.last_start
                     && task.due <= now
                 {
-                    task.due = (now + self.steady_interval).min(started + most);
+                    task.due = (now + self.steady_interval).min(last_start + max_delay);
                 }
             }
         }
@@ -255,21 +255,21 @@ impl Rendezvous {
         let pace = PACE.take(self.pace, now)?;
         let is_held = self.held_until.is_some_and(|until| now < until);
         let is_due = |task: &Task| !task.busy && task.due <= now;
-        let is_provide_due = |state: &RoomTasks| is_due(&state.provide) && !is_held;
+        let is_provide_due = |state: &RoomTasks| is_due(&state.announcement) && !is_held;
         // Rooms without enough neighbours go before those that only need renewal.
         let state = self
             .rooms
             .values_mut()
             .filter(|state| is_provide_due(state) || is_due(&state.lookup))
-            .min_by_key(|state| (state.satisfied, state.provide.due.min(state.lookup.due)))?;
+            .min_by_key(|state| (state.satisfied, state.announcement.due.min(state.lookup.due)))?;
         let (task, query) = if is_due(&state.lookup) {
             (&mut state.lookup, DhtQuery::Lookup(state.key))
         } else {
-            (&mut state.provide, DhtQuery::Provide(state.key))
+            (&mut state.announcement, DhtQuery::Provide(state.key))
         };
         task.busy = true;
         task.routes = routes;
-        task.started = Some(now);
+        task.last_start = Some(now);
         self.pace = Some(pace);
         Some(query)
     }
@@ -279,17 +279,17 @@ impl Rendezvous {
     pub fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
         let (DhtQuery::Provide(key) | DhtQuery::Lookup(key)) = query;
         let Some(state) = self.rooms.values_mut().find(|state| state.key == key) else { return };
-        let pause = state.pause(self.steady_interval);
+        let delay_after_growth = state.delay_after_growth(self.steady_interval);
         let min_interval = state.min_interval(self.steady_interval);
-        let (task, most) = match query {
-            DhtQuery::Provide(_) => (&mut state.provide, limits::DHT_PROVIDE_MOST),
+        let (task, max_delay) = match query {
+            DhtQuery::Provide(_) => (&mut state.announcement, limits::DHT_PROVIDE_MOST),
             // A room with enough neighbours is still looked up from time to time, since it may be split in
             // two.
             DhtQuery::Lookup(_) if state.satisfied => {
                 state.lookup.delay = limits::DHT_LOOKUP_SATISFIED;
                 (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED)
             }
-            DhtQuery::Lookup(_) if self.is_metered || self.is_findable && self.routes == 1 => {
+            DhtQuery::Lookup(_) if self.is_metered || self.has_reservation && self.routes == 1 => {
                 (&mut state.lookup, DHT_LOOKUP_RARE)
             }
             DhtQuery::Lookup(_) => (&mut state.lookup, limits::DHT_LOOKUP_MOST),
@@ -300,9 +300,9 @@ impl Rendezvous {
             task.delay = task.delay.min(limits::DHT_LOOKUP_FIRST * 4);
         }
         let is_first = succeeded && task.delay == limits::DHT_PROVIDE_FIRST;
-        task.wait(most, min_interval, now, jitter);
+        task.schedule_next(max_delay, min_interval, now, jitter);
         if is_outgrown {
-            task.run_soon(now, pause);
+            task.run_soon(now, delay_after_growth);
         }
         // Two members that look up the room before either is announced would both have to wait. So look again
         // after the first announcement: the member that announces later then finds the other one.
@@ -310,7 +310,7 @@ impl Rendezvous {
             && is_first
             && !state.satisfied
             && !state.lookup.busy
-            && state.lookup.started < state.provide.started
+            && state.lookup.last_start < state.announcement.last_start
         {
             state.lookup.delay = (state.lookup.delay / 2).max(limits::DHT_LOOKUP_FIRST);
             state.lookup.repeat(min_interval, now);
@@ -322,12 +322,12 @@ impl Rendezvous {
         if self.routes == 0 || self.busy() >= DHT_QUERIES {
             return None;
         }
-        let provide = |state: &RoomTasks| {
-            let due = state.provide.due;
-            (!state.provide.busy).then(|| self.held_until.map_or(due, |until| due.max(until)))
+        let announcement = |state: &RoomTasks| {
+            let due = state.announcement.due;
+            (!state.announcement.busy).then(|| self.held_until.map_or(due, |until| due.max(until)))
         };
         let lookup = |state: &RoomTasks| (!state.lookup.busy).then_some(state.lookup.due);
-        let due = self.rooms.values().flat_map(|state| [provide(state), lookup(state)]).flatten().min()?;
+        let due = self.rooms.values().flat_map(|state| [announcement(state), lookup(state)]).flatten().min()?;
         Some(PACE.next_token(self.pace, due))
     }
 

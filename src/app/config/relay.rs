@@ -80,7 +80,7 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
         let whole = amount.filter(|amount| amount % unit == 0).map(|amount| amount / unit);
         whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
     };
-    let most_peers = ports::most_served_peers();
+    let most_peers = ports::max_served_peers();
     let usual = RelayLimits::within(Machine::this().budget(0), most_peers);
     let reservations = given(
         "max-reservations",

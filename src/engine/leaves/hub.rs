@@ -475,7 +475,7 @@ impl Hub {
                 last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
-                has_value: meant.map(|(_, end)| crossing.passed >= end && !crossing.missed.contains(&end)),
+                has_value: meant.map(|(_, end)| crossing.acknowledged_offset >= end && !crossing.missed.contains(&end)),
                 reason: match state {
                     LeafState::Waiting => self.registry.applicant(peer).map(|waiting| waiting.reason.clone()),
                     _ => None,

@@ -213,7 +213,7 @@ impl Leaf {
             is_linked: links.has(hub),
         }));
         // The offset up to which the hub has acknowledged this leaf's messages.
-        let passed = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.passed);
+        let passed = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.acknowledged_offset);
         self.confirmations.retain_mut(|Confirmation { end, acknowledged, deadline, answer }| {
             if passed > *acknowledged {
                 *acknowledged = passed;

@@ -316,7 +316,7 @@ impl Link {
             let end = bridge.skip_commands(&self.far, self.sent.offset, COMMANDS_PER_PROBE);
             handover.release(end);
             let crossing = bridge.crossing(&self.far)?;
-            crossing.handed = crossing.handed.max(end);
+            crossing.maybe_delivered_offset = crossing.maybe_delivered_offset.max(end);
             // The hub must still know after a crash that it has released these commands.
             self.sent.is_unrecorded = true;
         }

@@ -425,7 +425,7 @@ impl Registry {
 
     /// Enrols a device as a leaf, and closes its invitation if that is for a single use.
     pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), AdmissionError> {
-        let most = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::most_served_peers());
+        let most = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::max_served_peers());
         if self.leaves.values().filter(|one| !one.is_removed).count() >= most || self.leaves.len() >= RECORDS
         {
             return Err(AdmissionError::Full(most));

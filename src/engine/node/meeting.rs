@@ -222,13 +222,13 @@ fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
         }
     }
     for relation in cx.contacts.relations() {
-        let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits(&peer));
+        let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits_leased_peer(&peer));
         list.add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
     }
     for (room, relation) in room_relations {
         let members = membership.members(room).filter(|members| members.has_neighbour());
         let want = match (relation.with, members) {
-            (With::Peer(peer), _) if connections.awaits(&peer) => Want::Awaited,
+            (With::Peer(peer), _) if connections.awaits_leased_peer(&peer) => Want::Awaited,
             (With::Peer(peer), _) if members.is_none_or(|members| members.member(&peer).is_none()) => {
                 Want::Missing
             }

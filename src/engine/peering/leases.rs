@@ -43,7 +43,8 @@ impl Connections {
                 if leased.is_first_dial() && addrs.iter().any(is_ample) {
                     addrs.retain(|addr| self.circuit_limit(addr).unwrap_or_default() == CircuitLimit::Ample);
                 }
-                // A new address or relay arrives with an event, after which this runs again.
+                // Without an address, no timer is needed: a new address or relay arrives with an event, after
+                // which this runs again.
                 if addrs.is_empty() {
                     continue;
                 }
@@ -95,16 +96,16 @@ impl Connections {
         let mut addrs = self.book.dialable(peer);
         // The addresses may be those of third parties, so the unconfirmed ones are subject to a rate limit.
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
-        let known = addrs.len();
-        let most = addrs.len() + limits::LEASE_RELAYS;
+        let book_count = addrs.len();
+        let max_addrs = addrs.len() + limits::LEASE_RELAYS;
         for (relay, entry) in &self.table.peers {
             let addr = entry.dialled.as_ref().filter(|addr| entry.is_relay && !scope::is_circuit(addr));
             if let Some(Ok(addr)) = addr.map(|addr| addr.clone().with_p2p(*relay)) {
-                let at = if self.bootstraps.has(relay) { known } else { addrs.len() };
+                let at = if self.bootstraps.has(relay) { book_count } else { addrs.len() };
                 addrs.insert(at, addr.with(Protocol::P2pCircuit).with(Protocol::P2p(peer)));
             }
         }
-        addrs.truncate(most);
+        addrs.truncate(max_addrs);
         one_circuit_each(&mut addrs, &self.table);
         addrs
     }

@@ -69,11 +69,11 @@ impl Connections {
         self.replacements.clear();
         // Skip the relays that carry circuits, which survive the migration but would not survive a
         // replacement.
-        let busy = self.table.relays_in_use();
+        let relays_with_circuits = self.table.relays_in_use();
         for (relay, entry) in &self.table.peers {
             if entry.is_relay
                 && (self.bootstraps.has(relay) || network.is_relay_in_use(relay))
-                && !busy.contains(relay)
+                && !relays_with_circuits.contains(relay)
                 && let Some(old) = entry.best()
                 && let Some(addr) = entry.connections.get(&old).map(|connection| &connection.addr)
                 && scope::is_quic(addr)
@@ -89,19 +89,19 @@ impl Connections {
     /// Closes a migrated connection as soon as its replacement is established. If the pruner closed it later,
     /// that would also close the circuits that carry messages and hole punches by then.
     pub(super) fn poll_replacements(&mut self, network: &mut dyn Network, now: Instant) {
-        for mut one in std::mem::take(&mut self.replacements) {
-            let Some(entry) = self.table.peers.get(&one.relay) else { continue };
-            if entry.connections.contains_key(&one.old) {
-                if one.new.take_if(|new| entry.connections.contains_key(new)).is_some() {
-                    network.close(one.old);
+        for mut replacement in std::mem::take(&mut self.replacements) {
+            let Some(entry) = self.table.peers.get(&replacement.relay) else { continue };
+            if entry.connections.contains_key(&replacement.old) {
+                if replacement.new.take_if(|new| entry.connections.contains_key(new)).is_some() {
+                    network.close(replacement.old);
                 }
-                self.replacements.push(one);
-            } else if one.new.is_none() {
-                self.dial_neighbours(Some(one.relay), network, now);
+                self.replacements.push(replacement);
+            } else if replacement.new.is_none() {
+                self.dial_neighbours(Some(replacement.relay), network, now);
                 // These dials have lost their circuits, and would wait until their other addresses time out.
                 for dial in self.dialing.values().filter(|dial| !self.table.has(&dial.peer)) {
                     if let Some(addr) =
-                        dial.addrs.iter().find(|addr| scope::relay_of(addr) == Some(one.relay))
+                        dial.addrs.iter().find(|addr| scope::relay_of(addr) == Some(replacement.relay))
                     {
                         redial(dial.peer, vec![addr.clone()], network);
                     }
@@ -116,7 +116,7 @@ impl Connections {
         let mesh = network.mesh();
         for (peer, entry) in &self.table.peers {
             if !mesh.contains(peer)
-                || !entry.connections.values().any(|one| scope::ip_of(&one.addr).is_some_and(is_public_ipv4))
+                || !entry.connections.values().any(|connection| scope::ip_of(&connection.addr).is_some_and(is_public_ipv4))
             {
                 continue;
             }
@@ -125,7 +125,7 @@ impl Connections {
             one_circuit_each(&mut addrs, &self.table);
             addrs.truncate(DIAL_ADDRESSES);
             self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(*peer, addr), now);
-            // Otherwise the peer is dialled as a candidate, after its check has failed.
+            // A peer without a usable address is dialled later, as a candidate, once its check has failed.
             if !addrs.is_empty() {
                 redial(*peer, addrs, network);
             }
@@ -157,7 +157,7 @@ impl Connections {
     /// Schedules a check of all connections after a short delay, since addresses and routes change one after
     /// the other.
     pub(super) fn schedule_check(&mut self, now: Instant) {
-        let earliest = self.checked.map_or(now, |checked| checked + limits::CHECK_PAUSE);
+        let earliest = self.checked.map_or(now, |last_check| last_check + limits::CHECK_PAUSE);
         self.check_due.get_or_insert(earliest.max(now + limits::CHECK_SETTLE));
     }
 
@@ -189,8 +189,8 @@ impl Connections {
     }
 
     /// Periodically checks the connections that carry this node's messages, as long as it sends new ones.
-    /// `sent` is the number of messages so far.
-    pub(super) fn check_mesh(&mut self, sent: u32, network: &mut dyn Network, now: Instant) {
+    /// `sent_count` is the number of messages so far.
+    pub(super) fn check_mesh(&mut self, sent_count: u32, network: &mut dyn Network, now: Instant) {
         if link::IS_BUILT && self.mesh_check.has_asked {
             if self.mesh_check.due.take_if(|due| *due <= now).is_none() {
                 return;
@@ -202,15 +202,15 @@ impl Connections {
                 }
             }
         }
-        if sent == self.mesh_check.sent {
+        if sent_count == self.mesh_check.sent {
             return;
         }
-        let due = self.mesh_check.checked.map_or(now, |checked| checked + limits::TALK_CHECK);
+        let due = self.mesh_check.checked.map_or(now, |last_check| last_check + limits::TALK_CHECK);
         self.mesh_check.due = (now < due).then_some(due);
         if self.mesh_check.due.is_some() {
             return;
         }
-        self.mesh_check.sent = sent;
+        self.mesh_check.sent = sent_count;
         self.mesh_check.checked = Some(now);
         for peer in network.mesh() {
             if let Some(entry) = self.table.peers.get(&peer)

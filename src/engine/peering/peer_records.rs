@@ -27,7 +27,7 @@ use crate::{
 impl Connections {
     /// Whether a subsystem has leased a peer (requested a connection to it), and still waits for that
     /// connection.
-    pub(crate) fn awaits(&self, peer: &PeerId) -> bool {
+    pub(crate) fn awaits_leased_peer(&self, peer: &PeerId) -> bool {
         self.streams.leases.lock().get(peer).is_some_and(|leased| leased.due().is_some())
     }
 
@@ -39,14 +39,14 @@ impl Connections {
         }
     }
 
-    /// Dials the addresses `addrs` from a peer's address record. `punched` are the targets of a hole punch;
-    /// those that must not get packets are set to `None`. `is_trusted`: the record comes from a peer that
-    /// shares a secret with this node, such as a member of a private room or a paired peer.
+    /// Dials the addresses `addrs` from a peer's address record. `punch_targets` are the targets of a hole
+    /// punch; those that must not get packets are set to `None`. `is_trusted`: the record comes from a peer
+    /// that shares a secret with this node, such as a member of a private room or a paired peer.
     pub(crate) fn on_address_record(
         &mut self,
         peer: PeerId,
         addrs: Vec<Multiaddr>,
-        punched: &mut [Option<Multiaddr>],
+        punch_targets: &mut [Option<Multiaddr>],
         is_trusted: bool,
         network: &mut dyn Network,
         now: Instant,
@@ -55,13 +55,13 @@ impl Connections {
         let mut addrs: Vec<Multiaddr> =
             addrs.into_iter().filter_map(|addr| addr.with_p2p(peer).ok()).collect();
         one_circuit_each(&mut addrs, &self.table);
-        let all = allowed(&self.book, &self.hearsay, peer, &addrs, punched, is_trusted, now);
-        for target in punched {
-            if target.as_ref().is_some_and(|addr| !all.contains(addr)) {
+        let allowed_addrs = addrs_within_budget(&self.book, &self.hearsay, peer, &addrs, punch_targets, is_trusted, now);
+        for target in punch_targets {
+            if target.as_ref().is_some_and(|addr| !allowed_addrs.contains(addr)) {
                 *target = None;
             }
         }
-        addrs.retain(|addr| all.contains(addr));
+        addrs.retain(|addr| allowed_addrs.contains(addr));
         if !addrs.is_empty()
             && let Err(e) = network.dial(dial_opts(&addrs))
         {
@@ -76,23 +76,23 @@ impl Connections {
 /// The hole punch of a member or a contact has a budget of its own. A home behind a NAT answers no dial, so
 /// dials use up the budget for that home's network within a minute. Only a hole punch can then still make a
 /// connection.
-fn allowed(
+fn addrs_within_budget(
     book: &Book,
     hearsay: &Hearsay,
     peer: PeerId,
-    dialled: &[Multiaddr],
-    punched: &[Option<Multiaddr>],
+    dial_targets: &[Multiaddr],
+    punch_targets: &[Option<Multiaddr>],
     is_trusted: bool,
     now: Instant,
 ) -> Vec<Multiaddr> {
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
-    let mut all: Vec<Multiaddr> = punched.iter().flatten().filter(is_public).cloned().collect();
+    let mut all: Vec<Multiaddr> = punch_targets.iter().flatten().filter(is_public).cloned().collect();
     let mut trusted = all.clone();
     trusted.retain(|addr| is_trusted && scope::ip_of(addr).is_some_and(|ip| hearsay.take_punch(ip, now)));
     // Put a TCP address first: only the first two addresses of a network are kept, and a router may forward
     // only TCP.
-    let at = dialled.iter().position(|addr| !scope::is_quic(addr));
-    all.extend(at.into_iter().chain(0..dialled.len()).map(|at| dialled[at].clone()));
+    let at = dial_targets.iter().position(|addr| !scope::is_quic(addr));
+    all.extend(at.into_iter().chain(0..dial_targets.len()).map(|at| dial_targets[at].clone()));
     all.retain(|addr| book.networks().may_dial_peer(addr));
     hearsay.limit(&mut all, |addr| trusted.contains(addr) || book.is_confirmed(peer, addr), now);
     all
@@ -111,18 +111,18 @@ mod tests {
         let (peer, now) = (PeerId::random(), Instant::now());
         let (book, hearsay) = (Book::new(PeerId::random()), Hearsay::default());
         let (dial, punch) = (addr("/ip4/45.1.1.1/tcp/4001"), addr("/ip4/45.1.1.1/udp/1/quic-v1"));
-        let (dialled, punched) = ([dial.clone()], [Some(punch.clone())]);
-        let card = |is_trusted| allowed(&book, &hearsay, peer, &dialled, &punched, is_trusted, now);
+        let (dial_targets, punch_targets) = ([dial.clone()], [Some(punch.clone())]);
+        let from_record = |is_trusted| addrs_within_budget(&book, &hearsay, peer, &dial_targets, &punch_targets, is_trusted, now);
         for _ in 0..HEARSAY_BURST {
-            assert!(card(true).contains(&dial));
+            assert!(from_record(true).contains(&dial));
         }
-        assert_eq!(card(false), []);
+        assert_eq!(from_record(false), []);
         for _ in HEARSAY_BURST..HEARSAY_PUNCH_BURST {
-            assert_eq!(card(true), std::slice::from_ref(&punch));
+            assert_eq!(from_record(true), std::slice::from_ref(&punch));
         }
-        assert_eq!(card(true), []);
+        assert_eq!(from_record(true), []);
         assert_eq!(
-            allowed(&book, &hearsay, peer, &dialled, &punched, true, now + HEARSAY_PUNCH_PACE),
+            addrs_within_budget(&book, &hearsay, peer, &dial_targets, &punch_targets, true, now + HEARSAY_PUNCH_PACE),
             [punch]
         );
     }

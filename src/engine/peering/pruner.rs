@@ -25,7 +25,7 @@ use crate::{
 /// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a
 /// direct message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue
 /// over the better connection.
-const SURPLUS_EXCHANGE: Duration = Duration::from_secs(30);
+const SURPLUS_EXCHANGE_GRACE: Duration = Duration::from_secs(30);
 
 impl Connections {
     /// Closes connections that this node dialled and whose peers are in none of its rooms. Only the end that
@@ -33,12 +33,12 @@ impl Connections {
     pub(super) fn prune_unused(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
         // While a room is empty, any peer may lead to its members.
         let is_seeking = self.candidates.is_seeking(&self.view(rooms, now));
-        let kept = if is_seeking { limits::UNDER_CONNECTED } else { 0 };
+        let keep_count = if is_seeking { limits::UNDER_CONNECTED } else { 0 };
         let links = self.links(rooms, network);
         let is_unused = |link: &&Link| !link.is_inbound && link.worth == PeerValue::Nothing;
         let mut unused: Vec<&Link> = links.iter().filter(is_unused).collect();
         unused.sort_by_key(|link| link.since);
-        for link in unused.into_iter().skip(kept) {
+        for link in unused.into_iter().skip(keep_count) {
             if now.duration_since(link.since) >= limits::UNUSED_PEER {
                 logs::debug!("{} is in no room of this node: closing the connection", link.peer);
                 self.candidates.unused(&link.peer, now);
@@ -65,7 +65,7 @@ impl Connections {
             self.candidates.unused(&peer, now);
             network.disconnect(peer);
         }
-        self.prune_by(verdict.again);
+        self.schedule_pruning(verdict.again);
     }
 
     /// Closes connections when there are too many.
@@ -77,12 +77,12 @@ impl Connections {
             logs::info!("more than {} connections: closing those to {peer}", CONNECTIONS_HIGH);
             network.disconnect(peer);
         }
-        self.prune_by(verdict.again);
+        self.schedule_pruning(verdict.again);
     }
 
     /// If a new connection exceeds the limit, closes either another connection or the new one. See
     /// [`pruning::displaced`].
-    pub(super) fn make_room(
+    pub(super) fn enforce_connection_limit(
         &mut self,
         (peer, id): (PeerId, ConnectionId),
         rooms: &Rooms,
@@ -100,8 +100,8 @@ impl Connections {
             }
             // Do not count the new connection, nor one connection of a peer that this relay serves, for which
             // the relay has its own limits.
-            let others = usize::from(is_newcomer) + usize::from(network.is_served(&link.peer));
-            link.count = link.count.saturating_sub(others);
+            let uncounted = usize::from(is_newcomer) + usize::from(network.is_served(&link.peer));
+            link.count = link.count.saturating_sub(uncounted);
         }
         let Some(newcomer) = newcomer else { return };
         let displaced = pruning::displaced(&newcomer, &links, self.book.networks());
@@ -123,7 +123,7 @@ impl Connections {
     }
 
     /// Makes the next pruning happen no later than `time`.
-    pub(super) fn prune_by(&mut self, time: Option<Instant>) {
+    pub(super) fn schedule_pruning(&mut self, time: Option<Instant>) {
         self.prune_due = time.map_or(self.prune_due, |time| self.prune_due.min(time));
     }
 
@@ -135,13 +135,13 @@ impl Connections {
     /// or received for a while.
     ///
     /// A connection that may carry a circuit is kept, since the relayed connection would close with it. One
-    /// that carries an exchange is kept until that has finished, for at most [`SURPLUS_EXCHANGE`].
+    /// that carries an exchange is kept until that has finished, for at most [`SURPLUS_EXCHANGE_GRACE`].
     pub(super) fn close_surplus(&mut self, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         let Some(surplus) = self.table.surplus.as_mut().filter(|surplus| surplus.due <= now) else { return };
         let messages = Some(messages);
         let is_quiet = surplus.messages == messages;
         *surplus = Surplus { due: now + limits::SURPLUS_QUIET, messages };
-        let mut is_left = false;
+        let mut has_surplus_left = false;
         let mut has_circuits = false;
         let relays = self.table.relays_in_use();
         for (peer, entry) in self.table.peers.iter().filter(|(peer, _)| self.local > **peer) {
@@ -157,19 +157,19 @@ impl Connections {
             let is_settled = now >= entry.latest + limits::SURPLUS_GRACE && entry.is_checked();
             // `recalls`: the peer keeps a history, so messages that are lost by closing can be recovered.
             if !is_settled || !(is_quiet || entry.recalls) {
-                is_left |= !surplus.is_empty();
+                has_surplus_left |= !surplus.is_empty();
                 continue;
             }
             for id in surplus {
-                if now < entry.latest + SURPLUS_EXCHANGE && self.streams.has_exchange_on(id) {
-                    is_left = true;
+                if now < entry.latest + SURPLUS_EXCHANGE_GRACE && self.streams.has_exchange_on(id) {
+                    has_surplus_left = true;
                     continue;
                 }
                 logs::debug!("closing the second connection to {peer}");
                 network.close(id);
             }
         }
-        if !is_left {
+        if !has_surplus_left {
             self.table.surplus =
                 has_circuits.then_some(Surplus { due: now + limits::SURPLUS_CIRCUIT, messages });
         }

@@ -23,7 +23,7 @@ pub(super) struct UdpPort {
     /// The origin of the latest datagram.
     pub(super) origin: Origin,
     /// The size of each datagram in `buffer`. The kernel may merge several datagrams of one sender.
-    stride: usize,
+    datagram_bytes: usize,
     /// Present only if the socket is bound to a wildcard address.
     wildcard: Option<Wildcard>,
 }
@@ -33,15 +33,15 @@ pub(super) struct UdpPort {
 pub(super) struct Origin {
     sender: SocketAddr,
     /// The local address to which the datagram was sent, if the socket has several.
-    asked: Option<IpAddr>,
+    destination: Option<IpAddr>,
 }
 
 impl UdpPort {
     pub(super) fn new(socket: &Socket) -> Self {
         UdpPort {
             buffer: vec![0; limits::TUNNEL_READ_BYTES],
-            origin: Origin { sender: (Ipv4Addr::UNSPECIFIED, 0).into(), asked: None },
-            stride: usize::MAX,
+            origin: Origin { sender: (Ipv4Addr::UNSPECIFIED, 0).into(), destination: None },
+            datagram_bytes: usize::MAX,
             wildcard: Wildcard::new(socket),
         }
     }
@@ -49,9 +49,9 @@ impl UdpPort {
     /// Receives into `buffer`, updates `origin`, and returns the number of bytes.
     pub(super) fn receive(&mut self, socket: &Socket) -> io::Result<usize> {
         if let Some(wildcard) = &self.wildcard {
-            let (length, stride, sender, asked) = wildcard.receive(socket, &mut self.buffer)?;
-            self.origin = Origin { sender, asked };
-            self.stride = stride;
+            let (length, datagram_bytes, sender, destination) = wildcard.receive(socket, &mut self.buffer)?;
+            self.origin = Origin { sender, destination };
+            self.datagram_bytes = datagram_bytes;
             return Ok(length);
         }
         let (length, _, from) = rustix::net::recvfrom(socket, &mut *self.buffer, RecvFlags::empty())?;
@@ -61,11 +61,11 @@ impl UdpPort {
 
     /// Sends the first `length` bytes of `buffer` to `flow`, one datagram at a time. `flow` is the local
     /// socket through which the datagrams of this one sender are forwarded.
-    pub(super) fn pass(&self, length: usize, flow: &Socket) {
+    pub(super) fn forward(&self, length: usize, flow: &Socket) {
         let mut rest = &self.buffer[..length];
         loop {
             let datagram;
-            (datagram, rest) = rest.split_at(self.stride.max(1).min(rest.len()));
+            (datagram, rest) = rest.split_at(self.datagram_bytes.max(1).min(rest.len()));
             // A flow whose queue is full loses the datagram, as at any router.
             if flow.send(datagram).is_err() || rest.is_empty() {
                 return;
@@ -79,7 +79,7 @@ impl Origin {
     /// as UDP allows.
     pub(super) fn answer(&self, socket: &Socket, bytes: &[u8]) {
         let mut control = Vec::new();
-        match self.asked {
+        match self.destination {
             // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
             Some(IpAddr::V4(ip)) => {
                 add_control(&mut control, [0, 8], [[0; 4], ip.octets(), [0; 4]].as_flattened())
@@ -97,7 +97,7 @@ impl Origin {
             socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(control), 0)
         };
         // A broadcast address cannot be a source, so let the kernel choose one.
-        if send(&control).is_err() && self.asked.is_some() {
+        if send(&control).is_err() && self.destination.is_some() {
             let _ = send(&[]);
         }
     }

@@ -8,7 +8,7 @@
 //! The code calls this timeout the *patience*. To *ask the room* for a member is to send a question to all
 //! members, which the silent member has to answer if it is alive.
 
-use std::time::{Duration, Instant};
+use std::timeout::{Duration, Instant};
 
 use crate::base::{
     model::OfflineAfter,
@@ -25,43 +25,43 @@ const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) 
 
 pub(super) struct Patience {
     /// The value of `--offline-after`.
-    least: OfflineAfter,
-    /// How often `least` is doubled at present.
+    configured: OfflineAfter,
+    /// How often `configured` is doubled at present.
     doublings: u32,
     /// When the patience last changed, or had reason to grow.
-    changed: Instant,
+    changed_at: Instant,
     /// The token bucket for [`NEEDLESS_DOUBTS`].
-    needless: Option<Bucket>,
+    needless_doubts: Option<Bucket>,
 }
 
 impl Patience {
-    pub(super) fn new(least: OfflineAfter, now: Instant) -> Self {
-        Patience { least, doublings: 0, changed: now, needless: None }
+    pub(super) fn new(configured: OfflineAfter, now: Instant) -> Self {
+        Patience { configured, doublings: 0, changed_at: now, needless_doubts: None }
     }
 
     /// Returns the present timeout.
-    pub(super) fn time(&self) -> OfflineAfter {
-        OfflineAfter::new((u64::from(self.least.seconds()) << self.doublings).min(OfflineAfter::MOST))
-            .unwrap_or(self.least)
+    pub(super) fn timeout(&self) -> OfflineAfter {
+        OfflineAfter::new((u64::from(self.configured.seconds()) << self.doublings).min(OfflineAfter::MOST))
+            .unwrap_or(self.configured)
     }
 
-    pub(super) fn least(&self) -> OfflineAfter {
-        self.least
+    pub(super) fn configured(&self) -> OfflineAfter {
+        self.configured
     }
 
     /// Returns by how much this node's own timer may be late. This does not grow with the patience, since the
     /// stalls of all nodes that relay a question add up. It is 15% of `--offline-after` at first, and 5% once
     /// the patience has grown, so that shorter stalls count, too.
     pub(super) fn tolerance(&self) -> Duration {
-        if self.has_grown() { self.least.slack() } else { self.least.ping() }
+        if self.has_grown() { self.configured.slack() } else { self.configured.ping() }
     }
 
     /// Doubles the patience because this node or a live neighbour was late. One stall causes many such calls,
     /// which count once.
     pub(super) fn on_late(&mut self, now: Instant) {
-        if self.doublings == 0 || now >= self.changed + self.least.beat() {
+        if self.doublings == 0 || now >= self.changed_at + self.configured.beat() {
             self.doublings = (self.doublings + 1).min(PATIENCE_DOUBLINGS);
-            self.changed = now;
+            self.changed_at = now;
         }
     }
 
@@ -72,7 +72,7 @@ impl Patience {
     /// Notes that the room was asked for a member that is alive. Many such questions show that gossip lags,
     /// even if this node does not.
     pub(super) fn on_needless_doubt(&mut self, now: Instant) {
-        if !NEEDLESS_DOUBTS.admit(&mut self.needless, now) {
+        if !NEEDLESS_DOUBTS.admit(&mut self.needless_doubts, now) {
             self.on_late(now);
         }
     }
@@ -80,10 +80,10 @@ impl Patience {
     /// Halves the patience after a calm period, and returns whether it has done so.
     pub(super) fn relax(&mut self, now: Instant) -> bool {
         let is_quiet =
-            self.doublings > 0 && now >= self.changed + Duration::from_secs(self.time().seconds().into());
+            self.doublings > 0 && now >= self.changed_at + Duration::from_secs(self.timeout().seconds().into());
         if is_quiet {
             self.doublings -= 1;
-            self.changed = now;
+            self.changed_at = now;
         }
         is_quiet
     }
@@ -101,10 +101,10 @@ mod tests {
         });
         let grown = [0, 1, 2, 4, 6].map(|seconds| {
             patience.on_late(at(seconds));
-            patience.time().seconds()
+            patience.timeout().seconds()
         });
         assert_eq!(grown, [10, 10, 20, 40, 40]);
         assert_eq!(Vec::from_iter((0..200).filter(|seconds| patience.relax(at(*seconds)))), [46, 66, 76]);
-        assert_eq!(patience.time().seconds(), 5);
+        assert_eq!(patience.timeout().seconds(), 5);
     }
 }

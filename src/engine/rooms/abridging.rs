@@ -31,7 +31,7 @@ const DATA_PADDING: usize = 32;
 const TEXT_PADDING: usize = 64;
 
 /// Length of an Ed25519 signature in bytes. An envelope with a shorter signature is not abridged.
-const LEAST_SIGNATURE_BYTES: u8 = 64;
+const MIN_SIGNATURE_BYTES: u8 = 64;
 
 /// Bytes of the fields `time` and `kind`.
 const STAMP_BYTES: usize = 11;
@@ -68,7 +68,7 @@ impl Abridger for Envelopes {
         let (stamp, numbers) = parts.counters.split_at_checked(STAMP_BYTES)?;
         let (&[high, low, length], mut rest) = parts.rest.split_first_chunk()?;
         // Without a signature, a few bytes could expand to a hundred times as many.
-        if length < LEAST_SIGNATURE_BYTES {
+        if length < MIN_SIGNATURE_BYTES {
             return None;
         }
         let signature = take(&mut rest, length.into())?;

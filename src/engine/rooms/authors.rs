@@ -52,44 +52,44 @@ impl Authors {
 
     /// Charges the lines of a live envelope to its author, and returns whether they are within the rate.
     /// Either all lines of an envelope are accepted, or none.
-    pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
+    pub(super) fn try_charge(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         !features::MODERATION.is_built
-            || self.rate.as_ref().is_none_or(|rate| self.rates.take(rate, author, lines, now))
+            || self.rate.as_ref().is_none_or(|rate| self.rates.try_charge(rate, author, lines, now))
     }
 
-    /// Like [`Self::take`], for an envelope from a neighbour's history. The rate applies to the envelope's
-    /// timestamp, not to its arrival.
+    /// Like [`Self::try_charge`], for an envelope from a neighbour's history. The rate applies to the
+    /// envelope's timestamp, not to its arrival.
     ///
     /// `rates` has the usage of the messages that were fetched with this one, which must be passed oldest
-    /// first. `begin` is a fixed instant that converts their timestamps to instants.
-    pub(super) fn take_old(
+    /// first. `epoch` is a fixed instant that converts their timestamps to instants.
+    pub(super) fn try_charge_fetched(
         &self,
         author: &PeerId,
         (time, lines): (Timestamp, u32),
         rates: &mut AuthorRates,
-        begin: Instant,
+        epoch: Instant,
     ) -> bool {
-        let sent = begin + Duration::from_millis(time.ms());
+        let sent = epoch + Duration::from_millis(time.ms());
         !features::MODERATION.is_built
-            || self.rate.as_ref().is_none_or(|rate| rates.take(rate, author, lines, sent))
+            || self.rate.as_ref().is_none_or(|rate| rates.try_charge(rate, author, lines, sent))
     }
 
     /// Counts lines that exceeded the rate. If a report is due, returns the count since the last report.
-    pub(super) fn report(&mut self, lines: u32, now: Instant) -> Option<usize> {
+    pub(super) fn count_excess(&mut self, lines: u32, now: Instant) -> Option<usize> {
         self.excess.add(lines as usize);
         self.excess.take(now, now + limits::AUTHOR_REPORT)
     }
 }
 
 impl AuthorRates {
-    fn take(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
+    fn try_charge(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
         // A batch cannot be split, and may have more lines than the burst. So only one line has to fit now,
         // and the others are charged as a debt.
-        let owed = lines.min(limits::BATCH_LINES as u32).saturating_sub(1);
-        let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - owed, now) else {
+        let debt_lines = lines.min(limits::BATCH_LINES as u32).saturating_sub(1);
+        let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - debt_lines, now) else {
             return false;
         };
-        let bucket = bucket + rate.interval * owed;
+        let bucket = bucket + rate.interval * debt_lines;
         rate_limit::store(&mut self.0, limits::PACED_AUTHORS, *author, bucket);
         true
     }
@@ -105,7 +105,7 @@ mod tests {
     fn each_author_has_a_burst_and_then_its_rate() {
         let (mut authors, now) = (Authors::new(&[], Some(2)), Instant::now());
         let (ada, eve) = (PeerId::random(), PeerId::random());
-        let mut taken = |author, now| (0..1000).filter(|_| authors.take(author, 1, now)).count();
+        let mut taken = |author, now| (0..1000).filter(|_| authors.try_charge(author, 1, now)).count();
         let burst = 2 * limits::AUTHOR_BURST_SECONDS as usize;
         assert_eq!((taken(&eve, now), taken(&ada, now)), (burst, burst));
         assert_eq!((taken(&eve, now + SECOND), taken(&eve, now + 2 * SECOND)), (2, 2));
@@ -116,40 +116,40 @@ mod tests {
     fn each_line_of_an_envelope_counts() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         let burst = limits::AUTHOR_BURST_SECONDS;
-        assert_eq!([burst - 1, 1, 1].map(|lines| authors.take(&eve, lines, now)), [true, true, false]);
+        assert_eq!([burst - 1, 1, 1].map(|lines| authors.try_charge(&eve, lines, now)), [true, true, false]);
     }
 
     #[test]
     fn batches_above_the_burst_get_the_rate_of_single_lines() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
-        assert!(!authors.take(&eve, 2 * limits::BATCH_LINES as u32, now), "no node makes such a batch");
-        let taken = (0..990).filter(|second| authors.take(&eve, 100, now + SECOND * *second));
+        assert!(!authors.try_charge(&eve, 2 * limits::BATCH_LINES as u32, now), "no node makes such a batch");
+        let taken = (0..990).filter(|second| authors.try_charge(&eve, 100, now + SECOND * *second));
         assert_eq!(taken.collect::<Vec<_>>(), [0, 91, 191, 291, 391, 491, 591, 691, 791, 891]);
     }
 
     #[test]
     fn without_a_rate_all_is_taken() {
         let (mut authors, eve, now) = (Authors::new(&[], None), PeerId::random(), Instant::now());
-        assert!((0..10_000).all(|_| authors.take(&eve, 1, now)) && authors.rates.0.is_empty());
+        assert!((0..10_000).all(|_| authors.try_charge(&eve, 1, now)) && authors.rates.0.is_empty());
     }
 
     #[test]
     fn made_up_authors_do_not_make_a_node_forget_who_sends_most() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
-        while authors.take(&eve, 1, now) {}
-        (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.take(&PeerId::random(), 1, now)));
-        assert!(!authors.take(&eve, 1, now));
+        while authors.try_charge(&eve, 1, now) {}
+        (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.try_charge(&PeerId::random(), 1, now)));
+        assert!(!authors.try_charge(&eve, 1, now));
         assert!(authors.rates.0.len() <= limits::PACED_AUTHORS);
     }
 
     #[test]
     fn messages_from_before_count_by_the_time_that_they_name() {
-        let (authors, ada, begin) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let (authors, ada, epoch) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         let noon = 1_790_000_000_000;
         let taken = |interval_ms: u64| {
             let mut rates = AuthorRates::default();
             let at = |n| Timestamp::from_ms(noon + n * interval_ms);
-            (0..1000).filter(|n| authors.take_old(&ada, (at(*n), 1), &mut rates, begin)).count()
+            (0..1000).filter(|n| authors.try_charge_fetched(&ada, (at(*n), 1), &mut rates, epoch)).count()
         };
         assert_eq!(taken(1000), 1000, "however fast they come now");
         assert_eq!(taken(1), limits::AUTHOR_BURST_SECONDS as usize);
@@ -158,8 +158,8 @@ mod tests {
     #[test]
     fn the_log_has_one_line_a_minute() {
         let (mut authors, now) = (Authors::new(&[], Some(1)), Instant::now());
-        assert_eq!(authors.report(1, now), Some(1));
-        assert!((0..9).all(|_| authors.report(1, now + SECOND).is_none()));
-        assert_eq!(authors.report(1, now + limits::AUTHOR_REPORT), Some(10));
+        assert_eq!(authors.count_excess(1, now), Some(1));
+        assert!((0..9).all(|_| authors.count_excess(1, now + SECOND).is_none()));
+        assert_eq!(authors.count_excess(1, now + limits::AUTHOR_REPORT), Some(10));
     }
 }

@@ -58,13 +58,13 @@ pub struct Clock {
     start: (Timestamp, Instant),
     /// Whether the system clock contradicts the persisted upper bound: it lost its time while the machine was
     /// off, or it is far ahead.
-    is_doubtful: bool,
+    is_wall_doubtful: bool,
     /// The lead that was persisted before this start. It is cleared once the node knows the time or issues a
     /// timestamp.
-    earlier_lead: Option<Lead>,
+    persisted_lead: Option<Lead>,
     /// Whether a neighbour has disagreed with the system clock. After that, no neighbour can confirm the
     /// clock, so an attacker has only one guess.
-    is_disputed: bool,
+    is_wall_disputed: bool,
 }
 
 /// An estimate of the current time.
@@ -79,19 +79,19 @@ impl Clock {
     pub fn new(bound: Option<Bound>, wall: SystemTime, now: Instant) -> Self {
         let persisted = bound.map(|bound| bound.until);
         let wall = Timestamp::from_wall(wall);
-        let is_doubtful = persisted.is_some_and(|until| {
+        let is_wall_doubtful = persisted.is_some_and(|until| {
             wall.ahead(limits::CLOCK_AHEAD) < until || wall > until.ahead(limits::CLOCK_PAUSE)
         });
         Clock {
             // A doubtful system clock is ignored, so that a machine that boots years ahead does not start
             // there.
-            latest: persisted.filter(|until| is_doubtful || *until > wall).unwrap_or(wall),
+            latest: persisted.filter(|until| is_wall_doubtful || *until > wall).unwrap_or(wall),
             neighbours: Neighbours::default(),
             upper_bound: UpperBound::new(persisted, wall, now),
             start: (wall, now),
-            is_doubtful,
-            earlier_lead: bound.filter(|bound| bound.until > wall).and_then(|bound| bound.lead),
-            is_disputed: false,
+            is_wall_doubtful,
+            persisted_lead: bound.filter(|bound| bound.until > wall).and_then(|bound| bound.lead),
+            is_wall_disputed: false,
         }
     }
 
@@ -102,7 +102,7 @@ impl Clock {
 
     /// Whether the next timestamp would be hours ahead only because this node is not sure of the time yet.
     pub fn is_unsure(&self) -> bool {
-        self.earlier_lead.is_some()
+        self.persisted_lead.is_some()
     }
 
     /// Checks whether the system clock was set since the start, and if so, resumes from the current time.
@@ -117,7 +117,7 @@ impl Clock {
     /// Lowers the latest timestamp to `time` plus the persisted lead. Given that `time` is correct, the node
     /// cannot have used the rest of the reserved timestamps before its restart.
     fn resume_at(&mut self, time: Timestamp) {
-        if let Some(lead) = self.earlier_lead.take_if(|lead| time >= lead.since) {
+        if let Some(lead) = self.persisted_lead.take_if(|lead| time >= lead.since) {
             self.latest = self.latest.min(time.ahead(lead.max_ahead));
         }
     }
@@ -136,7 +136,7 @@ impl Clock {
     /// that is certain. In that case, peers treat this node as restarted.
     pub fn tick(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
         self.check_step(wall, now);
-        self.earlier_lead = None;
+        self.persisted_lead = None;
         let reading = self.read(wall, &self.neighbours.clocks(now), now);
         if reading.is_certain && self.latest > reading.time.ahead(2 * limits::CLOCK_AHEAD) {
             self.latest = reading.time.previous();
@@ -166,17 +166,17 @@ impl Clock {
         wall: SystemTime,
         now: Instant,
     ) {
-        // `shown` subtracts the lead from the timestamp.
-        let time = header.shown(time);
+        // `shown_time` subtracts the lead from the timestamp.
+        let time = header.shown_time(time);
         if !time.is_plausible() {
             return;
         }
         self.neighbours.on_message(peer, ip, time, header.is_borrowed, now);
         let wall = Timestamp::from_wall(wall);
-        self.is_disputed |= !time.is_near(wall, limits::CLOCK_FOLLOWED);
+        self.is_wall_disputed |= !time.is_near(wall, limits::CLOCK_FOLLOWED);
         // A neighbour with a lead may have had the same power cut, and its clock may have stood still as
         // long.
-        if !self.is_disputed && header.lead == 0 {
+        if !self.is_wall_disputed && header.lead == 0 {
             self.resume_at(time.max(wall));
         }
     }
@@ -238,12 +238,12 @@ impl Clock {
             *time > wall.back(limits::STALE_AFTER) && *time <= wall.ahead(limits::CLOCK_AHEAD)
         };
         let is_certain = self.has_been_set(wall, now) || !clocks.is_empty() && clocks.iter().all(agrees);
-        let is_plausible = wall.is_plausible() && (is_certain || !self.is_doubtful);
+        let is_plausible = wall.is_plausible() && (is_certain || !self.is_wall_doubtful);
         let is_majority = clocks.len() >= limits::CLOCK_NETWORKS;
         let is_refuted = is_majority && !clocks.iter().any(agrees);
         match clocks.get(clocks.len().saturating_sub(1) / 2) {
             Some(median) if is_refuted || !is_plausible => Reading { time: *median, is_certain: is_majority },
-            _ if self.is_doubtful && !is_plausible => {
+            _ if self.is_wall_doubtful && !is_plausible => {
                 Reading { time: wall.min(self.latest), is_certain: false }
             }
             _ => Reading { time: wall, is_certain: is_certain && is_plausible },

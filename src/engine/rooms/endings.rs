@@ -36,18 +36,18 @@ use crate::base::{
 };
 
 /// Number of earlier runs in a room that an announcement lists, at about 16 bytes each.
-const ENDINGS: usize = 8;
+const ENDINGS_PER_ROOM: usize = 8;
 
 /// Maximum number of endings in all rooms together. Their file is rewritten at the start of each run, so it
 /// has to stay small.
-const ENDINGS_ALL: usize = 256;
+const MAX_ENDINGS: usize = 256;
 
 /// Maximum size of the file of endings, in bytes. The five varints of an ending take less than 40.
-const ENDINGS_FILE_BYTES: u64 = 40 * ENDINGS_ALL as u64;
+const ENDINGS_FILE_BYTES: u64 = 40 * MAX_ENDINGS as u64;
 
 /// The running time during which a restored node reports its restore to each room that it joins. That leaves
 /// time to be invited again to rooms that the backup lacks. A room that is joined later counts as new.
-const RESTORE_NEWS: Duration = Duration::from_secs(24 * 60 * 60);
+const RESTORE_REPORT_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 
 const FIRST_LINE: &[u8] = b"warren runs 1\n";
 
@@ -72,7 +72,7 @@ pub(super) struct Endings {
 
 /// The record of one run.
 struct Ending {
-    /// The hash of the room's name, see [`key_of`].
+    /// The hash of the room's name, see [`room_hash`].
     room: u64,
     /// The run's ID, which is the timestamp of its beginning.
     run: u64,
@@ -92,12 +92,12 @@ impl Endings {
     pub(super) fn decode(file: StateFile, bytes: &[u8], now: Steady) -> Self {
         let mut rest = bytes.strip_prefix(FIRST_LINE).unwrap_or_default();
         let mut runs = Vec::new();
-        let mut is_whole = bytes.is_empty() || bytes == FIRST_LINE;
+        let mut is_intact = bytes.is_empty() || bytes == FIRST_LINE;
         while let Some([room, run, lines, flags, age]) = varints(&mut rest) {
             runs.push(Ending { room, run, lines, flags, began: time_of(age, now) });
-            is_whole = rest.is_empty();
+            is_intact = rest.is_empty();
         }
-        if !is_whole {
+        if !is_intact {
             file.set_damaged();
         }
         Endings { file, runs }
@@ -116,14 +116,14 @@ impl Endings {
 
     /// Returns the ID of the latest run in a room whose last lines may be lost, or 0 if there is none.
     pub(super) fn latest_cut(&self, room: &Room) -> u64 {
-        let room = key_of(room);
+        let room = room_hash(room);
         let latest = self.runs.iter().rfind(|ending| ending.room == room && ending.flags & CUT != 0);
         latest.map_or(0, |ending| ending.run)
     }
 
     /// Returns the ID of the empty run that represents this node's restore in a room, or 0 if there is none.
     pub(super) fn restore_run(&self, room: &Room) -> u64 {
-        let first = self.runs.iter().find(|ending| ending.room == key_of(room));
+        let first = self.runs.iter().find(|ending| ending.room == room_hash(room));
         match (self.runs.first(), first) {
             (Some(Ending { room: RESTORED, .. }), Some(Ending { run, lines: 0, flags: CUT, .. })) => *run,
             _ => 0,
@@ -136,12 +136,12 @@ impl Endings {
         // A disk that has the previous non-empty run is the right disk. If that disk lacks a run, the run had
         // no acknowledged line.
         let mut has_previous = false;
-        for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {
+        for ending in self.runs.iter_mut().filter(|ending| ending.room == room_hash(room)) {
             let stored = if features::HISTORY.is_built { stored(ending.run) } else { None };
             ending.began = stored.map_or(ending.began, |run| run.began.min(ending.began));
             if ending.flags & OPEN != 0 {
-                let is_known = ending.flags & STORED != 0 && (stored.is_some() || has_previous);
-                ending.flags = ending.flags & DATED | if is_known { 0 } else { CUT };
+                let is_line_count_known = ending.flags & STORED != 0 && (stored.is_some() || has_previous);
+                ending.flags = ending.flags & DATED | if is_line_count_known { 0 } else { CUT };
                 ending.lines =
                     stored.and_then(|run| run.had.iter().last()).map_or(0, |span| span.numbers().end.into());
             }
@@ -154,9 +154,9 @@ impl Endings {
     /// Adds the empty, cut run that reports a recent restore, unless the room has runs already. Called when
     /// this node joins the room, where its next run will begin at `time` or later.
     pub(super) fn add_restore_run(&mut self, room: &Room, time: Timestamp, now: Steady) {
-        let room = key_of(room);
+        let room = room_hash(room);
         if let Some(&Ending { room: RESTORED, began, .. }) = self.runs.first()
-            && now - began < millis(RESTORE_NEWS)
+            && now - began < millis(RESTORE_REPORT_PERIOD)
             && self.runs.iter().all(|other| other.room != room)
         {
             // A cursor (a reader's record of how far it has read) uses the ID just after a cut run, so the
@@ -171,42 +171,42 @@ impl Endings {
     pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
         let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.said.is_dated);
         let began = post.said.at;
-        self.add(Ending { room: key_of(room), run: post.place.run, lines: 0, flags, began }, began);
+        self.add(Ending { room: room_hash(room), run: post.place.run, lines: 0, flags, began }, began);
     }
 
     /// Adds a run and saves the file. At a limit, the earliest run of the room or of all rooms is dropped.
     fn add(&mut self, ending: Ending, now: Steady) {
         let room = ending.room;
         if let Some(earliest) = self.runs.iter().position(|other| other.room == room)
-            && self.runs.iter().filter(|other| other.room == room).count() > ENDINGS
+            && self.runs.iter().filter(|other| other.room == room).count() > ENDINGS_PER_ROOM
         {
             self.runs.remove(earliest);
-        } else if self.runs.len() >= ENDINGS_ALL {
+        } else if self.runs.len() >= MAX_ENDINGS {
             self.runs.remove(0);
         }
         self.runs.push(ending);
         self.save(now);
     }
 
-    /// Records the orderly end of a run. `place` has the run's ID and its next unused line number.
-    pub(super) fn end(&mut self, place: SequenceNumber, now: Steady) {
-        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
-            ending.lines = place.number.into();
+    /// Records the orderly end of a run. `next_line` has the run's ID and its next unused line number.
+    pub(super) fn end(&mut self, next_line: SequenceNumber, now: Steady) {
+        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_line.run) {
+            ending.lines = next_line.number.into();
             ending.flags &= DATED;
             self.save(now);
         }
     }
 
-    /// Records that a crashed run had lines up to `place`, although the history lacked them.
-    pub(super) fn extend(&mut self, place: SequenceNumber) {
-        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
-            ending.lines = ending.lines.max(place.number.into());
+    /// Records that a crashed run had lines up to `next_line`, although the history lacked them.
+    pub(super) fn extend(&mut self, next_line: SequenceNumber) {
+        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_line.run) {
+            ending.lines = ending.lines.max(next_line.number.into());
         }
     }
 
     /// Encodes the ended runs of a room for `Header::endings`.
     pub(super) fn encode(&self, room: &Room, now: Steady) -> Vec<u8> {
-        let room = key_of(room);
+        let room = room_hash(room);
         let mut bytes = Vec::new();
         for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {
             write_varints(&mut bytes, &ending.to_varints(now)[1..]);
@@ -233,14 +233,14 @@ impl Ending {
 /// post without lines that marks the end of a run. It is dated like the run's first line.
 pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     let mut goodbyes = Vec::new();
-    while goodbyes.len() <= ENDINGS
+    while goodbyes.len() <= ENDINGS_PER_ROOM
         && let Some([run, lines, flags, age]) = varints(&mut endings)
     {
         let began = Timestamp::from_bits(run);
         let is_dated = flags & DATED != 0 && post.said.is_dated;
-        let by_wall = if is_dated { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
+        let wall_age_ms = if is_dated { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
         goodbyes.push(Post {
-            said: Dating { at: time_of(age.max(by_wall), post.said.at), is_exact: false, is_dated },
+            said: Dating { at: time_of(age.max(wall_age_ms), post.said.at), is_exact: false, is_dated },
             is_goodbye: true,
             is_cut: flags & CUT != 0,
             ..Post::head(post.author, post.nick.clone(), began, SequenceNumber { run, number: lines as u32 })
@@ -257,6 +257,6 @@ pub(crate) fn file_after_restore() -> Vec<u8> {
 }
 
 /// Returns the first 8 bytes of the SHA-256 of a room's name.
-fn key_of(room: &Room) -> u64 {
+fn room_hash(room: &Room) -> u64 {
     sha256(room.as_str().as_bytes()).first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }

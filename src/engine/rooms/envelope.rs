@@ -165,7 +165,7 @@ impl Body {
     /// counts as one, as in 0.2.
     pub(crate) fn lines(&self) -> u32 {
         match self {
-            Body::Said(said) if !said.is_of_series() => said.lines(),
+            Body::Said(content) if !content.is_of_series() => content.lines(),
             _ => 1,
         }
     }
@@ -174,7 +174,7 @@ impl Body {
     pub fn class(&self) -> Class {
         match self {
             Body::Said(Said::Data(data)) if data.is_retained && data.bytes.is_empty() => Class::Deletion,
-            Body::Said(said) if !said.is_conversation() => Class::Data,
+            Body::Said(content) if !content.is_conversation() => Class::Data,
             _ => Class::Chat,
         }
     }
@@ -345,10 +345,10 @@ pub(crate) fn seal_at(
         Body::Letter(_) => (6, &[][..]),
         Body::Unknown(kind) => (*kind, &[][..]),
     };
-    let said = if let Body::Said(said) = body { Some(said) } else { None };
+    let content = if let Body::Said(content) = body { Some(content) } else { None };
     // `text().0` is the text of a chat message or of an action.
-    let text = if let Body::Letter(text) = body { text } else { said.map_or("", |said| said.text().0) };
-    let data = said.and_then(Said::data);
+    let text = if let Body::Letter(text) = body { text } else { content.map_or("", |content| content.text().0) };
+    let data = content.and_then(Said::data);
     Content {
         version: VERSION,
         author: key.public().encode_protobuf(),

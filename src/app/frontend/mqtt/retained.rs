@@ -17,7 +17,7 @@ use crate::{
     app::frontend::limits,
     base::model::Subject,
     engine::rooms::{
-        history::limits::{HISTORY_ENTRY_BYTES, HISTORY_EVICTED},
+        history::limits::{HISTORY_ENTRY_BYTES, EVICTION_DIVISOR},
         limits::FRAME_SIZES,
     },
 };
@@ -156,7 +156,7 @@ impl Retained {
         let total = (*added + after).saturating_sub(before);
         // A room that is full of deletions evicts this much at once, and must not have to evict a message for
         // that.
-        let part = self.budget / HISTORY_EVICTED;
+        let part = self.budget / EVICTION_DIVISOR;
         // `spared` is the end of the budget that this message may not use. A connection that has added little
         // may use more of it than the others.
         let spared = if total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
@@ -263,7 +263,7 @@ impl Retained {
     /// Whether the copy has outgrown the budget, so that it is time for [`Self::keep_only`]. Other members
     /// publish too, so the room may have evicted messages.
     pub(super) fn is_overfull(&self) -> bool {
-        let max = self.budget.max(self.checked_bytes + self.budget / HISTORY_EVICTED);
+        let max = self.budget.max(self.checked_bytes + self.budget / EVICTION_DIVISOR);
         self.bytes.iter().sum::<usize>() > max
     }
 

@@ -20,7 +20,7 @@ use crate::{
 /// The latest time that each neighbour has sent.
 #[derive(Default)]
 pub(super) struct Neighbours {
-    all: FlatMap<PeerId, Neighbour>,
+    by_peer: FlatMap<PeerId, Neighbour>,
     /// A cache of [`Self::compute`]: a span of time in which no neighbour's entry expires, and the clocks at
     /// its start. Handling one message reads the time six times, and each would sort the neighbours.
     cache: Option<(Range<Instant>, Vec<Timestamp>)>,
@@ -45,17 +45,17 @@ impl Neighbours {
         is_borrowed: bool,
         now: Instant,
     ) {
-        if self.all.len() >= CONNECTIONS as usize && !self.all.contains_key(&peer) {
-            let oldest = self.all.values().map(|neighbour| neighbour.arrived).min();
-            self.all.retain(|_, neighbour| Some(neighbour.arrived) > oldest);
+        if self.by_peer.len() >= CONNECTIONS as usize && !self.by_peer.contains_key(&peer) {
+            let oldest = self.by_peer.values().map(|neighbour| neighbour.arrived).min();
+            self.by_peer.retain(|_, neighbour| Some(neighbour.arrived) > oldest);
         }
-        self.all.insert(peer, Neighbour { network: Prefix::of_owner(ip), time, is_borrowed, arrived: now });
-        let ends = self.all.values().map(|neighbour| neighbour.arrived + limits::MEMBER_SILENCE);
+        self.by_peer.insert(peer, Neighbour { network: Prefix::of_owner(ip), time, is_borrowed, arrived: now });
+        let ends = self.by_peer.values().map(|neighbour| neighbour.arrived + limits::MEMBER_SILENCE);
         self.cache = ends.filter(|end| *end > now).min().map(|end| (now..end, self.compute(now)));
     }
 
     pub(super) fn on_disconnected(&mut self, peer: &PeerId) {
-        if self.all.remove(peer).is_some() {
+        if self.by_peer.remove(peer).is_some() {
             self.cache = None;
         }
     }
@@ -75,7 +75,7 @@ impl Neighbours {
     /// Returns whether any neighbour's system clock is near `time`, or `None` if no such clock is known.
     pub(super) fn agree(&self, time: Timestamp, within: Duration, now: Instant) -> Option<bool> {
         let mut verdict = None;
-        for neighbour in self.all.values() {
+        for neighbour in self.by_peer.values() {
             let age = now.saturating_duration_since(neighbour.arrived);
             if !neighbour.is_borrowed && age < limits::MEMBER_SILENCE {
                 if neighbour.time.ahead(age).is_near(time, within) {
@@ -89,11 +89,11 @@ impl Neighbours {
 
     /// Computes [`Self::clocks`] without the cache.
     fn compute(&self, now: Instant) -> Vec<Timestamp> {
-        let of_neighbour = |neighbour: &Neighbour| {
+        let network_and_clock = |neighbour: &Neighbour| {
             let age = now.saturating_duration_since(neighbour.arrived);
             (age < limits::MEMBER_SILENCE).then(|| (neighbour.network, neighbour.time.ahead(age)))
         };
-        let mut all: Vec<(Prefix, Timestamp)> = self.all.values().filter_map(of_neighbour).collect();
+        let mut all: Vec<(Prefix, Timestamp)> = self.by_peer.values().filter_map(network_and_clock).collect();
         all.sort_unstable();
         let networks = all.chunk_by(|(network, _), (next, _)| network == next);
         let mut clocks: Vec<Timestamp> =

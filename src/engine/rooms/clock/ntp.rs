@@ -37,10 +37,10 @@ impl Ntp {
         for marker in markers {
             // This bypasses the C library, where a program that fakes the clock would shift this time, too.
             let Ok(stat) = rustix::fs::stat(*marker) else { continue };
-            let set = Timestamp::from_ms((stat.st_mtime as u64).saturating_mul(1000));
+            let modified_at = Timestamp::from_ms((stat.st_mtime as u64).saturating_mul(1000));
             // After the clock has jumped, only a file from the time of the jump or later confirms it.
             let age = if self.confirmed_at.is_some() { limits::CLOCK_STEP } else { MARKER_AGE };
-            if (set..=set.ahead(age)).contains(&wall) {
+            if (modified_at..=modified_at.ahead(age)).contains(&wall) {
                 self.confirmed_at = Some((wall, now));
             }
         }
@@ -59,19 +59,19 @@ mod tests {
     #[test]
     fn a_note_vouches_for_the_clock_that_wrote_it_until_that_is_set() {
         let marker = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-        let set =
+        let modified_at =
             Timestamp::from_wall(std::fs::metadata(marker).and_then(|file| file.modified()).expect("a time"));
         let (now, hour) = (Instant::now(), Duration::from_secs(3600));
         let confirms = |ntp: &mut Ntp, marker, wall, now| {
             ntp.poll(&[marker], wall, now);
             ntp.confirms(wall, now)
         };
-        for (marker, wall) in [("", set), (marker, set.ahead(hour)), (marker, set.back(hour))] {
+        for (marker, wall) in [("", modified_at), (marker, modified_at.ahead(hour)), (marker, modified_at.back(hour))] {
             assert!(!confirms(&mut Ntp::default(), marker, wall, now));
         }
         let mut ntp = Ntp::default();
-        assert!(confirms(&mut ntp, marker, set, now));
-        assert!(!confirms(&mut ntp, marker, set.ahead(hour / 2), now + hour / 4), "set by hand");
-        assert!(confirms(&mut ntp, marker, set.ahead(99 * hour), now + 99 * hour));
+        assert!(confirms(&mut ntp, marker, modified_at, now));
+        assert!(!confirms(&mut ntp, marker, modified_at.ahead(hour / 2), now + hour / 4), "set by hand");
+        assert!(confirms(&mut ntp, marker, modified_at.ahead(99 * hour), now + 99 * hour));
     }
 }

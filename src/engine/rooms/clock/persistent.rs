@@ -27,7 +27,7 @@ use crate::{
 /// Maximum random offset of the first timestamp after a start at which the system clock is unusable. That
 /// timestamp serves as the ID of the messages that the node numbers from 0 after this start, and a restored
 /// file would otherwise produce the same ID again. The offset leaves most of [`limits::CLOCK_COUNT`] unused.
-const CLOCK_SCATTER: Duration = Duration::from_millis(256);
+const MAX_START_OFFSET: Duration = Duration::from_millis(256);
 
 /// A [`Clock`] and its file, if it has one.
 pub struct PersistentClock {
@@ -39,8 +39,8 @@ pub struct PersistentClock {
     #[cfg(test)]
     written: Option<Bound>,
     ntp: Ntp,
-    /// A time that is known to have passed. See [`Bound::passed`].
-    passed: Timestamp,
+    /// A time that is known to have passed. See [`Bound::last_known_time`].
+    last_known_time: Timestamp,
     /// See [`Self::wait_for_time`].
     waits_until: Option<Instant>,
     /// The system clock and the monotonic clock for this turn of the node's loop. If `None`, both are read at
@@ -77,12 +77,12 @@ impl PersistentClock {
     }
 
     /// Creates the clock. If it cannot start from the system clock, `random` offsets its first timestamp, see
-    /// [`CLOCK_SCATTER`].
+    /// [`MAX_START_OFFSET`].
     fn start(file: StateFile, bound: Option<Bound>, random: u64, wall: SystemTime, now: Instant) -> Self {
         let mut clock = Clock::new(bound, wall, now);
         let time = Timestamp::from_wall(wall);
         if !time.is_plausible() || !clock.latest.is_near(time, limits::CLOCK_FOLLOWED) {
-            let offset = random % Timestamp::default().ahead(CLOCK_SCATTER).bits();
+            let offset = random % Timestamp::default().ahead(MAX_START_OFFSET).bits();
             clock.latest = Timestamp::from_bits(clock.latest.bits().saturating_add(offset));
         }
         PersistentClock {
@@ -92,7 +92,7 @@ impl PersistentClock {
             #[cfg(test)]
             written: bound,
             ntp: Ntp::default(),
-            passed: bound.unwrap_or_default().passed,
+            last_known_time: bound.unwrap_or_default().last_known_time,
             waits_until: None,
             clocks: None,
         }
@@ -181,8 +181,8 @@ impl PersistentClock {
     /// shows the last known time, so that it is not shown before the messages from before the restart.
     pub(crate) fn header_of_message(&self, time: Timestamp) -> Header {
         let mut header = self.header(time);
-        if !self.time().is_plausible() && self.passed.is_plausible() {
-            header.lead = (time.ms().saturating_sub(self.passed.ms()) / 1000).try_into().unwrap_or(u32::MAX);
+        if !self.time().is_plausible() && self.last_known_time.is_plausible() {
+            header.lead = (time.ms().saturating_sub(self.last_known_time.ms()) / 1000).try_into().unwrap_or(u32::MAX);
             header.is_borrowed = true;
         }
         header
@@ -204,8 +204,8 @@ impl PersistentClock {
         if !wall.is_plausible() {
             return Some("is not set");
         }
-        let is_alone = self.clock.neighbours.agree(wall, limits::CLOCK_AHEAD, now) == Some(false);
-        (is_alone && !self.ntp.confirms(wall, now))
+        let differs_from_all = self.clock.neighbours.agree(wall, limits::CLOCK_AHEAD, now) == Some(false);
+        (differs_from_all && !self.ntp.confirms(wall, now))
             .then_some("differs from those of its peers by more than a day")
     }
 
@@ -258,9 +258,9 @@ impl PersistentClock {
     fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
         let time = self.time();
         if time.is_plausible() {
-            self.passed = time;
+            self.last_known_time = time;
         }
-        let bound = Bound { passed: self.passed, ..bound };
+        let bound = Bound { last_known_time: self.last_known_time, ..bound };
         #[cfg(test)]
         self.written.replace(bound);
         self.file.write(encode(bound));

@@ -47,7 +47,7 @@ pub struct Bound {
     /// `None` if the timestamps do not follow a plausible system clock.
     pub(super) lead: Option<Lead>,
     /// A time that is known to have passed. Messages show it while the node does not know the current time.
-    pub(super) passed: Timestamp,
+    pub(super) last_known_time: Timestamp,
 }
 
 /// A bound to persist.
@@ -114,15 +114,15 @@ impl UpperBound {
     ) -> Option<Renewal> {
         let old = self.persisted;
         let until = self.next_bound(latest, time);
-        let left = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
+        let margin = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
         // The clock may have been set back by days.
-        let is_far = old.until > until.ahead(limits::CLOCK_AHEAD);
-        let is_due = latest.ahead(left) >= old.until || is_far || old.lead.is_none() && lead.is_some();
+        let is_far_ahead = old.until > until.ahead(limits::CLOCK_AHEAD);
+        let is_due = latest.ahead(margin) >= old.until || is_far_ahead || old.lead.is_none() && lead.is_some();
         // If the persisted lead is exceeded, the write cannot wait for the rate limit. That happens at most
         // once for each possible lead until the next allowed write.
-        let is_broken = old.lead.is_some_and(|old| lead.is_none_or(|new| new.max_ahead > old.max_ahead));
-        let is_urgent = is_broken || latest >= old.until;
-        if is_broken || is_due && self.try_spend_write(now) {
+        let is_lead_exceeded = old.lead.is_some_and(|old| lead.is_none_or(|new| new.max_ahead > old.max_ahead));
+        let is_urgent = is_lead_exceeded || latest >= old.until;
+        if is_lead_exceeded || is_due && self.try_spend_write(now) {
             Some(Renewal { bound: self.begin(latest, time, lead), is_urgent })
         } else {
             None
@@ -158,14 +158,14 @@ impl UpperBound {
     /// Spends one write of the rate limit, and returns whether one was left. Peers can advance the clock, but
     /// must not be able to wear out the flash.
     fn try_spend_write(&mut self, now: Instant) -> bool {
-        let (left, then) = self.write_budget;
-        let passed = now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
-        let earned = u32::try_from(passed).unwrap_or(u32::MAX);
-        let left = left.saturating_add(earned).min(limits::CLOCK_SAVES);
-        let counted = then + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
-        let counted = if left == limits::CLOCK_SAVES { now } else { counted };
-        self.write_budget = (left.saturating_sub(1), counted);
-        left > 0
+        let (writes_left, then) = self.write_budget;
+        let elapsed_periods = now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
+        let earned = u32::try_from(elapsed_periods).unwrap_or(u32::MAX);
+        let writes_left = writes_left.saturating_add(earned).min(limits::CLOCK_SAVES);
+        let refilled_at = then + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
+        let refilled_at = if writes_left == limits::CLOCK_SAVES { now } else { refilled_at };
+        self.write_budget = (writes_left.saturating_sub(1), refilled_at);
+        writes_left > 0
     }
 }
 
@@ -192,12 +192,12 @@ fn boot_id() -> String {
     String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
 }
 
-pub(in crate::engine::rooms) fn to_text(Bound { until, lead, passed }: Bound, boot_id: &str) -> String {
+pub(in crate::engine::rooms) fn to_text(Bound { until, lead, last_known_time }: Bound, boot_id: &str) -> String {
     let lead =
         lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.max_ahead.as_millis() as u64));
     // Rounded up.
     let until = until.ms().saturating_add(1);
-    format!("{HEADER}\n{EXPLANATION}{until}\n{}passed {}\n", lead.unwrap_or_default(), passed.ms())
+    format!("{HEADER}\n{EXPLANATION}{until}\n{}passed {}\n", lead.unwrap_or_default(), last_known_time.ms())
 }
 
 /// Parses the file. Returns its bound, and whether the file has the given `boot_id`.
@@ -215,9 +215,9 @@ pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(
         since: Timestamp::from_ms(since),
         max_ahead: Duration::from_millis(max_ahead),
     });
-    let passed = ms(text.lines().find_map(|line| line.strip_prefix("passed ")));
-    let passed = passed.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
-    Some((Bound { until, lead, passed }, words.next() == Some(boot_id)))
+    let last_known_time = ms(text.lines().find_map(|line| line.strip_prefix("passed ")));
+    let last_known_time = last_known_time.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
+    Some((Bound { until, lead, last_known_time }, words.next() == Some(boot_id)))
 }
 
 #[cfg(test)]
@@ -231,9 +231,9 @@ mod tests {
     #[test]
     fn a_file_is_read_as_it_was_written_and_an_invalid_one_is_ignored() {
         let time = Timestamp::from_bits((NOON << 16) + 77);
-        let passed = Timestamp::from_ms(NOON - 5);
-        let read = from_text(&to_text(Bound { until: time, lead: None, passed }, "a"), "a");
-        assert_eq!(read, Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None, passed }, false)));
+        let last_known_time = Timestamp::from_ms(NOON - 5);
+        let read = from_text(&to_text(Bound { until: time, lead: None, last_known_time }, "a"), "a");
+        assert_eq!(read, Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None, last_known_time }, false)));
         for text in ["", "1800000000000", "# warren clock 2\n1800000000000\n", "# warren clock 1\nsoon\n"] {
             assert_eq!(from_text(text, "a"), None, "{text}");
         }
@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn a_boot_is_the_same_only_if_its_id_is_known() {
         let time = Timestamp::from_ms(NOON);
-        let bound = Bound { until: time, lead: Lead::of(time, time), passed: time };
+        let bound = Bound { until: time, lead: Lead::of(time, time), last_known_time: time };
         for (then, now, is_same) in [("a", "a", true), ("a", "b", false), ("", "", false)] {
             let (read, is_same_boot) = from_text(&to_text(bound, then), now).expect("a bound");
             assert_eq!((read.lead, is_same_boot), (bound.lead, is_same));

@@ -65,15 +65,15 @@ impl Header {
     }
 
     /// Returns the time to show for an envelope with the timestamp `time`: the timestamp minus the lead.
-    pub(crate) fn shown(&self, time: Timestamp) -> Timestamp {
+    pub(crate) fn shown_time(&self, time: Timestamp) -> Timestamp {
         time.back(Duration::from_secs(self.lead.into()))
     }
 
-    /// Returns [`Self::shown`], or the timestamp if the author did not know the time. The author's permission
-    /// to write is checked for this time.
-    pub(crate) fn written(&self, time: Timestamp) -> Timestamp {
-        let shown = self.shown(time);
-        if shown.is_plausible() { shown } else { time }
+    /// Returns [`Self::shown_time`], or the timestamp if the author did not know the time. The author's
+    /// permission to write is checked for this time.
+    pub(crate) fn permission_time(&self, time: Timestamp) -> Timestamp {
+        let shown_time = self.shown_time(time);
+        if shown_time.is_plausible() { shown_time } else { time }
     }
 }
 
@@ -85,7 +85,7 @@ impl From<SequenceNumber> for Header {
 
 impl Unverified {
     /// Returns the run and number of the first line, or `None` if the envelope has no numbered lines.
-    pub(crate) fn place_of_lines(&self) -> Option<SequenceNumber> {
+    pub(crate) fn first_line_number(&self) -> Option<SequenceNumber> {
         Some(SequenceNumber::decode(&self.content.place))
             .filter(|place| place.run != 0 && matches!(self.content.kind, 1 | 2 | 5))
     }

@@ -108,7 +108,7 @@ impl Header {
 impl Unverified {
     /// Whether the message can be edited or deleted: it is a numbered text, action or attachment.
     pub(crate) fn may_have_versions(&self) -> bool {
-        self.place_of_lines().is_some()
+        self.first_line_number().is_some()
             && (self.content.kind != 5 || self.content.text == crate::base::model::large::ATTACHMENT)
     }
 }
@@ -126,8 +126,8 @@ impl Draft {
             Draft::Correction(change) => change,
         };
         let versions = match &change.text {
-            Some(text) => vec![change.edited(text, time, header)],
-            None => change.deleted(),
+            Some(text) => vec![change.edit_replacement(text, time, header)],
+            None => change.deletion_replacements(),
         };
         let mut links = field(CORRECTS, &change.line.encode());
         for (envelope, header) in &versions {
@@ -157,16 +157,16 @@ impl Change {
 
     /// Builds the replacement for an edit. It lists the correction that carries it, which has `time` and
     /// `header`.
-    fn edited(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
-        let before = Fields(&self.header.links);
+    fn edit_replacement(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
+        let old_links = Fields(&self.header.links);
         let mut links =
             with_revision(field(ORIGINAL, &self.line.id), self.header.revision().saturating_add(1));
         write_bytes(
             &mut links,
             CORRECTIONS,
-            &[before.bytes(CORRECTIONS), &correction_item(time, header)].concat(),
+            &[old_links.bytes(CORRECTIONS), &correction_item(time, header)].concat(),
         );
-        if let reply @ [_, ..] = before.bytes(REPLY) {
+        if let reply @ [_, ..] = old_links.bytes(REPLY) {
             write_bytes(&mut links, REPLY, reply);
         }
         let body = match self.envelope.body {
@@ -178,18 +178,18 @@ impl Change {
 
     /// Builds the replacements for a deletion: one for the line, and one for each correction that contains an
     /// edited text of the line.
-    fn deleted(&self) -> Vec<(Envelope, Header)> {
+    fn deletion_replacements(&self) -> Vec<(Envelope, Header)> {
         let links = with_revision(field(ORIGINAL, &self.line.id), DELETED);
         let line = Envelope { body: Body::text(DELETED_TEXT), ..self.envelope.clone() };
         let mut versions = vec![(line, Header { links, ..self.header.clone() })];
         let corrections = Fields(&self.header.links).bytes(CORRECTIONS).chunks_exact(CORRECTION_BYTES);
-        versions.extend(corrections.filter_map(|item| self.blank(item)));
+        versions.extend(corrections.filter_map(|item| self.blanked_correction(item)));
         versions
     }
 
     /// Builds the replacement that removes the text from an earlier correction, given its item of
     /// `corrections`.
-    fn blank(&self, correction: &[u8]) -> Option<(Envelope, Header)> {
+    fn blanked_correction(&self, correction: &[u8]) -> Option<(Envelope, Header)> {
         let (time, rest) = correction.split_first_chunk()?;
         let (place, lead) = rest.split_last_chunk()?;
         let time = Timestamp::from_bits(u64::from_be_bytes(*time));

@@ -54,14 +54,14 @@ const COMMIT_DELAY: Duration = Duration::from_secs(1);
 const COMMIT_DEFERRED: Duration = Duration::from_secs(30);
 
 /// With `--sync lazy`, how long a retained value waits for further ones before it is committed.
-const RETAINED_SAVE: Duration = Duration::from_secs(2);
+const RETAINED_COMMIT_DELAY: Duration = Duration::from_secs(2);
 
 /// Minimum interval between two such commits: at most 8,640 a day, each with the new messages alone.
-const RETAINED_SAVE_EVERY: Duration = Duration::from_secs(10);
+const RETAINED_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum bytes of messages that wait for the database. Beyond that, the node accepts no more from clients
 /// or neighbours.
-const UNWRITTEN_BYTES: usize = 1024 * 1024;
+const MAX_UNWRITTEN_BYTES: usize = 1024 * 1024;
 
 /// The number of checks without an answer from the thread after which the disk counts as failed. A hard disk
 /// takes up to 10 s to spin up.
@@ -79,35 +79,35 @@ pub(crate) struct Archive<A, W> {
     thread: Thread,
     rooms: FlatMap<Room, RoomWrites>,
     /// Bytes of the writes that the thread has yet to perform.
-    unwritten: usize,
+    unwritten_bytes: usize,
     /// Bytes of the envelopes that were written since the latest commit was requested.
-    uncommitted: usize,
-    /// The bound of `unwritten`. On a small flash, more would outgrow the write-ahead log, and stall the room
-    /// for so long that peers give up.
-    backlog: usize,
+    uncommitted_bytes: usize,
+    /// The bound of `unwritten_bytes`. On a small flash, more would outgrow the write-ahead log, and stall
+    /// the room for so long that peers give up.
+    max_unwritten_bytes: usize,
     /// When the next commit is due.
-    due: Option<Instant>,
+    commit_due: Option<Instant>,
     /// When the commit would be due if no write had been deferred.
-    undeferred: Option<Instant>,
+    undeferred_due: Option<Instant>,
     /// The callers that wait for the next commit.
     waiters: Vec<W>,
     /// The steady time of the commit that is under way, and the callers that wait for it.
     commit: Option<(Steady, Vec<W>)>,
     /// When the latest commit was requested, or the latest failure occurred.
-    latest: Instant,
+    last_commit_or_failure: Instant,
     /// Messages that arrived before this time are on the disk.
     pub(crate) committed: Steady,
     /// The reason of the current failure, and the pause before the next attempt.
     failure: Option<(String, Duration)>,
     /// Whether the thread has found the disk usable again after a failure, so that [`Self::resume`] can
     /// begin.
-    is_ready: bool,
+    can_resume: bool,
     /// The contents of a database that has appeared after the start. Nothing is written until the node has
     /// taken them.
     other_database: Option<Opened>,
     /// Whether the disk may have failed to answer queries, or lost records of which messages have arrived,
     /// since [`Self::take_recovered_database`].
-    pub(crate) was_away: bool,
+    pub(crate) was_unreachable: bool,
     /// Whether there has been user data to write since the node started.
     pub(crate) has_had_data: bool,
     /// Whether writes are sent to the thread. After a failure they are sent only during an attempt.
@@ -116,8 +116,8 @@ pub(crate) struct Archive<A, W> {
     tidy: Option<Tidy>,
     /// The callers of the queries that the thread has yet to answer, in order.
     askers: VecDeque<A>,
-    /// The results that the caller has yet to fetch with `next_news`.
-    news: VecDeque<ArchiveEvent<A, W>>,
+    /// The results that the caller has yet to fetch with `next_event`.
+    events: VecDeque<ArchiveEvent<A, W>>,
     /// How much of each room's history is on the disk, as of the thread's latest answer.
     extents: Vec<(Room, Extent)>,
     faults: FaultList,
@@ -128,10 +128,10 @@ pub(crate) struct Archive<A, W> {
 struct RoomWrites {
     /// The writes that have not been sent to the thread yet.
     pending: Vec<Write>,
-    /// The part of [`Archive::unwritten`] that `pending` takes.
+    /// The part of [`Archive::unwritten_bytes`] that `pending` takes.
     bytes: usize,
     /// Whether the room's ledger has to be written even if its counts are unchanged.
-    is_touched: bool,
+    is_ledger_dirty: bool,
     /// The counts of the room's ledger as sent to the thread, as in the commit under way, and as on the disk.
     written: Counts,
     committing: Counts,
@@ -142,7 +142,7 @@ struct RoomWrites {
     has_committing_start: bool,
     has_committed_start: bool,
     /// How many more commits have to succeed until a [`Write::Forget`] is surely on the disk.
-    forgetting: u8,
+    commits_until_forgotten: u8,
 }
 
 /// A result for a caller of [`Archive::ask`] or [`Archive::wait`].
@@ -169,24 +169,24 @@ impl<A, W> Archive<A, W> {
             keep,
             thread,
             rooms: FlatMap::default(),
-            unwritten: 0,
-            uncommitted: 0,
-            backlog: transaction.min(UNWRITTEN_BYTES),
-            due: None,
-            undeferred: None,
+            unwritten_bytes: 0,
+            uncommitted_bytes: 0,
+            max_unwritten_bytes: transaction.min(MAX_UNWRITTEN_BYTES),
+            commit_due: None,
+            undeferred_due: None,
             waiters: Vec::new(),
             commit: None,
-            latest: now,
+            last_commit_or_failure: now,
             committed: opened.steady,
             failure: None,
-            is_ready: false,
+            can_resume: false,
             other_database: None,
-            was_away: false,
+            was_unreachable: false,
             has_had_data: false,
             is_writing: true,
             tidy: None,
             askers: VecDeque::new(),
-            news: VecDeque::new(),
+            events: VecDeque::new(),
             extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
             faults,
         };
@@ -208,7 +208,7 @@ impl<A, W> Archive<A, W> {
     /// Whether so many writes wait for the disk that the node should accept no more messages.
     pub(crate) fn is_behind(&self) -> bool {
         self.is_writing
-            && self.unwritten > self.backlog.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
+            && self.unwritten_bytes > self.max_unwritten_bytes.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
     }
 
     /// Returns the counts of a room's ledger as a query of the database sees them.
@@ -236,7 +236,7 @@ impl<A, W> Archive<A, W> {
         if matches!(write, Write::Forget) {
             *writes = RoomWrites {
                 bytes: writes.bytes,
-                forgetting: 1 + u8::from(self.commit.is_some()),
+                commits_until_forgotten: 1 + u8::from(self.commit.is_some()),
                 ..RoomWrites::default()
             };
         }
@@ -249,14 +249,14 @@ impl<A, W> Archive<A, W> {
             let bytes = size + size_of::<Write>();
             writes.pending.push(write);
             writes.bytes += bytes;
-            self.unwritten += bytes;
-            self.uncommitted += size;
-            let due = if self.uncommitted > limits::HISTORY_SAVE_BYTES || self.is_behind() {
+            self.unwritten_bytes += bytes;
+            self.uncommitted_bytes += size;
+            let due = if self.uncommitted_bytes > limits::HISTORY_SAVE_BYTES || self.is_behind() {
                 now
             } else if self.keep.is_lazy && is_retained {
-                (now + RETAINED_SAVE).max(self.latest + RETAINED_SAVE_EVERY)
+                (now + RETAINED_COMMIT_DELAY).max(self.last_commit_or_failure + RETAINED_COMMIT_INTERVAL)
             } else if !self.keep.is_lazy && may_wait {
-                self.undeferred.get_or_insert(now + COMMIT_DELAY);
+                self.undeferred_due.get_or_insert(now + COMMIT_DELAY);
                 now + COMMIT_DEFERRED
             } else {
                 now + self.delay()
@@ -267,7 +267,7 @@ impl<A, W> Archive<A, W> {
 
     /// Cancels the deferral, so that deferred writes are committed as soon as ordinary ones.
     pub(crate) fn hurry(&mut self) {
-        if let Some(due) = self.undeferred.take() {
+        if let Some(due) = self.undeferred_due.take() {
             self.commit_at(due);
         }
     }
@@ -279,19 +279,19 @@ impl<A, W> Archive<A, W> {
 
     /// Schedules a commit of a room's ledger for the time `at`, after a change that its counts do not show.
     pub(crate) fn touch(&mut self, room: &Room, at: Instant) {
-        self.rooms.get_or_insert(room.clone(), RoomWrites::default()).is_touched = true;
+        self.rooms.get_or_insert(room.clone(), RoomWrites::default()).is_ledger_dirty = true;
         self.commit_at(at);
     }
 
     /// Requests a commit. [`ArchiveEvent::Stored`] reports when all writes so far are on the disk, or have failed.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
-        let may_try = self.thread.accepts_jobs() && now >= self.latest + COMMIT_DELAY;
+        let may_try = self.thread.accepts_jobs() && now >= self.last_commit_or_failure + COMMIT_DELAY;
         if let Some((why, _)) = &self.failure
             && !self.is_writing
             && !may_try
         {
-            self.news.push_back(ArchiveEvent::Stored(waiter, Some(why.clone())));
+            self.events.push_back(ArchiveEvent::Stored(waiter, Some(why.clone())));
         } else {
             self.waiters.push(waiter);
         }
@@ -306,9 +306,9 @@ impl<A, W> Archive<A, W> {
         let Some(writes) = self.rooms.get_mut(room) else { return };
         let mut pending = mem::take(&mut writes.pending);
         if let Some(ledger) = ledger
-            && (writes.is_touched || ledger.counts != writes.written)
+            && (writes.is_ledger_dirty || ledger.counts != writes.written)
         {
-            writes.is_touched = false;
+            writes.is_ledger_dirty = false;
             writes.has_written_start = true;
             pending.insert(0, Write::HasQueue(ledger.queued > 0));
             pending.extend(ledger.writes(writes.written));
@@ -331,7 +331,7 @@ impl<A, W> Archive<A, W> {
         if self.thread.send(Job::Query(room.clone(), query, since)) {
             self.askers.push_back(asker);
         } else {
-            self.news.push_back(ArchiveEvent::Found(asker, None));
+            self.events.push_back(ArchiveEvent::Found(asker, None));
         }
     }
 
@@ -342,19 +342,19 @@ impl<A, W> Archive<A, W> {
 
     /// Returns when to commit, to make an attempt, or to fetch the news.
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        if !self.news.is_empty() || self.is_ready {
+        if !self.events.is_empty() || self.can_resume {
             Some(now)
         } else if self.has_failed() && !self.is_writing {
             self.next_attempt()
         } else if self.commit.is_none() {
-            self.due
+            self.commit_due
         } else {
             None
         }
     }
 
     pub(crate) fn is_commit_due(&self, now: Instant) -> bool {
-        self.is_writing && self.commit.is_none() && self.due.is_some_and(|due| due <= now)
+        self.is_writing && self.commit.is_none() && self.commit_due.is_some_and(|due| due <= now)
     }
 
     /// Starts a commit of all flushed writes.
@@ -364,31 +364,31 @@ impl<A, W> Archive<A, W> {
             writes.has_committing_start = writes.has_written_start;
         }
         self.commit = Some((steady, mem::take(&mut self.waiters)));
-        self.due = None;
-        self.undeferred = None;
-        self.uncommitted = 0;
-        self.latest = now;
+        self.commit_due = None;
+        self.undeferred_due = None;
+        self.uncommitted_bytes = 0;
+        self.last_commit_or_failure = now;
         self.thread.send(Job::Commit(steady));
         if let Some(tidy) = self.tidy.take() {
             self.tidy(tidy);
         }
     }
 
-    /// After a failure, asks the thread to check the disk if an attempt is due. `is_last`: the node is
+    /// After a failure, asks the thread to check the disk if an attempt is due. `is_stopping`: the node is
     /// stopping, so the pause is skipped.
-    pub(crate) fn retry(&mut self, is_last: bool, now: Instant) {
-        if self.next_attempt().is_some_and(|due| is_last || due <= now) {
-            self.thread.send(Job::Resume { is_urgent: is_last || !self.waiters.is_empty() });
+    pub(crate) fn retry(&mut self, is_stopping: bool, now: Instant) {
+        if self.next_attempt().is_some_and(|due| is_stopping || due <= now) {
+            self.thread.send(Job::Resume { is_urgent: is_stopping || !self.waiters.is_empty() });
         }
     }
 
     /// Returns `Some` once when a database that was unreachable is back. The inner value has the database's
     /// contents if it is not the same database as before.
     pub(crate) fn take_recovered_database(&mut self) -> Option<Option<Opened>> {
-        if !self.is_ready || !self.was_away {
+        if !self.can_resume || !self.was_unreachable {
             return None;
         }
-        self.was_away = false;
+        self.was_unreachable = false;
         let other = self.other_database.take();
         if let Some(opened) = &other {
             // Pending deletions of rooms are dropped too: without this database, the node could not tell what
@@ -405,16 +405,16 @@ impl<A, W> Archive<A, W> {
     /// Resumes writing if the disk is usable again. If this returns `true`, the caller has to write again all
     /// that the disk lacks.
     pub(crate) fn resume(&mut self, now: Instant) -> bool {
-        if self.other_database.is_some() || !self.is_ready {
+        if self.other_database.is_some() || !self.can_resume {
             return false;
         }
-        self.is_ready = false;
+        self.can_resume = false;
         self.is_writing = true;
         for writes in self.rooms.values_mut() {
-            if writes.forgetting > 0 {
+            if writes.commits_until_forgotten > 0 {
                 writes.pending.push(Write::Forget);
             }
-            writes.is_touched = true;
+            writes.is_ledger_dirty = true;
         }
         self.commit_at(now);
         true
@@ -446,8 +446,8 @@ impl<A, W> Archive<A, W> {
         }
     }
 
-    pub(crate) fn next_news(&mut self) -> Option<ArchiveEvent<A, W>> {
-        self.news.pop_front()
+    pub(crate) fn next_event(&mut self) -> Option<ArchiveEvent<A, W>> {
+        self.events.pop_front()
     }
 
     /// Initialises the counts of the rooms that a database contains.
@@ -463,7 +463,7 @@ impl<A, W> Archive<A, W> {
 
     /// Makes sure that a commit is due no later than `at`.
     fn commit_at(&mut self, at: Instant) {
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+        self.commit_due = Some(self.commit_due.map_or(at, |due| due.min(at)));
     }
 
     /// Returns when to check a failed disk again. `None` if there is no failure, or if the thread cannot do
@@ -471,42 +471,42 @@ impl<A, W> Archive<A, W> {
     fn next_attempt(&self) -> Option<Instant> {
         let (_, pause) = self.failure.as_ref()?;
         let may_try =
-            !self.is_writing && !self.is_ready && self.thread.accepts_jobs() && !self.thread.is_busy();
+            !self.is_writing && !self.can_resume && self.thread.accepts_jobs() && !self.thread.is_busy();
         if !may_try {
             return None;
         }
-        Some(if self.waiters.is_empty() { self.latest + *pause } else { self.latest })
+        Some(if self.waiters.is_empty() { self.last_commit_or_failure + *pause } else { self.last_commit_or_failure })
     }
 
     /// Handles an answer of the thread. `None` means that the disk does not answer. The thread may still do
     /// its jobs later, which is harmless: a repeated write changes nothing.
     fn on_done(&mut self, done: Option<Done>, now: Instant) {
-        let Some(Done { outcome, failure, is_due, is_transient, extents }) = done else {
-            self.was_away = true;
-            self.news.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
-            return self.fail(opener::silence(&self.dir).to_string(), now);
+        let Some(Done { outcome, failure, wants_commit, is_transient, extents }) = done else {
+            self.was_unreachable = true;
+            self.events.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
+            return self.fail(opener::no_answer_error(&self.dir).to_string(), now);
         };
         self.extents = extents;
-        self.was_away |= is_transient;
-        self.is_ready |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.is_silent();
+        self.was_unreachable |= is_transient;
+        self.can_resume |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.has_timed_out();
         if let Some(why) = failure
-            && (self.is_writing || self.is_ready)
+            && (self.is_writing || self.can_resume)
         {
             // If opening the database again may help, the waiters get one more attempt before they are told
             // of the failure.
-            let spared = if is_transient && !self.has_failed() { self.take_waiters() } else { Vec::new() };
+            let kept_waiters = if is_transient && !self.has_failed() { self.take_waiters() } else { Vec::new() };
             self.fail(why, now);
-            self.waiters = spared;
+            self.waiters = kept_waiters;
         }
-        if is_due && self.commit.is_none() {
+        if wants_commit && self.commit.is_none() {
             self.commit_at(now);
         }
         match outcome {
-            Outcome::Written(bytes) => self.unwritten -= bytes,
+            Outcome::Written(bytes) => self.unwritten_bytes -= bytes,
             Outcome::Committed => self.on_committed(),
             Outcome::Found(found) => {
                 if let Some(asker) = self.askers.pop_front() {
-                    self.news.push_back(ArchiveEvent::Found(asker, found));
+                    self.events.push_back(ArchiveEvent::Found(asker, found));
                 }
             }
             Outcome::Tidied(more) => {
@@ -520,13 +520,13 @@ impl<A, W> Archive<A, W> {
     fn on_committed(&mut self) {
         let Some((steady, waiters)) = self.commit.take() else { return };
         self.committed = steady;
-        self.news.extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, None)));
+        self.events.extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
             writes.has_committed_start = writes.has_committing_start;
-            let is_forgotten = writes.forgetting == 1 && writes.written == Counts::default();
+            let is_forgotten = writes.commits_until_forgotten == 1 && writes.written == Counts::default();
             writes.committed = writes.committing;
-            writes.forgetting = writes.forgetting.saturating_sub(1);
-            !is_forgotten || writes.is_touched || !writes.pending.is_empty()
+            writes.commits_until_forgotten = writes.commits_until_forgotten.saturating_sub(1);
+            !is_forgotten || writes.is_ledger_dirty || !writes.pending.is_empty()
         });
         if self.failure.take().is_some() {
             faults!(self.faults, Kind::NotStored).end(&self.dir.display());
@@ -543,17 +543,17 @@ impl<A, W> Archive<A, W> {
     fn fail(&mut self, why: String, now: Instant) {
         faults!(self.faults, Kind::NotStored).begin(&self.dir.display(), why.clone());
         for writes in self.rooms.values_mut() {
-            self.unwritten -= mem::take(&mut writes.bytes);
+            self.unwritten_bytes -= mem::take(&mut writes.bytes);
             writes.pending = Vec::new();
             writes.written = writes.committed;
         }
         let waiters = self.take_waiters().into_iter();
-        self.news.extend(waiters.map(|waiter| ArchiveEvent::Stored(waiter, Some(why.clone()))));
+        self.events.extend(waiters.map(|waiter| ArchiveEvent::Stored(waiter, Some(why.clone()))));
         let pause = DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
         self.failure = Some((why, pause));
-        self.latest = now;
+        self.last_commit_or_failure = now;
         self.is_writing = false;
-        self.is_ready = false;
+        self.can_resume = false;
     }
 }
 
@@ -576,7 +576,7 @@ mod tests {
                 Job::Resume { .. } => Outcome::Resumed(None),
                 _ => Outcome::Committed,
             };
-            Done { outcome, failure: None, is_due: false, is_transient: false, extents: Vec::new() }
+            Done { outcome, failure: None, wants_commit: false, is_transient: false, extents: Vec::new() }
         });
         let resume = |archive: &mut Archive<(), ()>| {
             archive.retry(true, now);
@@ -592,16 +592,16 @@ mod tests {
             archive.ask(&room, Query::FromOffset(0), 0, ());
             archive.wait((), now);
             assert!(!resume(&mut archive) && !archive.is_behind());
-            assert!(matches!(archive.next_news(), Some(ArchiveEvent::Found((), None))));
+            assert!(matches!(archive.next_event(), Some(ArchiveEvent::Found((), None))));
             assert!(
-                matches!(archive.next_news(), Some(ArchiveEvent::Stored((), Some(why))) if why.contains("'usb' does not answer"))
+                matches!(archive.next_event(), Some(ArchiveEvent::Stored((), Some(why))) if why.contains("'usb' does not answer"))
             );
         }
         drop(release);
         while archive.thread.is_busy() {
             block_on(archive.next(|| now));
         }
-        assert!(resume(&mut archive) && archive.next_news().is_none() && faults.why_unsaved().is_some());
+        assert!(resume(&mut archive) && archive.next_event().is_none() && faults.why_unsaved().is_some());
         archive.commit(0, now);
         block_on(archive.finish(now));
         assert_eq!(faults.why_unsaved(), None);

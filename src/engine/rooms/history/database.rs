@@ -67,7 +67,7 @@ pub(crate) struct Database {
     cutoffs: Cutoffs,
     /// The error of a query that has caused the open transaction to be rolled back. The next change or commit
     /// returns it.
-    lost: Option<io::Error>,
+    rollback_error: Option<io::Error>,
     /// Whether the connection is unusable and has to be opened again, as after the disk was unplugged.
     is_detached: bool,
 }
@@ -133,7 +133,7 @@ impl Database {
         let file = File::open(path, keep.is_of_leaf, faults)?;
         let books = Books::load(&Sql::new(&file.connection), keep, path)?;
         let space = Space::new(&file, books.bytes())?;
-        Ok(Database { file, books, space, cutoffs: Cutoffs::default(), lost: None, is_detached: false })
+        Ok(Database { file, books, space, cutoffs: Cutoffs::default(), rollback_error: None, is_detached: false })
     }
 
     /// Adds changes to the open transaction. An error discards the whole transaction.
@@ -154,7 +154,7 @@ impl Database {
 
     /// Commits the open transaction. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
-        if !self.file.is_in_transaction() && !self.books.are_options_new && self.lost.is_none() {
+        if !self.file.is_in_transaction() && !self.books.are_options_new && self.rollback_error.is_none() {
             return Ok(());
         }
         self.change(|work| {
@@ -180,7 +180,7 @@ impl Database {
 
     /// Returns how much of each room's history is stored.
     pub(crate) fn extents(&self) -> Vec<(Room, Extent)> {
-        self.books.named().map(|(_, room, tally)| (room, tally.extent())).collect()
+        self.books.unforgotten_rooms().map(|(_, room, tally)| (room, tally.extent())).collect()
     }
 
     pub(crate) fn is_damaged(&self) -> bool {
@@ -234,7 +234,7 @@ impl Database {
             // A read can push changed pages out of the cache, and SQLite rolls back if it cannot write them.
             if was_open && !self.file.is_in_transaction() {
                 self.roll_back();
-                self.lost = Some(failure.explain(&self.file.path));
+                self.rollback_error = Some(failure.explain(&self.file.path));
             }
             failure.explain(&self.file.path)
         })
@@ -243,7 +243,7 @@ impl Database {
     /// Runs a change within the open transaction, which it begins if necessary. A failure rolls the
     /// transaction back.
     fn change<T>(&mut self, change: impl FnOnce(&mut Work<'_>) -> Result<T>) -> io::Result<T> {
-        if let Some(error) = self.lost.take() {
+        if let Some(error) = self.rollback_error.take() {
             return Err(error);
         }
         let result = self.begin().and_then(|()| {

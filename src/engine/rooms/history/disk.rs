@@ -150,13 +150,13 @@ pub(super) fn framed(rest: &[u8]) -> Vec<u8> {
 pub(crate) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8])) -> usize {
     let Some(mut rest) = bytes.strip_prefix(MAGIC) else { return bytes.len() };
     let mut damaged = 0;
-    while let Some((length, behind)) = rest.split_first_chunk::<4>() {
+    while let Some((length, tail)) = rest.split_first_chunk::<4>() {
         let length = u32::from_be_bytes(*length) as usize;
         // Without a valid length, the next record cannot be found.
-        if length > ENVELOPE_BYTES + ROOM_NAME_BYTES + HEADER_BYTES || length > behind.len() {
+        if length > ENVELOPE_BYTES + ROOM_NAME_BYTES + HEADER_BYTES || length > tail.len() {
             break;
         }
-        let (message, next) = behind.split_at(length);
+        let (message, next) = tail.split_at(length);
         match message_of(message) {
             Some((room, data)) => found(room, data),
             None => damaged += 4 + length,
@@ -169,8 +169,8 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8]))
 /// Decodes one record without its length. Returns `None` if it is damaged.
 fn message_of(bytes: &[u8]) -> Option<(Room, &[u8])> {
     let (sum, rest) = bytes.split_first_chunk::<8>()?;
-    let (length, behind) = rest.split_first()?;
-    let (name, data) = behind.split_at_checked(usize::from(*length))?;
+    let (length, tail) = rest.split_first()?;
+    let (name, data) = tail.split_at_checked(usize::from(*length))?;
     let room = std::str::from_utf8(name).ok()?.parse().ok()?;
     (sha256(rest)[..8] == *sum).then_some((room, data))
 }

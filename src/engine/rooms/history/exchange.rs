@@ -8,8 +8,9 @@
 //! A *window* is a span of timestamps, and a *sweep* is the series of exchanges that covers a whole history.
 //! Each side begins with a *greeting*, which has its *terms*: how much history it can keep. An *envelope* is
 //! a signed message, with one or more *lines* that its author numbers. A *retained value* is the message that
-//! members keep as the current one of its *subject*, a label such as `kitchen/temp`. The code also calls it a
-//! *last* value. A `Link` is the channel through which the task reads the history from the node's loop.
+//! members keep as the current one of its *subject*, a label such as `kitchen/temp`. A greeting's field
+//! `last` says whether its sender wants those. A `Link` is the channel through which the task reads the
+//! history from the node's loop.
 
 mod by_numbers;
 
@@ -65,11 +66,11 @@ pub struct Ended {
     /// Both sides have compared their messages before this timestamp.
     pub(crate) until: Timestamp,
     /// Whether the peer began the exchange, and its window covered all that both sides keep.
-    pub(super) is_whole: bool,
+    pub(super) covers_everything: bool,
     /// Whether this node has sent as much as one exchange allows, so that the peer may still lack messages.
     pub(crate) has_pushed: bool,
     /// Whether the peer wants retained values. A node that only visits the room does not.
-    pub(crate) wants_last: bool,
+    pub(crate) wants_retained: bool,
     /// The outcome of the comparison by numbers. `None` if the sides have compared by time only.
     pub(crate) by_numbers: Option<by_numbers::ByNumbers>,
 }
@@ -85,9 +86,9 @@ impl Ended {
             result: Err(io::ErrorKind::ConnectionAborted.into()),
             window: Window::default(),
             until: Timestamp::default(),
-            is_whole: false,
+            covers_everything: false,
             has_pushed: false,
-            wants_last: false,
+            wants_retained: false,
             by_numbers: None,
         }
     }
@@ -99,9 +100,9 @@ impl Ended {
 
     /// Whether the peer may have more messages, because it sent as much as one exchange carries.
     pub fn is_cut(&self) -> bool {
-        let most = if self.sweep.is_some() { HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
+        let max_bytes = if self.sweep.is_some() { HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
         // Each envelope has a length prefix of two bytes.
-        self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= most
+        self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= max_bytes
             || self.has_more_lines()
     }
 
@@ -122,21 +123,21 @@ pub(super) async fn ask(
 ) -> io::Result<()> {
     let sweep = ended.sweep.unwrap_or(Sweep::ALL);
     let mut window = own.window;
-    let mut has_last = own.has_last;
+    let mut has_retained = own.has_last;
     // The IDs of the retained values that were sent by numbers. `Some` once that comparison is over.
-    let mut sent: Option<Vec<MessageId>> = None;
+    let mut sent_retained_ids: Option<Vec<MessageId>> = None;
     // The sides greet once, or twice if a comparison by numbers follows the first greeting.
     let (hello, answer) = loop {
         // After a comparison by numbers, only the rest is compared by time: unnumbered messages and retained
         // values.
-        let is_rest = sent.is_some();
-        if let Some(link) = link.as_ref().filter(|link| is_rest || !link.is_known) {
+        let is_rest = sent_retained_ids.is_some();
+        if let Some(link) = link.as_ref().filter(|link| is_rest || !link.has_compared_by_numbers) {
             own = link
-                .get(&ended.room, ended.peer, Need::Window { window, most: link.most, has_last, is_rest })
+                .get(&ended.room, ended.peer, Need::Window { window, most: link.most, has_retained, is_rest })
                 .await?
                 .own;
         }
-        let mut hello = Hello::new(&topic, since, has_last, &pass).with(&own);
+        let mut hello = Hello::new(&topic, since, has_retained, &pass).with(&own);
         let link = if is_rest { None } else { link.as_ref() };
         hello.request = link.map(|link| link.request.clone()).unwrap_or_default();
         write(&mut stream, hello.clone()).await?;
@@ -145,11 +146,11 @@ pub(super) async fn ask(
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         ended.window = answer.window();
-        ended.wants_last = answer.last;
+        ended.wants_retained = answer.last;
         match link {
             Some(link) if !hello.request.is_empty() && !answer.request.is_empty() => {
                 own = Remembered::default();
-                sent = Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
+                sent_retained_ids = Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
                 if ended.has_more_lines() {
                     if sweep.terms.is_some() {
                         return stream.close().await;
@@ -158,19 +159,19 @@ pub(super) async fn ask(
                     // those before its numbered ones. Retained values wait for the last exchange, or they
                     // would overtake the lines.
                     window.only_fetches = true;
-                    has_last = false;
+                    has_retained = false;
                 }
             }
             // The peer has gone back to an older version. The next exchange greets it with a filled window.
-            Some(link) if link.is_known => return Err(io::ErrorKind::InvalidInput.into()),
+            Some(link) if link.has_compared_by_numbers => return Err(io::ErrorKind::InvalidInput.into()),
             _ => break (hello, answer),
         }
     };
     let hello = &hello;
-    if let Some(sent) = sent
+    if let Some(sent_retained_ids) = sent_retained_ids
         && let Some(link) = link
     {
-        own.leave_out_sent(&sent, link.began);
+        own.leave_out_sent(&sent_retained_ids, link.began);
     }
     let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);
     if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
@@ -182,9 +183,9 @@ pub(super) async fn ask(
     own.end_at(ended.window.until);
     own.leave_out(&answer.evicted);
     let common = hello.common(&answer);
-    let has_last = hello.wants_last(&answer);
-    ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
-    let entries = own.since(common, has_last);
+    let has_retained = hello.wants_last(&answer);
+    ended.until = if has_retained { own.window.until } else { own.window.until.max(common) };
+    let entries = own.since(common, has_retained);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
         if sweep.has_pushed || ended.has_pushed {
             side.push_nothing();
@@ -218,46 +219,46 @@ pub(super) async fn respond(
     ended: &mut Ended,
 ) -> io::Result<()> {
     let mut hello = hello.clone();
-    let has_last = own.has_last;
+    let has_retained = own.has_last;
     ended.window = hello.window();
-    ended.wants_last = hello.last;
+    ended.wants_retained = hello.last;
     if let Some(link) = link {
         let is_rest = !hello.request.is_empty() && !link.request.is_empty();
-        let mut sent = Vec::new();
+        let mut sent_retained_ids = Vec::new();
         if is_rest {
-            let mut answer = Hello::new(&topic, since, has_last, &pass).with(&own);
+            let mut answer = Hello::new(&topic, since, has_retained, &pass).with(&own);
             answer.request.clone_from(&link.request);
             write(&mut stream, answer).await?;
-            sent = by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
+            sent_retained_ids = by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
             hello = match read_with_timeout(&mut stream).await {
                 // The peer fetches the rest of the lines in another exchange.
                 Err(_) if ended.has_pushed => return stream.close().await,
                 read => read?,
             };
         }
-        let named = hello.window();
+        let peer_window = hello.window();
         let terms = own.window.terms;
-        let window = Window { until: named.until, terms: named.terms, ..own.window };
-        let most = named.bytes + named.step();
+        let window = Window { until: peer_window.until, terms: peer_window.terms, ..own.window };
+        let most = peer_window.bytes + peer_window.step();
         // Retained values that the peer does not want would only shorten the window.
-        let has_last = has_last && hello.last;
-        own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_last, is_rest }).await?.own;
+        let has_retained = has_retained && hello.last;
+        own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_retained, is_rest }).await?.own;
         own.window.terms = terms;
         if is_rest {
-            own.leave_out_sent(&sent, link.began);
+            own.leave_out_sent(&sent_retained_ids, link.began);
         }
     }
     let hello = &hello;
-    let mut answer = Hello::new(&topic, since, has_last, &pass).with(&own);
+    let mut answer = Hello::new(&topic, since, has_retained, &pass).with(&own);
     let common = hello.common(&answer);
     ended.window = hello.window();
     let is_complete = ended.window.from == Timestamp::default()
         && own.window.until == Timestamp::END
         && !ended.window.only_fetches;
     // A peer that has more than this node keeps repeats the window on this node's terms.
-    ended.is_whole =
+    ended.covers_everything =
         is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
-    ended.until = if ended.is_whole { Timestamp::END } else { Timestamp::default() };
+    ended.until = if ended.covers_everything { Timestamp::END } else { Timestamp::default() };
     own.leave_out(&hello.evicted);
     let entries = own.since(common, hello.wants_last(&answer));
     let mut side = Responder::new(&mut answer, hello, entries)?;

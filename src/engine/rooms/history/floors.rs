@@ -16,13 +16,13 @@ use crate::base::model::{cursor::Author, dating::Steady};
 
 /// Maximum number of authors in a room that have a floor of their own. Each commit writes the room's floors,
 /// and so many take up to 2 KiB.
-const FLOORS: usize = 64;
+const MAX_AUTHOR_FLOORS: usize = 64;
 
 /// The floors of one room. Their owner chooses the clock: steady time for runs, and shown time for lines
 /// without a number.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Floors {
-    /// The floors of up to [`FLOORS`] authors, the greatest run first.
+    /// The floors of up to [`MAX_AUTHOR_FLOORS`] authors, the greatest run first.
     #[prost(message, repeated, tag = "1")]
     authors: Vec<Floor>,
     /// The shared floor of all other authors. It exists once `authors` has overflowed.
@@ -39,52 +39,52 @@ struct Floor {
     run: u64,
     /// When the last forgotten line was written.
     #[prost(sint64, tag = "3")]
-    said: Steady,
+    written_at: Steady,
 }
 
 impl Floors {
-    /// Creates a single floor at the time `said` for the unnumbered lines of all authors. `None` creates no
-    /// floor.
-    pub(super) fn shared(said: Option<Steady>) -> Self {
-        Floors { authors: Vec::new(), others: said.map(|said| Floor { said, ..Floor::default() }) }
+    /// Creates a single floor at the time `written_at` for the unnumbered lines of all authors. `None`
+    /// creates no floor.
+    pub(super) fn shared(written_at: Option<Steady>) -> Self {
+        Floors { authors: Vec::new(), others: written_at.map(|written_at| Floor { written_at, ..Floor::default() }) }
     }
 
     /// Converts the floors to a steady clock that is `by` milliseconds ahead.
     pub(super) fn shift(&mut self, by: Steady) {
         for floor in self.authors.iter_mut().chain(&mut self.others) {
-            floor.said = floor.said.saturating_add(by);
+            floor.written_at = floor.written_at.saturating_add(by);
         }
     }
 
-    /// Records a forgotten run, whose last line was written at the time `said`.
-    pub(crate) fn raise(&mut self, (author, run): RunId, said: Steady) {
-        let floor = Floor { author, run, said }.above(self.of(author));
+    /// Records a forgotten run, whose last line was written at the time `written_at`.
+    pub(crate) fn raise(&mut self, (author, run): RunId, written_at: Steady) {
+        let floor = Floor { author, run, written_at }.raised_to(self.floor_of(author));
         self.authors.retain(|other| other.author != author);
         self.authors.insert(self.authors.partition_point(|other| other.run > floor.run), floor);
         // The lowest floor becomes the shared one, so that a clock that is years ahead does not raise the
         // floor of all authors.
-        if self.authors.len() > FLOORS {
-            self.others = self.authors.pop().map(|lowest| lowest.above(self.others));
+        if self.authors.len() > MAX_AUTHOR_FLOORS {
+            self.others = self.authors.pop().map(|lowest| lowest.raised_to(self.others));
         }
     }
 
     /// Returns the time up to which the lines of a run are below the floor, or `None` if the floor does not
     /// cover the run.
     pub(crate) fn until(&self, (author, run): RunId) -> Option<Steady> {
-        self.of(author).filter(|floor| run <= floor.run).map(|floor| floor.said)
+        self.floor_of(author).filter(|floor| run <= floor.run).map(|floor| floor.written_at)
     }
 
-    fn of(&self, author: Author) -> Option<Floor> {
+    fn floor_of(&self, author: Author) -> Option<Floor> {
         self.authors.iter().find(|floor| floor.author == author).copied().or(self.others)
     }
 }
 
 impl Floor {
     /// Returns this floor, raised so that it also covers `other`.
-    fn above(self, other: Option<Floor>) -> Floor {
+    fn raised_to(self, other: Option<Floor>) -> Floor {
         other.map_or(self, |other| Floor {
             run: self.run.max(other.run),
-            said: self.said.max(other.said),
+            written_at: self.written_at.max(other.written_at),
             ..self
         })
     }
@@ -96,12 +96,12 @@ mod tests {
 
     #[test]
     fn authors_share_a_floor_only_when_they_are_too_many_and_then_the_lowest() {
-        let (mut floors, most) = (Floors::default(), FLOORS as u64);
+        let (mut floors, max_floors) = (Floors::default(), MAX_AUTHOR_FLOORS as u64);
         floors.raise((0, u64::MAX), 0);
-        (1..most).for_each(|author| floors.raise((author, author), 10 * author as Steady));
+        (1..max_floors).for_each(|author| floors.raise((author, author), 10 * author as Steady));
         assert_eq!([(2, 2), (2, 3), (999, 1)].map(|run| floors.until(run)), [Some(20), None, None]);
-        floors.raise((most, most), 5);
+        floors.raise((max_floors, max_floors), 5);
         assert_eq!([(1, 1), (999, 1), (999, 2)].map(|run| floors.until(run)), [Some(10), Some(10), None]);
-        assert_eq!(floors.authors.len(), FLOORS);
+        assert_eq!(floors.authors.len(), MAX_AUTHOR_FLOORS);
     }
 }

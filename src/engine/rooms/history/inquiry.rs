@@ -29,7 +29,7 @@ use crate::{
 
 /// Maximum number of questions that are served at once. cron starts the jobs of many machines in the same
 /// second.
-const INQUIRIES: usize = 16;
+const MAX_SERVED_QUESTIONS: usize = 16;
 
 /// Maximum bytes of a question, with a topic and a proof.
 const INQUIRY_BYTES: usize = 1024;
@@ -66,7 +66,7 @@ impl Inquiries {
     /// `is_offered`: whether this node keeps retained values, and so answers questions.
     pub(crate) fn new(streams: &Streams, is_offered: bool) -> Self {
         Inquiries {
-            protocol: Protocol::new(streams, PROTOCOL, INQUIRIES, is_offered),
+            protocol: Protocol::new(streams, PROTOCOL, MAX_SERVED_QUESTIONS, is_offered),
             step: Mutex::default(),
         }
     }

@@ -47,7 +47,7 @@ use crate::{
 
 /// Maximum number of neighbours in a room whose checkpoints are kept. With any other neighbour, all runs are
 /// compared.
-const CHECKPOINTS: usize = 32;
+const MAX_CHECKPOINTS: usize = 32;
 
 /// The ledger of one room.
 #[derive(Debug, Default)]
@@ -87,7 +87,7 @@ pub(crate) struct Ledger {
     /// The state of the links between a hub and its leaves, the devices that reach the room only through it.
     pub(crate) crossings: crossings::Crossings,
     /// How many runs remained after the latest [`Self::prune`].
-    pruned: usize,
+    runs_after_prune: usize,
     /// Whether the node is leaving the room. Posts that are released meanwhile get no offset, and are
     /// appended when the node is back.
     pub(crate) is_ending: bool,
@@ -148,9 +148,9 @@ impl Ledger {
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
         let first = || self.get(id)?.had.iter().next();
         match self.floors.until(id).max(self.disk_floors.until(id)) {
-            Some(said) if first().is_none_or(|span| number < span.first.number) => {
+            Some(last_written) if first().is_none_or(|span| number < span.first.number) => {
                 // A neighbour may have received the line a moment later than this node.
-                said.saturating_add(millis(SPREADING))
+                last_written.saturating_add(millis(SPREADING))
             }
             _ => Steady::MIN,
         }
@@ -238,7 +238,7 @@ impl Ledger {
         if let Some(checkpoint) = checkpoint {
             self.checkpoints.push((author_of(peer), checkpoint));
         }
-        if self.checkpoints.len() > CHECKPOINTS {
+        if self.checkpoints.len() > MAX_CHECKPOINTS {
             self.checkpoints.remove(0);
         }
     }
@@ -267,7 +267,7 @@ impl Ledger {
 
     /// Whether there are enough runs to justify [`Self::prune`], which scans all runs and all messages.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.runs.len() > self.pruned.max(limits::RUNS) / 8 * 9
+        self.runs.len() > self.runs_after_prune.max(limits::RUNS) / 8 * 9
     }
 
     /// Drops the surplus runs that end earliest in the log, except the `needed` ones. Returns when the latest
@@ -285,11 +285,11 @@ impl Ledger {
         ends.sort_unstable();
         let last = ends[surplus];
         let mut is_needed = is_needed.into_iter();
-        let mut said = Steady::MIN;
+        let mut last_written = Steady::MIN;
         self.runs.retain(|_, run| {
             let stays = is_needed.next() == Some(true) || run.end_offset > last;
             if !stays {
-                said = said.max(run.said);
+                last_written = last_written.max(run.said);
                 self.forgotten_end = self.forgotten_end.max(run.end_offset);
                 if !is_stored && run.had.iter().next().is_some() {
                     self.floors.raise(run.id(), run.said);
@@ -297,8 +297,8 @@ impl Ledger {
             }
             stays
         });
-        self.pruned = self.runs.len();
-        said
+        self.runs_after_prune = self.runs.len();
+        last_written
     }
 
     /// Returns the record of a post's run, and creates it if necessary.

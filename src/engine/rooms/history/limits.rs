@@ -29,7 +29,7 @@ pub(crate) const HISTORY_WINDOW: usize = HISTORY_ENTRIES - RETAINED_SUBJECTS;
 pub(crate) const HISTORY_ENTRY_BYTES: usize = 128;
 
 /// A full room evicts its size divided by this at once.
-pub(crate) const HISTORY_EVICTED: usize = 32;
+pub(crate) const EVICTION_DIVISOR: usize = 32;
 
 /// Maximum number of authors without a remaining message for which a room remembers what it has evicted, at
 /// 40 bytes each.
@@ -145,7 +145,7 @@ pub const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
 pub(crate) const HISTORY_HALVINGS: u8 = 5;
 
 /// How often the window is halved while memory is short. It then has 128 kB.
-pub(crate) const SHORT_HALVINGS: u8 = 3;
+pub(crate) const LOW_MEMORY_HALVINGS: u8 = 3;
 
 const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALVINGS > ENVELOPE_BYTES);
 
@@ -162,7 +162,7 @@ pub const HISTORY_SECOND: Duration = Duration::from_secs(5);
 
 /// The additional delay of a node with more than `ROOM_LINKS` neighbours. By then most such connections are
 /// pruned.
-pub(crate) const HISTORY_SPARE: Duration = CONNECTION_YOUNG.saturating_add(HISTORY_SECOND);
+pub(crate) const SURPLUS_NEIGHBOUR_DELAY: Duration = CONNECTION_YOUNG.saturating_add(HISTORY_SECOND);
 
 /// The approximate pause before a failed exchange is repeated. It is twice as long after further failures.
 pub const HISTORY_RETRY: Duration = Duration::from_secs(2);

@@ -24,9 +24,9 @@ pub(crate) enum Need {
     /// The lines for the peer's encoded wants, up to a number of bytes.
     Lines(Vec<u8>, usize),
     /// The stored messages in the exchange's window, as for [`Query::Window`](super::query::Query::Window).
-    /// `has_last` adds the retained values, the current value of each subject. `is_rest` selects only the
+    /// `has_retained` adds the retained values, the current value of each subject. `is_rest` selects only the
     /// messages without a number.
-    Window { window: Window, most: usize, has_last: bool, is_rest: bool },
+    Window { window: Window, most: usize, has_retained: bool, is_rest: bool },
 }
 
 /// The answer to a [`Need`]. Each kind of need fills only some of the fields.
@@ -58,7 +58,7 @@ pub(crate) struct Link {
     pub(crate) request: Vec<u8>,
     /// Whether the peer has compared by numbers before, so that the first greeting needs no entries of the
     /// window.
-    pub(crate) is_known: bool,
+    pub(crate) has_compared_by_numbers: bool,
     /// Maximum bytes of messages in a window that this node proposes.
     pub(crate) most: usize,
     /// When the exchange began.
@@ -71,9 +71,9 @@ impl Link {
     /// # Errors
     /// This node has left the room, cannot read its disk, or cannot decode what the peer has sent.
     pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<DataResponse> {
-        let (answer, supply) = oneshot::channel();
+        let (answer, response) = oneshot::channel();
         // If the node has stopped, `answer` is dropped with the request, and the wait below fails.
         let _ = self.errands.try_send(DataRequest { room: room.clone(), peer, need, answer });
-        supply.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
+        response.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }
 }

@@ -60,7 +60,7 @@ pub struct History {
     /// are on a disk.
     pub(crate) reserved: usize,
     /// The bound on [`Self::message_cost`] that the node's memory budget sets.
-    allowed: usize,
+    max_message_cost: usize,
     logs: FlatMap<Room, Log>,
     /// The retained values of each room, one for each subject.
     retained: FlatMap<Room, Log>,
@@ -70,7 +70,7 @@ pub struct History {
     /// The number of retained values that were evicted since the latest warning about that.
     pub(crate) evicted: usize,
     /// How often `serial` has wrapped around.
-    laps: u32,
+    serial_wraps: u32,
     /// The subjects whose retained value was dropped without a successor, and has yet to be removed from the
     /// disk.
     pub(crate) released: Vec<(Room, u64)>,
@@ -104,7 +104,7 @@ struct Share {
     entries: usize,
     bytes: usize,
     /// The author's messages up to this timestamp were evicted, and are not accepted again.
-    removed: Timestamp,
+    evicted_until: Timestamp,
 }
 
 impl History {
@@ -112,12 +112,12 @@ impl History {
         History {
             keep,
             reserved: 0,
-            allowed: usize::MAX,
+            max_message_cost: usize::MAX,
             logs: FlatMap::default(),
             retained: FlatMap::default(),
             serial: 0,
             evicted: 0,
-            laps: 0,
+            serial_wraps: 0,
             released: Vec::new(),
             now: Timestamp::default(),
         }
@@ -179,7 +179,7 @@ impl History {
         // an author's timestamps can go back.
         let was_evicted = entry.place.run == 0 && entry.time <= log.floor(entry.author);
         let is_new = if was_evicted { false } else { log.insert(entry) };
-        self.make_room();
+        self.evict_excess();
         is_new
     }
 
@@ -190,18 +190,18 @@ impl History {
 
     /// Limits the messages to `bytes`, and evicts the excess.
     pub(crate) fn allow(&mut self, bytes: usize) {
-        self.allowed = bytes;
+        self.max_message_cost = bytes;
         if self.message_cost() > bytes {
-            self.make_room();
+            self.evict_excess();
         }
     }
 
-    fn make_room(&mut self) {
+    fn evict_excess(&mut self) {
         while self.message_cost() > self.message_bytes()
             && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
         {
             // Each eviction scans the whole log, so it removes many messages at once.
-            largest.evict(Measure::Bytes, largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED));
+            largest.evict(Measure::Bytes, largest.cost() - largest.cost().div_ceil(limits::EVICTION_DIVISOR));
         }
     }
 
@@ -210,7 +210,7 @@ impl History {
     fn message_bytes(&self) -> usize {
         let entries: usize = self.logs.values().map(|log| log.entries.len()).sum();
         let taken = self.retained_cost().saturating_sub(self.keep.bytes / 4).max(self.reserved);
-        self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES).min(self.allowed)
+        self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES).min(self.max_message_cost)
     }
 
     /// Records the offset at which a message was appended to the room's log.
@@ -263,7 +263,7 @@ impl History {
 
     /// Whether a message is stored, in the room's log or as a retained value.
     pub fn has(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
-        self.is_message(room, time, id) || self.is_last(room, time, id)
+        self.is_message(room, time, id) || self.is_retained_value(room, time, id)
     }
 
     /// Whether a message is in the room's log, as opposed to being stored only as a retained value.
@@ -283,7 +283,7 @@ impl History {
     }
 
     /// Whether a message is the retained value of its subject.
-    pub(crate) fn is_last(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+    pub(crate) fn is_retained_value(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.retained.get(room).is_some_and(|log| log.find(time, id).is_ok())
     }
 
@@ -355,7 +355,7 @@ impl Log {
 
     /// Returns the timestamp up to which an author's messages were evicted.
     fn floor(&self, author: Author) -> Timestamp {
-        self.authors.get(&author).map(|share| share.removed).unwrap_or_default()
+        self.authors.get(&author).map(|share| share.evicted_until).unwrap_or_default()
     }
 
     fn count_before(&self, time: Timestamp) -> usize {
@@ -368,7 +368,7 @@ impl Log {
 
     /// Returns the entries after a bookmark, which is the timestamp and ID of the last entry that a reader
     /// has got.
-    fn behind(&self, (time, id): &Bookmark) -> Iter<'_, Entry> {
+    fn entries_after(&self, (time, id): &Bookmark) -> Iter<'_, Entry> {
         self.entries.range(self.find(*time, id).map_or_else(|at| at, |at| at + 1)..)
     }
 
@@ -427,7 +427,7 @@ impl Log {
         }
         // This scans all authors, so it is done rarely.
         if count > 0 && (self.entries.is_empty() || self.authors.len() > self.entries.len()) {
-            self.authors.retain(|_, share| share.entries > 0 || share.removed >= since);
+            self.authors.retain(|_, share| share.entries > 0 || share.evicted_until >= since);
             self.entries.shrink_to(2 * self.entries.len());
         }
     }

@@ -285,7 +285,7 @@ impl Schedule {
         if (ended.is_cut() && has_news) || ended.has_more_lines() {
             self.request(&ended.room, ended.peer, now, Sweep { is_fetching: has_news, ..Sweep::since(from) });
         }
-        let is_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
+        let is_all = ended.result.is_ok() && ended.covers_everything && !ended.is_cut();
         // A sweep that was requested after this exchange began may be about newer messages.
         let is_done = |due: &Due| !due.sweep.is_awaited && due.sweep.asked.unwrap_or(due.at) <= ended.began;
         if is_all && self.due.get(&key).is_some_and(is_done) {

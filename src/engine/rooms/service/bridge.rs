@@ -230,15 +230,15 @@ impl Bridge<'_> {
     /// Returns the offset at which to continue for a far end that has stored the lines up to a mark.
     pub(crate) fn resume(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
-        let LinkProgress { first, passed, .. } = *ledger.crossings.get(far.peer)?;
+        let LinkProgress { first, acknowledged_offset, .. } = *ledger.crossings.get(far.peer)?;
         let offset = match ledger.counts_of(mark.log) {
             Some(counts) => counts.length.min(mark.offset),
             // The leaf needs the retained values, and gets the other lines only from `due` on, which is the
             // offset of its first waiting command.
             None if !far.is_hub() => 0,
-            None if is_foreign(mark, ledger) => passed,
+            None if is_foreign(mark, ledger) => acknowledged_offset,
             // A restored hub lacks lines that it has acknowledged.
-            None => passed.min(mark.offset),
+            None => acknowledged_offset.min(mark.offset),
         };
         Some(offset.max(first))
     }
@@ -329,7 +329,7 @@ impl Bridge<'_> {
         let ledger = self.shared.log.ledger_mut(&far.room)?;
         let length = ledger.counts.length;
         let crossing = ledger.crossings.get_mut(far.peer)?;
-        crossing.passed = offset;
+        crossing.acknowledged_offset = offset;
         if due.is_none() {
             crossing.commands = 0;
         }

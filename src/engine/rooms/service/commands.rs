@@ -316,7 +316,7 @@ impl Rooms {
 
     /// Whether a message is the current retained value of its subject.
     pub(crate) fn is_current(&self, room: &Room, claim: &Claim) -> bool {
-        self.log().history().is_last(room, claim.time, &claim.id)
+        self.log().history().is_retained_value(room, claim.time, &claim.id)
     }
 
     /// Collects the large values among the retained values that were read from disk, for

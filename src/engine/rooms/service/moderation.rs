@@ -60,8 +60,8 @@ impl Moderation {
     /// Counts a new envelope with `lines` messages against its author's rate limit. Returns whether they are
     /// within the limit.
     pub(super) fn take_rate(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
-        let is_taken = self.authors.take(author, lines, now);
-        if !is_taken && let Some(count) = self.authors.report(lines, now) {
+        let is_taken = self.authors.try_charge(author, lines, now);
+        if !is_taken && let Some(count) = self.authors.count_excess(lines, now) {
             logs::warn!("ignored {count} messages above --author-rate, the last one of {author}");
         }
         is_taken
@@ -77,7 +77,7 @@ impl Moderation {
         paces: &mut AuthorRates,
         began: Instant,
     ) -> bool {
-        self.authors.take_old(author, sent, paces, began)
+        self.authors.try_charge_fetched(author, sent, paces, began)
     }
 
     pub(super) fn is_muted(&self, peer: &PeerId) -> bool {

@@ -67,7 +67,7 @@ fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
     if let Content::Data(data) = &mut message.content {
         // An empty value is a deletion.
         data.is_retained &=
-            !data.bytes.is_empty() && shared.log.history().is_last(&message.room, time, &message.id);
+            !data.bytes.is_empty() && shared.log.history().is_retained_value(&message.room, time, &message.id);
     }
 }
 

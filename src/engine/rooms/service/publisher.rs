@@ -363,7 +363,7 @@ impl Publisher {
                 header.backlog = *backlog;
             }
         } else if body.retained() != 0 {
-            header.version = seen.next(header.shown(time));
+            header.version = seen.next(header.shown_time(time));
         }
         let run_age = now.saturating_duration_since(run.began);
         // The run's ID is the timestamp of its beginning, so the run's age is sent only if the timestamps do

@@ -106,7 +106,7 @@ pub(super) fn accept_version(
         || !was_here && header.revision() == 0
         || shared.log.history().is_message(room, time, &id)
         || shared.membership.moderation().denies(&author)
-        || !shared.membership.privacy().admitted(room, &author, admission.as_ref(), header.written(time))
+        || !shared.membership.privacy().admitted(room, &author, admission.as_ref(), header.permission_time(time))
     {
         return None;
     }

@@ -37,7 +37,7 @@ use crate::{
                 Pass,
                 limits::{
                     HISTORY_FIRST, HISTORY_IDLE_ROUNDS, HISTORY_INTERVAL, HISTORY_RECEIVED, HISTORY_SECOND,
-                    HISTORY_SPARE, RETAINED_SUBJECTS, SHORT_HALVINGS,
+                    SURPLUS_NEIGHBOUR_DELAY, RETAINED_SUBJECTS, LOW_MEMORY_HALVINGS,
                 },
                 link::{DataRequest, Link},
                 log::Remembered,
@@ -122,7 +122,7 @@ impl Recovery {
         if shared.log.history().is_on() {
             let turn = if shared.membership.local() > peer { Duration::ZERO } else { HISTORY_SECOND };
             let mut sweep = Sweep::ALL;
-            let turn = if is_spare { turn + HISTORY_SPARE } else { turn };
+            let turn = if is_spare { turn + SURPLUS_NEIGHBOUR_DELAY } else { turn };
             sweep.asked = is_spare.then_some(now);
             shared.exchanges.sweep(room, peer, now + turn + delay(), sweep);
         }
@@ -224,7 +224,7 @@ impl Recovery {
             let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
                 shared.exchanges.schedule.sweep(&room, peer);
             // Each halving halves how much one exchange compares.
-            let halvings = halvings.max(if shared.log.is_low_on_memory() { SHORT_HALVINGS } else { 0 });
+            let halvings = halvings.max(if shared.log.is_low_on_memory() { LOW_MEMORY_HALVINGS } else { 0 });
             if is_optional
                 && let Some(topic) = shared.membership.subscription(&room)
                 && !cx.mesh.take_unconfirmed(&peer, topic)

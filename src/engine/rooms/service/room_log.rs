@@ -254,7 +254,7 @@ impl RoomLog {
             author: Some(author),
             nick: None,
             content,
-            time_ms: clocks.hybrid().header(time).shown(time).ms(),
+            time_ms: clocks.hybrid().header(time).shown_time(time).ms(),
             id,
             links: None,
             taken_ms: None,

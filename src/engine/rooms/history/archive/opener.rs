@@ -47,11 +47,11 @@ pub(crate) struct Opener {
     /// Whether a database has been opened since the node started.
     has_opened: bool,
     /// When the latest rebuild finished, and the pause before the next one.
-    rebuilt: Instant,
+    rebuilt_at: Instant,
     rebuild_pause: Duration,
     /// The first attempt, if the node has started without waiting for its end. Nothing else touches the disk
     /// until it has finished.
-    unanswered: Option<Receiver<Attempt>>,
+    pending_attempt: Option<Receiver<Attempt>>,
 }
 
 /// The outcome of opening the database on a thread of its own.
@@ -70,9 +70,9 @@ impl Opener {
             faults: faults.clone(),
             note: MountNote::read(note),
             has_opened: false,
-            rebuilt: Instant::now(),
+            rebuilt_at: Instant::now(),
             rebuild_pause: Duration::ZERO,
-            unanswered: None,
+            pending_attempt: None,
         }
     }
 
@@ -94,8 +94,8 @@ impl Opener {
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    self.unanswered = Some(receiver);
-                    return Err(silence(&self.dir));
+                    self.pending_attempt = Some(receiver);
+                    return Err(no_answer_error(&self.dir));
                 }
                 Err(RecvTimeoutError::Disconnected) => {}
             }
@@ -104,8 +104,8 @@ impl Opener {
     }
 
     /// Whether the first attempt has timed out, and its result has not been collected yet.
-    pub(super) fn is_unanswered(&self) -> bool {
-        self.unanswered.is_some()
+    pub(super) fn has_pending_attempt(&self) -> bool {
+        self.pending_attempt.is_some()
     }
 
     /// Opens the database as [`Database::open`] does, and rebuilds it if it is damaged.
@@ -115,15 +115,15 @@ impl Opener {
         describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
         identify: Option<Identify<'_>>,
     ) -> io::Result<(Database, Opened)> {
-        match self.unanswered.as_ref().map(Receiver::try_recv) {
-            Some(Err(TryRecvError::Empty)) => return Err(silence(&self.dir)),
+        match self.pending_attempt.as_ref().map(Receiver::try_recv) {
+            Some(Err(TryRecvError::Empty)) => return Err(no_answer_error(&self.dir)),
             Some(Ok(Attempt { opener, result })) => {
                 *self = *opener;
                 if let Some(Ok(opened)) = result {
                     return Ok(opened);
                 }
             }
-            Some(Err(TryRecvError::Disconnected)) | None => self.unanswered = None,
+            Some(Err(TryRecvError::Disconnected)) | None => self.pending_attempt = None,
         }
         match self.open_without_rebuild(now, describe) {
             Err(e) if self.needs_rebuild(&e) => {
@@ -142,7 +142,7 @@ impl Opener {
             dir: self.dir.clone(),
             faults: self.faults.clone(),
             note: self.note.clone(),
-            unanswered: None,
+            pending_attempt: None,
             ..*self
         });
         let (sender, receiver) = mpsc::channel();
@@ -171,7 +171,7 @@ impl Opener {
         now: Timestamp,
         describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
     ) -> io::Result<(Database, Opened)> {
-        self.check_place()?;
+        self.check_may_create()?;
         let path = self.dir.join("history.db");
         if !store::exists(&path) && self.note.has(&self.dir) && !self.has_opened && !is_in_memory(&self.dir) {
             logs::warn!("the history '{}' was removed, so a new one begins", path.display());
@@ -208,18 +208,18 @@ impl Opener {
 
     /// Whether the pause after the latest rebuild is over, and the disk has space for another one.
     pub(super) fn may_rebuild(&self) -> bool {
-        self.rebuilt.elapsed() >= self.rebuild_pause && Database::can_rebuild(&self.dir)
+        self.rebuilt_at.elapsed() >= self.rebuild_pause && Database::can_rebuild(&self.dir)
     }
 
     pub(super) fn rebuild(&mut self, identify: Option<Identify<'_>>) -> io::Result<()> {
         let result = Database::rebuild(&self.dir, identify, &self.faults);
-        self.rebuilt = Instant::now();
+        self.rebuilt_at = Instant::now();
         self.rebuild_pause = REBUILD_PAUSES.after(self.rebuild_pause);
         result
     }
 
     /// Fails with `NotFound` if no new database may be created, because the old one may come back.
-    fn check_place(&mut self) -> io::Result<()> {
+    fn check_may_create(&mut self) -> io::Result<()> {
         let path = self.dir.join("history.db");
         if store::exists(&path) {
             return Ok(());
@@ -240,7 +240,7 @@ impl Opener {
 }
 
 /// Returns the error for a history whose disk hangs.
-pub(super) fn silence(dir: &Path) -> io::Error {
+pub(super) fn no_answer_error(dir: &Path) -> io::Error {
     let why =
         format!("the disk of the history '{}' does not answer; check the disk and its cable", dir.display());
     io::Error::new(io::ErrorKind::TimedOut, why)

@@ -57,30 +57,30 @@ impl Skew {
 
     /// Converts the times in a query's result to the node's clock.
     pub(super) fn found(self, mut found: Found) -> Found {
-        let back = Skew(-self.0);
+        let inverse = Skew(-self.0);
         for entry in &mut found.entries {
-            back.entry(entry);
+            inverse.entry(entry);
         }
         for run in &mut found.runs {
-            back.run(run);
+            inverse.run(run);
         }
-        found.floors.shift(back.0);
+        found.floors.shift(inverse.0);
         found
     }
 
     /// Converts the times in a database's contents to the node's clock.
     pub(super) fn opened(self, mut opened: Opened) -> Opened {
-        let back = Skew(-self.0);
-        opened.steady = back.time(opened.steady);
+        let inverse = Skew(-self.0);
+        opened.steady = inverse.time(opened.steady);
         for room in &mut opened.rooms {
             for entry in room.retained.iter_mut().chain(&mut room.waiting).chain(&mut room.large) {
-                back.entry(entry);
+                inverse.entry(entry);
             }
             for run in &mut room.runs {
-                back.run(run);
+                inverse.run(run);
             }
-            room.floors.shift(back.0);
-            Ledger::shift_state(&mut room.state, back.0);
+            room.floors.shift(inverse.0);
+            Ledger::shift_state(&mut room.state, inverse.0);
         }
         opened
     }

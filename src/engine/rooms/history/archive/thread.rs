@@ -30,13 +30,13 @@ pub(super) struct Thread {
     done: Receiver<Box<Done>>,
     handle: io::Result<JoinHandle<()>>,
     /// The number of jobs that the thread has not answered.
-    running: usize,
+    unanswered_jobs: usize,
     /// The timer for the next check whether the thread has answered.
     check_timer: Option<Delay>,
     /// The number of checks since the latest answer.
     missed_checks: u32,
     /// Whether the thread has timed out. It then gets no new job until it has answered all earlier ones.
-    is_silent: bool,
+    has_timed_out: bool,
 }
 
 impl Thread {
@@ -51,7 +51,7 @@ impl Thread {
             }
         };
         let handle = on_thread::start(Box::new(run), limits::DATABASE_STACK_BYTES);
-        Thread { jobs, done, handle, running: 0, check_timer: None, missed_checks: 0, is_silent: false }
+        Thread { jobs, done, handle, unanswered_jobs: 0, check_timer: None, missed_checks: 0, has_timed_out: false }
     }
 
     /// Returns the error if the system has refused to start the thread.
@@ -59,24 +59,24 @@ impl Thread {
         self.handle.as_ref().err()
     }
 
-    pub(super) fn is_silent(&self) -> bool {
-        self.is_silent
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.has_timed_out
     }
 
     pub(super) fn accepts_jobs(&self) -> bool {
-        !self.is_silent && !self.jobs.is_closed()
+        !self.has_timed_out && !self.jobs.is_closed()
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.running > 0
+        self.unanswered_jobs > 0
     }
 
     /// Sends a job. Returns `false` if the thread has timed out or is not running.
     pub(super) fn send(&mut self, job: Job) -> bool {
-        if self.is_silent || self.jobs.try_send(job.into()).is_err() {
+        if self.has_timed_out || self.jobs.try_send(job.into()).is_err() {
             return false;
         }
-        self.running += 1;
+        self.unanswered_jobs += 1;
         true
     }
 
@@ -88,10 +88,10 @@ impl Thread {
     }
 
     fn on_answer(&mut self) {
-        self.running -= 1;
+        self.unanswered_jobs -= 1;
         self.missed_checks = 0;
-        if self.running == 0 {
-            self.is_silent = false;
+        if self.unanswered_jobs == 0 {
+            self.has_timed_out = false;
         }
     }
 
@@ -106,7 +106,7 @@ impl Thread {
                 }
             };
             let check = async {
-                if self.running == 0 || self.is_silent {
+                if self.unanswered_jobs == 0 || self.has_timed_out {
                     return future::pending().await;
                 }
                 self.check_timer.get_or_insert_with(|| Delay::new(ANSWER_CHECK_INTERVAL)).await;
@@ -121,7 +121,7 @@ impl Thread {
             self.check_timer = None;
             self.missed_checks += 1;
             if self.missed_checks > max_checks {
-                self.is_silent = true;
+                self.has_timed_out = true;
                 return None;
             }
         }
@@ -134,7 +134,7 @@ impl Drop for Thread {
     fn drop(&mut self) {
         self.jobs.close();
         let give_up = Instant::now() + ANSWER_CHECK_INTERVAL * limits::MAX_MISSED_CHECKS_AT_STOP;
-        while !self.is_silent
+        while !self.has_timed_out
             && self.handle.as_ref().is_ok_and(|handle| !handle.is_finished())
             && Instant::now() < give_up
         {

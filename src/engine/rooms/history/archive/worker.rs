@@ -44,7 +44,7 @@ pub(super) struct Done {
     /// The reason why nothing has been written since the latest commit, if there is a failure.
     pub(super) failure: Option<String>,
     /// Whether the open transaction is so large that it should be committed.
-    pub(super) is_due: bool,
+    pub(super) wants_commit: bool,
     /// Whether the database was or will be opened again, so that the failure may be over at once.
     pub(super) is_transient: bool,
     /// How much of each room's history is on the disk.
@@ -72,7 +72,7 @@ pub(super) struct Worker {
     /// The reason of the current failure. Writes are skipped while it is set.
     failure: Option<String>,
     /// When the latest attempt to clear a failure was made.
-    attempted: Instant,
+    attempted_at: Instant,
     /// Identifies the database that was closed last.
     trace: Option<Trace>,
     /// The contents of a different database that has been opened, until they are sent to the loop.
@@ -91,7 +91,7 @@ impl Worker {
             opener,
             failure: database.as_ref().err().map(io::Error::to_string),
             database: database.ok(),
-            attempted: Instant::now(),
+            attempted_at: Instant::now(),
             trace: None,
             other_database: None,
             is_reopened: false,
@@ -104,7 +104,7 @@ impl Worker {
         Done {
             outcome: self.work(job),
             failure: self.failure.clone(),
-            is_due: self.database.as_ref().is_some_and(Database::is_due),
+            wants_commit: self.database.as_ref().is_some_and(Database::is_due),
             is_transient: mem::take(&mut self.is_reopened) || self.must_reopen(),
             extents: self.database.as_ref().map(Database::extents).unwrap_or_default(),
         }
@@ -136,11 +136,11 @@ impl Worker {
             }
             Job::Resume { is_urgent } => {
                 if is_urgent
-                    || self.opener.is_unanswered()
-                    || self.attempted.elapsed() >= STORE_RETRY_FULL
+                    || self.opener.has_pending_attempt()
+                    || self.attempted_at.elapsed() >= STORE_RETRY_FULL
                     || Disk::of(&self.opener.dir).is_none_or(|disk| disk.free > 0)
                 {
-                    self.attempted = Instant::now();
+                    self.attempted_at = Instant::now();
                     self.failure = self.reopen().err().map(|e| e.to_string());
                 }
                 Outcome::Resumed(self.other_database.take())
@@ -157,7 +157,7 @@ impl Worker {
             _ => return self.trace.is_none().then(Found::default),
         };
         let result = match *query {
-            Query::FromOffset(from) if since > Steady::MIN => arrived_since(database, room, from, since),
+            Query::FromOffset(from) if since > Steady::MIN => first_page_since(database, room, from, since),
             _ => database.query(room, query),
         };
         let error = match result {
@@ -228,7 +228,7 @@ impl Worker {
 
 /// Returns the first page at or after the offset `from` that has a message which arrived at or after `since`,
 /// or else the last page. The steps double, so that a few dozen pages skip years.
-fn arrived_since(database: &mut Database, room: &Room, mut from: u64, since: Steady) -> io::Result<Found> {
+fn first_page_since(database: &mut Database, room: &Room, mut from: u64, since: Steady) -> io::Result<Found> {
     let mut step = 0;
     loop {
         let found = database.query(room, &Query::FromOffset(from + step))?;

@@ -34,7 +34,7 @@ use crate::{
 
 /// Maximum number of shares that a room's tally holds itself, at 20 bytes each. A message of such a share
 /// changes two pages fewer.
-const HOT_SHARES: usize = 16;
+const MAX_RECENT_SHARES: usize = 16;
 
 /// The options and counters, and their state before the open transaction.
 #[derive(Default)]
@@ -43,18 +43,18 @@ pub(super) struct Books {
     /// The head as it was before the open transaction.
     committed: Head,
     /// The start number and the steady time in the head as it was loaded, last committed, and last written.
-    stamps: [(i64, Steady); 3],
+    commit_stamps: [(i64, Steady); 3],
     rooms: FlatMap<RoomId, Tally>,
     /// The tallies that the open transaction has touched, as they were before. `None` for a new room.
-    before: Vec<(RoomId, Option<Tally>)>,
+    tallies_before: Vec<(RoomId, Option<Tally>)>,
     /// Whether the open transaction has changed a row of any table.
     pub(super) is_changed: bool,
     /// Whether the head has options that are not in the file yet.
     pub(super) are_options_new: bool,
     /// Whether this start keeps messages for a shorter time than the previous one.
-    pub(super) is_shortened: bool,
+    pub(super) is_age_limit_lowered: bool,
     /// Whether this start has a lower size limit than the previous one.
-    is_shrunk: bool,
+    is_size_limit_lowered: bool,
     /// Whether this start has `--keep`.
     pub(super) is_age_given: bool,
     /// The size limit of the files if `--keep-disk` was never given.
@@ -110,7 +110,7 @@ pub(super) struct Tally {
     pub(super) shares: u64,
     /// The most recently changed shares. Their rows in the table `shares` are out of date.
     #[prost(message, repeated, tag = "9")]
-    hot: Vec<Share>,
+    recent_shares: Vec<Share>,
     /// The earliest shown time of a message, in milliseconds since 1970.
     #[prost(uint64, optional, tag = "10")]
     pub(super) oldest_ms: Option<u64>,
@@ -119,10 +119,10 @@ pub(super) struct Tally {
     pub(super) evicted_ms: Option<u64>,
     /// The latest arrival time of an evicted message.
     #[prost(int64, tag = "12")]
-    pub(super) evicted: Steady,
+    pub(super) evicted_arrival: Steady,
     /// Since when the node has been running without being in the room.
     #[prost(int64, optional, tag = "13")]
-    pub(super) left: Option<Steady>,
+    pub(super) absent_since: Option<Steady>,
     #[prost(message, repeated, tag = "14")]
     pub(super) denials: Vec<Denial>,
     /// A bit for each `kind` (see `rows.rs`) of message that the room has had. Most rooms have one or two,
@@ -184,9 +184,9 @@ impl Books {
         let ends_conversations = books.head.age_ms != stored.age_ms
             && books.age() != Duration::MAX
             && books.rooms.values().any(|tally| tally.keeps_conversation);
-        books.is_shortened = (!books.rooms.is_empty() && books.age() < age) || ends_conversations;
-        books.is_shrunk = !books.rooms.is_empty() && books.bytes() < bytes;
-        books.stamps = [(stored.start, stored.steady); 3];
+        books.is_age_limit_lowered = (!books.rooms.is_empty() && books.age() < age) || ends_conversations;
+        books.is_size_limit_lowered = !books.rooms.is_empty() && books.bytes() < bytes;
+        books.commit_stamps = [(stored.start, stored.steady); 3];
         books.head.start += 1;
         books.committed = books.head.clone();
         Ok(books)
@@ -196,10 +196,10 @@ impl Books {
         let name = path.display();
         let seconds = self.age().as_secs();
         let bytes = self.bytes();
-        if self.is_shortened {
+        if self.is_age_limit_lowered {
             logs::warn!("--keep is shorter than before: '{name}' now drops messages after {seconds} seconds");
         }
-        if self.is_shrunk {
+        if self.is_size_limit_lowered {
             logs::warn!(
                 "--keep-disk is smaller than before: '{name}' now drops messages beyond {bytes} bytes"
             );
@@ -208,13 +208,13 @@ impl Books {
 
     /// Returns the values by which `resume` recognises this database after it was closed and opened again.
     pub(super) fn trace(&self) -> Trace {
-        Trace { start: self.head.start, commits: [self.stamps[1], self.stamps[2]] }
+        Trace { start: self.head.start, commits: [self.commit_stamps[1], self.commit_stamps[2]] }
     }
 
     /// Continues with the start number in `trace`, if the file's latest commit is one that the trace names.
     /// Returns whether it is.
     pub(super) fn resume(&mut self, trace: Trace) -> bool {
-        let is_same = trace.commits.contains(&self.stamps[0]);
+        let is_same = trace.commits.contains(&self.commit_stamps[0]);
         if is_same {
             self.head.start = trace.start;
             self.committed.start = trace.start;
@@ -233,7 +233,7 @@ impl Books {
 
     /// Returns the size limit of the files.
     pub(super) fn bytes(&self) -> u64 {
-        self.head.bytes.unwrap_or(self.default_bytes).max(limits::DISK_BYTES_LEAST)
+        self.head.bytes.unwrap_or(self.default_bytes).max(limits::MIN_DISK_BYTES)
     }
 
     /// Sets the size limit as if `--keep-disk` had given it.
@@ -263,7 +263,7 @@ impl Books {
             let tally = self.edit(*room);
             tally.total = Share::default();
             tally.shares = 0;
-            tally.hot = Vec::new();
+            tally.recent_shares = Vec::new();
             tally.oldest_ms = None;
         }
         rooms
@@ -275,7 +275,7 @@ impl Books {
     }
 
     /// Returns the rooms that are not forgotten.
-    pub(super) fn named(&self) -> impl Iterator<Item = (RoomId, Room, &Tally)> {
+    pub(super) fn unforgotten_rooms(&self) -> impl Iterator<Item = (RoomId, Room, &Tally)> {
         self.all().filter_map(|(id, tally)| Some((id, tally.name.parse().ok()?, tally)))
     }
 
@@ -300,8 +300,8 @@ impl Books {
     /// Returns the tally of a room for a change, and saves a copy for a rollback. Creates the tally if
     /// necessary.
     pub(super) fn edit(&mut self, room: RoomId) -> &mut Tally {
-        if !self.before.iter().any(|(touched, _)| *touched == room) {
-            self.before.push((room, self.rooms.get(&room).cloned()));
+        if !self.tallies_before.iter().any(|(touched, _)| *touched == room) {
+            self.tallies_before.push((room, self.rooms.get(&room).cloned()));
         }
         self.rooms.get_or_insert(room, Tally::default())
     }
@@ -313,7 +313,7 @@ impl Books {
 
     /// Returns the current counts of a share, from the tally or else from the table `shares`.
     pub(super) fn share(&self, sql: &Sql<'_>, room: RoomId, id: ShareId) -> Result<Share> {
-        if let Some(share) = self.tally(room).hot.iter().find(|share| share.id == id) {
+        if let Some(share) = self.tally(room).recent_shares.iter().find(|share| share.id == id) {
             return Ok(*share);
         }
         let mut row =
@@ -322,15 +322,15 @@ impl Books {
         Ok(Share { id, count, cost })
     }
 
-    /// Returns the `most` largest shares of a room and perhaps a few others, the largest first.
-    pub(super) fn largest_shares(&self, sql: &Sql<'_>, room: RoomId, most: usize) -> Result<Vec<Share>> {
-        let hot = &self.tally(room).hot;
+    /// Returns the `max_shares` largest shares of a room and perhaps a few others, the largest first.
+    pub(super) fn largest_shares(&self, sql: &Sql<'_>, room: RoomId, max_shares: usize) -> Result<Vec<Share>> {
+        let recent_shares = &self.tally(room).recent_shares;
         let text =
             "SELECT share, count, cost FROM shares INDEXED BY by_cost WHERE room = ? ORDER BY cost DESC";
-        let rows = sql.numbers(text, &[&room], most + hot.len())?.into_iter();
+        let rows = sql.numbers(text, &[&room], max_shares + recent_shares.len())?.into_iter();
         let mut shares: Vec<Share> = rows.map(|[id, count, cost]| Share { id, count, cost }).collect();
-        shares.retain(|share| hot.iter().all(|hot| hot.id != share.id));
-        for share in hot.iter().filter(|share| share.count > 0) {
+        shares.retain(|share| recent_shares.iter().all(|recent| recent.id != share.id));
+        for share in recent_shares.iter().filter(|share| share.count > 0) {
             shares.insert(shares.partition_point(|other| other.cost > share.cost), *share);
         }
         Ok(shares)
@@ -343,14 +343,14 @@ impl Books {
         let tally = self.edit(room);
         tally.total = tally.total.plus(change);
         tally.shares = (tally.shares + u64::from(new.count > 0)).saturating_sub(u64::from(old.count > 0));
-        tally.hot.retain(|share| share.id != new.id);
+        tally.recent_shares.retain(|share| share.id != new.id);
         if new.count == 0 {
             sql.change("DELETE FROM shares WHERE room = ? AND share = ?", &[&room, &new.id])?;
             return Ok(());
         }
-        tally.hot.push(new);
-        if tally.hot.len() > HOT_SHARES {
-            let Share { id, count, cost } = tally.hot.remove(0);
+        tally.recent_shares.push(new);
+        if tally.recent_shares.len() > MAX_RECENT_SHARES {
+            let Share { id, count, cost } = tally.recent_shares.remove(0);
             sql.change("REPLACE INTO shares VALUES(?, ?, ?, ?)", &[&room, &id, &count, &cost])?;
         }
         Ok(())
@@ -360,7 +360,7 @@ impl Books {
     pub(super) fn save(&mut self, sql: &Sql<'_>, steady: Steady) -> Result<()> {
         const SAVE: &str = "REPLACE INTO books VALUES(?, ?)";
         self.advance(steady);
-        for (room, before) in &self.before {
+        for (room, before) in &self.tallies_before {
             let tally = self.rooms.get(room);
             if tally == before.as_ref() {
                 continue;
@@ -372,21 +372,21 @@ impl Books {
         }
         if self.is_changed || self.are_options_new || sql.has_changed() {
             sql.change(SAVE, &[&0_i64, &seal(&self.head)])?;
-            self.stamps[2] = (self.head.start, self.head.steady);
+            self.commit_stamps[2] = (self.head.start, self.head.steady);
         }
         Ok(())
     }
 
     pub(super) fn on_committed(&mut self) {
-        self.before.clear();
-        self.stamps[1] = self.stamps[2];
+        self.tallies_before.clear();
+        self.commit_stamps[1] = self.commit_stamps[2];
         self.committed = self.head.clone();
         self.is_changed = false;
         self.are_options_new = false;
     }
 
     pub(super) fn roll_back(&mut self) {
-        for (room, before) in std::mem::take(&mut self.before) {
+        for (room, before) in std::mem::take(&mut self.tallies_before) {
             match before {
                 Some(tally) => self.rooms.insert(room, tally),
                 None => _ = self.rooms.remove(&room),

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use rusqlite::Row;
 
-use super::{failure::Result, file, rows::unsealed};
+use super::{failure::Result, file, rows::strip_checksum};
 use crate::base::{hash::sha256, logs};
 
 /// Whether the database is free of damage. It writes nothing and takes no lock, so the caller has to keep the
@@ -55,5 +55,5 @@ fn has_valid_checksums(row: &Row<'_>, columns: [Option<usize>; 3]) -> bool {
 
     // `id` is the SHA-256 of a message's `data`, and a `record` begins with a checksum of its own.
     data.is_none_or(|data| id == Some(&sha256(data)))
-        && record.is_none_or(|record| unsealed(record).is_some())
+        && record.is_none_or(|record| strip_checksum(record).is_some())
 }

@@ -22,18 +22,18 @@ use super::{
 use crate::engine::{
     limits::HISTORY_BYTES_MOST,
     rooms::history::{
-        limits::{HISTORY_ENTRIES, HISTORY_EVICTED},
+        limits::{HISTORY_ENTRIES, EVICTION_DIVISOR},
         window::Terms,
     },
 };
 
 /// Maximum number of shares that are fitted to a budget one by one. With more, the budget gets the latest
 /// messages of any author. At this number, each share would get one message of a budget of 4 MB.
-const COMPARED_SHARES: u64 = 8192;
+const MAX_FITTED_SHARES: u64 = 8192;
 
 /// Cutoffs that took more rows than this to compute are reused although the room has changed a little. So
 /// many rows take some 20 ms.
-const CUTOFF_ROWS: u64 = 32 * 1024;
+const COSTLY_CUT_ROWS: u64 = 32 * 1024;
 
 /// The value of the column `time` up to which messages do not fit.
 #[derive(Clone)]
@@ -67,11 +67,11 @@ struct Cached {
 struct Budget {
     room: RoomId,
     /// The budget, in bytes or in messages.
-    most: i64,
+    capacity: i64,
     /// Whether the budget counts messages, as 0.2 does, and not bytes.
-    is_count: bool,
+    counts_messages: bool,
     /// Whether each share gets a cutoff of its own.
-    has_shares: bool,
+    is_by_share: bool,
 }
 
 impl Cutoffs {
@@ -90,23 +90,23 @@ impl Cutoffs {
         let total = tally.total;
         let mut budget = Budget {
             room,
-            most: signed(terms.map_or(HISTORY_ENTRIES, |terms| terms.budget) as u64),
-            is_count: terms.is_none(),
-            has_shares: terms.is_none_or(|terms| !terms.is_keeper) && tally.shares <= COMPARED_SHARES,
+            capacity: signed(terms.map_or(HISTORY_ENTRIES, |terms| terms.budget) as u64),
+            counts_messages: terms.is_none(),
+            is_by_share: terms.is_none_or(|terms| !terms.is_keeper) && tally.shares <= MAX_FITTED_SHARES,
         };
-        if budget.of_share(&total) <= budget.most {
+        if budget.share_cost(&total) <= budget.capacity {
             return Ok(Cut::Common(i64::MIN));
         }
-        budget.most = budget.most.min(signed(HISTORY_BYTES_MOST));
-        if let Some(known) = self.latest.as_ref().filter(|known| known.budget == budget) {
-            let drift = added.abs_diff(known.added) + total.count.abs_diff(known.total.count);
-            let is_near = known.rows > CUTOFF_ROWS && drift < known.rows / HISTORY_EVICTED as u64;
-            if is_near || (added, total) == (known.added, known.total) {
-                return Ok(known.cut.clone());
+        budget.capacity = budget.capacity.min(signed(HISTORY_BYTES_MOST));
+        if let Some(cached) = self.latest.as_ref().filter(|cached| cached.budget == budget) {
+            let drift = added.abs_diff(cached.added) + total.count.abs_diff(cached.total.count);
+            let is_near = cached.rows > COSTLY_CUT_ROWS && drift < cached.rows / EVICTION_DIVISOR as u64;
+            if is_near || (added, total) == (cached.added, cached.total) {
+                return Ok(cached.cut.clone());
             }
         }
         let (cut, rows) =
-            if budget.has_shares { budget.cut_by_share(view)? } else { budget.cut_in_common(view)? };
+            if budget.is_by_share { budget.cut_by_share(view)? } else { budget.cut_in_common(view)? };
         self.latest = Some(Cached { cut: cut.clone(), budget, added, total, rows });
         Ok(cut)
     }
@@ -114,59 +114,59 @@ impl Cutoffs {
 
 impl Budget {
     /// Returns how much of the budget a whole share takes.
-    fn of_share(self, share: &Share) -> i64 {
-        if self.is_count { share.count } else { share.cost }
+    fn share_cost(self, share: &Share) -> i64 {
+        if self.counts_messages { share.count } else { share.cost }
     }
 
     /// Returns how much of the budget a message of `size` bytes takes.
-    fn of_message(self, size: i64) -> i64 {
-        if self.is_count { 1 } else { cost_of(size) }
+    fn message_cost(self, size: i64) -> i64 {
+        if self.counts_messages { 1 } else { cost_of(size) }
     }
 
     /// Returns the cut that keeps the latest messages of any author, and [`Cached::rows`].
     fn cut_in_common(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
-        let mut left = self.most;
+        let mut unused_budget = self.capacity;
         let mut cutoff = i64::MIN;
         let mut rows = 0;
         view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |key| {
-            left -= self.of_message(key.size);
+            unused_budget -= self.message_cost(key.size);
             rows += 1;
-            if left < 0 {
+            if unused_budget < 0 {
                 cutoff = key.time;
             }
-            Ok(left >= 0)
+            Ok(unused_budget >= 0)
         })?;
         Ok((Cut::Common(cutoff), rows))
     }
 
     /// Returns the cut that limits the largest shares, and [`Cached::rows`].
     fn cut_by_share(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
-        let Budget { room, most, .. } = self;
-        let shares = view.books.largest_shares(view.sql, room, COMPARED_SHARES as usize)?;
+        let Budget { room, capacity, .. } = self;
+        let shares = view.books.largest_shares(view.sql, room, MAX_FITTED_SHARES as usize)?;
         // A binary search for the largest size to which the shares can be capped so that all fit.
-        let mut level = 0;
-        for bit in (0..=most.max(1).ilog2()).rev() {
-            let tried = level | 1 << bit;
-            if shares.iter().map(|share| self.of_share(share).clamp(0, tried)).sum::<i64>() <= most {
-                level = tried;
+        let mut share_cap = 0;
+        for bit in (0..=capacity.max(1).ilog2()).rev() {
+            let tried = share_cap | 1 << bit;
+            if shares.iter().map(|share| self.share_cost(share).clamp(0, tried)).sum::<i64>() <= capacity {
+                share_cap = tried;
             }
         }
         let mut keys = Vec::new();
         let mut starts = Vec::new();
-        let mut left = most;
+        let mut unused_budget = capacity;
         let mut rows = 0;
         for share in shares {
-            let mut kept = self.of_share(&share).max(0);
+            let mut kept = self.share_cost(&share).max(0);
             let mut cutoff = i64::MIN;
-            if kept > level {
+            if kept > share_cap {
                 kept = 0;
                 let text = "SELECT time, ifnull(size, 0) FROM messages INDEXED BY by_share \
                             WHERE room = ? AND share = ? ORDER BY time DESC";
                 view.sql.each(text, &[&room, &share.id], &mut |row| {
                     let [time, size] = numbers_of(row)?;
-                    let fits = kept + self.of_message(size) <= level;
+                    let fits = kept + self.message_cost(size) <= share_cap;
                     if fits {
-                        kept += self.of_message(size);
+                        kept += self.message_cost(size);
                         rows += 1;
                     } else {
                         cutoff = time;
@@ -175,7 +175,7 @@ impl Budget {
                 })?;
                 starts.push(IndexKey::before(cutoff.saturating_add(1), share.id));
             }
-            left -= kept;
+            unused_budget -= kept;
             keys.push(IndexKey::before(cutoff, share.id));
         }
         // The budget that the shares leave unused goes to the latest of the remaining messages.
@@ -183,15 +183,15 @@ impl Budget {
         let step = |key: &IndexKey| view.next_of_share(room, key, Direction::Back);
         let mut fitted = Vec::new();
         walk(starts, Direction::Back, &step, &mut |key| {
-            left -= self.of_message(key.size);
+            unused_budget -= self.message_cost(key.size);
             if key.time != last.time {
                 fitted.clear();
             }
             last = *key;
-            if left >= 0 {
+            if unused_budget >= 0 {
                 fitted.push(key.stretch);
             }
-            Ok(left >= 0)
+            Ok(unused_budget >= 0)
         })?;
         for key in &mut keys {
             key.time = key.time.min(last.time.saturating_sub(fitted.contains(&key.stretch).into()));

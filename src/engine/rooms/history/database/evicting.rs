@@ -14,24 +14,24 @@ use super::{
     sql::numbers_of,
     walk::Direction,
 };
-use crate::{base::model::dating::Steady, engine::rooms::history::limits::HISTORY_EVICTED};
+use crate::{base::model::dating::Steady, engine::rooms::history::limits::EVICTION_DIVISOR};
 
 /// Maximum number of messages that are evicted before the largest room and share are chosen again.
-const EVICTED_ROWS: usize = 32;
+const MAX_EVICTED_ROWS: usize = 32;
 
 impl Work<'_> {
-    /// Evicts messages until a row with `data` bytes fits.
-    pub(super) fn make_room(&mut self, data: usize) -> Result<()> {
-        while !self.space.reserve(&self.sql, data)? {
+    /// Evicts messages until a row with `data_bytes` bytes fits.
+    pub(super) fn make_space(&mut self, data_bytes: usize) -> Result<()> {
+        while !self.space.reserve(&self.sql, data_bytes)? {
             // `has_queue`: a room has messages of this node that no other member has. Evicting could lose
             // those, so the database first takes more of the disk if it can.
             if self.books.all().any(|(_, tally)| tally.has_queue) && self.space.stretch_for_queue() {
                 continue;
             }
             // With so little space, each message would evict one that was just acknowledged.
-            let is_cramped = self.space.ceiling < self.space.least;
-            let most = EVICTED_ROWS.min(self.space.step_rows());
-            let has_evicted = if is_cramped { false } else { self.evict(most)? };
+            let is_cramped = self.space.ceiling < self.space.min_file_bytes;
+            let max_rows = MAX_EVICTED_ROWS.min(self.space.step_rows());
+            let has_evicted = if is_cramped { false } else { self.evict(max_rows)? };
             // Only retained values (the current value of each subject) may be left, which are never evicted.
             // They may take some more of the disk.
             if !has_evicted && !self.space.stretch_for_retained() {
@@ -42,9 +42,9 @@ impl Work<'_> {
     }
 
     /// Frees some space. It removes the data of rooms that were left and of denied authors, or surplus
-    /// records of runs, if there are any. Otherwise it removes up to `most` messages. Returns `false` if
+    /// records of runs, if there are any. Otherwise it removes up to `max_rows` messages. Returns `false` if
     /// nothing can be removed.
-    pub(super) fn evict(&mut self, most: usize) -> Result<bool> {
+    pub(super) fn evict(&mut self, max_rows: usize) -> Result<bool> {
         if self.remove_unwanted()? || self.prune_runs(Steady::MIN)? {
             return Ok(true);
         }
@@ -52,13 +52,13 @@ impl Work<'_> {
         let Some((room, _)) = rooms.max_by_key(|(_, tally)| tally.total.cost) else { return Ok(false) };
         let shares = self.books.largest_shares(&self.sql, room, 2)?;
         let Some(largest) = shares.first() else { return Ok(false) };
-        let (mut victims, mut said_by) = self.dated_ahead(room, largest, most)?;
+        let (mut victims, mut written_by_ms) = self.future_dated_lines(room, largest, max_rows)?;
         if victims.is_empty() {
-            victims = self.oldest(room, largest, shares.get(1), most)?;
-            said_by = i64::MAX;
+            victims = self.oldest_victims(room, largest, shares.get(1), max_rows)?;
+            written_by_ms = i64::MAX;
         }
         self.space.has_evicted |= !victims.is_empty();
-        self.remove(room, &victims, Some(said_by))?;
+        self.remove(room, &victims, Some(written_by_ms))?;
         Ok(!victims.is_empty())
     }
 
@@ -66,7 +66,7 @@ impl Work<'_> {
     /// line with the lowest timestamp was written. That happens when a clock that was days ahead is
     /// corrected. Also returns the shown time of the line with the lowest timestamp, as a substitute for the
     /// wrong times of the returned lines.
-    fn dated_ahead(&self, room: RoomId, share: &Share, most: usize) -> Result<(Vec<[i64; 1]>, i64)> {
+    fn future_dated_lines(&self, room: RoomId, share: &Share, max_rows: usize) -> Result<(Vec<[i64; 1]>, i64)> {
         let text =
             "SELECT said, shown FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
         let [said, shown] = self.sql.numbers(text, &[&room, &share.id], 1)?.pop().unwrap_or_default();
@@ -77,24 +77,24 @@ impl Work<'_> {
             if is_older != 0 {
                 lines.push([seq]);
             }
-            Ok(is_older != 0 && lines.len() < most)
+            Ok(is_older != 0 && lines.len() < max_rows)
         })?;
         Ok((lines, shown))
     }
 
-    /// Returns the `seq` of up to `most` old messages to evict, given the room's two largest shares.
-    fn oldest(
+    /// Returns the `seq` of up to `max_rows` old messages to evict, given the room's two largest shares.
+    fn oldest_victims(
         &self,
         room: RoomId,
         largest: &Share,
         second: Option<&Share>,
-        most: usize,
+        max_rows: usize,
     ) -> Result<Vec<[i64; 1]>> {
         let tally = self.books.tally(room);
         let mut victims = Vec::new();
         // Among many authors with a message or two, the largest share is not a flooder's. Then the room's
         // oldest messages are evicted, except those of very small shares.
-        if largest.cost < tally.total.cost / HISTORY_EVICTED as i64 {
+        if largest.cost < tally.total.cost / EVICTION_DIVISOR as i64 {
             let mean = tally.total.cost / tally.shares.max(1) as i64;
             let mut seen = 0;
             self.view().walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |key| {
@@ -103,18 +103,18 @@ impl Work<'_> {
                     victims.push([key.seq]);
                 }
                 seen += 1;
-                Ok(seen < most)
+                Ok(seen < max_rows)
             })?;
         }
         if victims.is_empty() {
             // Equal shares take turns, a small part at a time.
             let mut excess = (largest.cost - second.map_or(0, |second| second.cost))
-                .max(largest.cost / HISTORY_EVICTED as i64);
+                .max(largest.cost / EVICTION_DIVISOR as i64);
             let text = "SELECT seq, ifnull(size, 0) FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
             self.sql.each(text, &[&room, &largest.id], &mut |row| {
                 victims.push([row.get(0)?]);
                 excess -= cost_of(row.get(1)?);
-                Ok(excess > 0 && victims.len() < most)
+                Ok(excess > 0 && victims.len() < max_rows)
             })?;
         }
         Ok(victims)

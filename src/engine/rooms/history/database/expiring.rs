@@ -46,75 +46,75 @@ impl Work<'_> {
             return Ok(true);
         }
         let rooms: Vec<_> =
-            self.books.named().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
+            self.books.unforgotten_rooms().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
         for (room, is_joined) in rooms {
             let tally = self.books.edit(room);
             // An evicted message may have had a timestamp in the future, but it was written no later than
             // now.
             tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
-            tally.left = if is_joined { None } else { Some(tally.left.unwrap_or(now.steady)) };
+            tally.absent_since = if is_joined { None } else { Some(tally.absent_since.unwrap_or(now.steady)) };
             // Retained values expire only after the node has run without the room for the whole age limit.
             // One start without the room must not delete values that are years old.
-            let left = tally.left.unwrap_or(Steady::MAX);
+            let absent_since = tally.absent_since.unwrap_or(Steady::MAX);
             if self.expire_messages(room, horizon)? {
                 return Ok(true);
             }
-            if left < horizon.steady && self.expire_retained(room, horizon)? {
+            if absent_since < horizon.steady && self.expire_retained(room, horizon)? {
                 return Ok(true);
             }
-            if left < horizon.steady.max(long_ago) && self.is_empty(room)? {
+            if absent_since < horizon.steady.max(long_ago) && self.is_empty(room)? {
                 self.purge(room)?;
             }
         }
-        let is_beyond = self.space.measure(&self.sql)?.1 > self.space.bound;
+        let exceeds_limit = self.space.measure(&self.sql)?.1 > self.space.bound;
         if self.prune_runs(long_ago)? || self.space.shrink(&self.sql)? {
             return Ok(true);
         }
-        if is_beyond { self.evict(self.space.step_rows()) } else { Ok(false) }
+        if exceeds_limit { self.evict(self.space.step_rows()) } else { Ok(false) }
     }
 
     /// Removes some expired messages of a room. Returns whether there were any.
     fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
         let tally = self.books.edit(room);
-        if !keeps_chat && tally.evicted < horizon.steady {
+        if !keeps_chat && tally.evicted_arrival < horizon.steady {
             tally.evicted_ms = None;
             tally.unnumbered = None;
         }
-        let mut old = Vec::new();
-        let most = self.space.step_rows();
+        let mut expired = Vec::new();
+        let max_rows = self.space.step_rows();
         // A lane is a range of `seq` whose messages expire by the same rules, and so in the order of `seq`.
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
             let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
             let start = lane_start(room, lane);
             let end = lane_start(room, lane + 1);
             self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
-                let is_selected = old.len() < most && row.get(1)?;
+                let is_selected = expired.len() < max_rows && row.get(1)?;
                 let seq = row.get(0)?;
                 if is_selected {
-                    old.push([seq]);
+                    expired.push([seq]);
                 }
                 Ok(is_selected)
             })?;
         }
-        self.remove(room, &old, None)?;
-        Ok(!old.is_empty())
+        self.remove(room, &expired, None)?;
+        Ok(!expired.is_empty())
     }
 
     /// Removes some expired retained values of a room. Returns whether there were any.
     fn expire_retained(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let text =
             "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND (arrived < ? OR wall < ?)";
-        let old =
+        let expired =
             self.sql.numbers(text, &[&room, &horizon.steady, &horizon.wall_ms], self.space.step_rows())?;
-        let mut left = self.space.step_bytes();
-        for &[subject, size] in &old {
+        let mut bytes_left = self.space.step_bytes();
+        for &[subject, size] in &expired {
             self.release(room, subject)?;
-            if !self.spend(&mut left, size) {
+            if !self.spend(&mut bytes_left, size) {
                 break;
             }
         }
-        Ok(!old.is_empty())
+        Ok(!expired.is_empty())
     }
 
     /// Whether a room has nothing left that has to be kept.
@@ -131,11 +131,11 @@ impl Work<'_> {
     /// Continues the removal of a forgotten room, or of a denied author's envelopes. Returns `false` if there
     /// is neither.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
-        let denying = self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
+        let room_with_denials = self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
         // A forgotten room has an empty name.
         if let Some(room) = self.books.find("") {
             self.purge(room)?;
-        } else if let Some(room) = denying {
+        } else if let Some(room) = room_with_denials {
             self.remove_denied_data(room)?;
         } else {
             return Ok(false);
@@ -147,14 +147,14 @@ impl Work<'_> {
     pub(super) fn purge(&mut self, room: RoomId) -> Result<()> {
         let start = lane_start(room, 0);
         let end = lane_start(room, LANES.end);
-        let most = self.space.step_rows();
+        let max_rows = self.space.step_rows();
         let text = "SELECT seq FROM messages WHERE seq >= ? AND seq < ?";
-        self.remove(room, &self.sql.numbers(text, &[&start, &end], most)?, None)?;
+        self.remove(room, &self.sql.numbers(text, &[&start, &end], max_rows)?, None)?;
         if self.sql.number(text, &[&start, &end])?.is_some() {
             return Ok(());
         }
         self.expire_retained(room, Horizon { steady: Steady::MAX, wall_ms: i64::MAX })?;
-        for run in self.sql.numbers("SELECT room, author, run FROM runs WHERE room = ?", &[&room], most)? {
+        for run in self.sql.numbers("SELECT room, author, run FROM runs WHERE room = ?", &[&room], max_rows)? {
             self.remove_run_if_empty(run)?;
         }
         if !self.has_values_or_runs(room)? {
@@ -170,10 +170,10 @@ impl Work<'_> {
         let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
                     WHERE room = ? AND share = ? AND time >= ? AND size IS NOT NULL ORDER BY time";
-        let most = self.space.step_rows();
-        let mut left = self.space.step_bytes();
+        let max_rows = self.space.step_rows();
+        let mut bytes_left = self.space.step_bytes();
         for ([seq, time, size, run], nth) in
-            self.sql.numbers(text, &[&room, &share, &from], most)?.into_iter().zip(1..)
+            self.sql.numbers(text, &[&room, &share, &from], max_rows)?.into_iter().zip(1..)
         {
             self.sql.change("UPDATE messages SET data = NULL, size = NULL WHERE seq = ?", &[&seq])?;
             self.books.count(
@@ -182,8 +182,8 @@ impl Work<'_> {
                 Share { id: share, count: 0, cost: cost_of(0) - cost_of(size) },
             )?;
             // Without its lowest two bits, which hold the class, a share's ID is that of its author.
-            self.note_emptiness([room, share & !0b11, run])?;
-            if !self.spend(&mut left, size) || nth == most {
+            self.update_emptied([room, share & !0b11, run])?;
+            if !self.spend(&mut bytes_left, size) || nth == max_rows {
                 self.books.edit(room).denials.push(Denial { share, from: time });
                 return Ok(());
             }
@@ -193,10 +193,10 @@ impl Work<'_> {
     }
 
     /// Removes the messages with these `seq` until a step is full, but at least one. An eviction passes
-    /// `said_by`, the latest shown time at which they can have been written. The history then counts as
+    /// `written_by_ms`, the latest shown time at which they can have been written. The history then counts as
     /// complete only after them.
-    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], said_by: Option<i64>) -> Result<()> {
-        let mut left = self.space.step_bytes();
+    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], written_by_ms: Option<i64>) -> Result<()> {
+        let mut bytes_left = self.space.step_bytes();
         let mut runs = Vec::new();
         for [seq] in messages {
             let text = "SELECT share, run, ifnull(size, 0), shown, arrived FROM messages WHERE seq = ?";
@@ -205,17 +205,17 @@ impl Work<'_> {
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
             self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
             runs.push([room, id & !0b11, run]);
-            if let Some(said_by) = said_by {
-                let shown = shown.min(said_by);
+            if let Some(written_by_ms) = written_by_ms {
+                let shown = shown.min(written_by_ms);
                 let tally = self.books.edit(room);
                 let floors = tally.unnumbered.get_or_insert(tally.shared_floor());
                 if run == 0 {
                     floors.raise(((id & !0b11) as u64, 0), shown);
                 }
                 tally.evicted_ms = tally.evicted_ms.max(Some(shown as u64));
-                tally.evicted = tally.evicted.max(arrived);
+                tally.evicted_arrival = tally.evicted_arrival.max(arrived);
             }
-            if !self.spend(&mut left, size) {
+            if !self.spend(&mut bytes_left, size) {
                 break;
             }
         }
@@ -224,16 +224,16 @@ impl Work<'_> {
         }
         runs.dedup();
         for run in runs {
-            self.note_emptiness(run)?;
+            self.update_emptied(run)?;
         }
         Ok(())
     }
 
-    /// Subtracts the size of removed data from the bytes that are `left` of a step. Returns whether the step
+    /// Subtracts the size of removed data from the `bytes_left` of a step. Returns whether the step
     /// may continue.
-    fn spend(&mut self, left: &mut u64, size: i64) -> bool {
+    fn spend(&mut self, bytes_left: &mut u64, size: i64) -> bool {
         self.space.touch(size as u64);
-        *left = left.saturating_sub(size as u64);
-        *left > 0
+        *bytes_left = bytes_left.saturating_sub(size as u64);
+        *bytes_left > 0
     }
 }

@@ -44,7 +44,7 @@ const CACHE_KIB: u64 = 1024;
 
 /// The factor by which the write-ahead log may exceed its limit while a backup copies the main file. Its
 /// index then takes 512 KiB of memory.
-const BACKUP_WAL_TIMES: u64 = 16;
+const BACKUP_WAL_FACTOR: u64 = 16;
 
 /// How long a start waits for the lock of a node that is still stopping.
 const LOCK_PATIENCE: Duration = Duration::from_secs(1);
@@ -273,7 +273,7 @@ impl File {
         let bytes = self.wal_bytes();
         let (bound, _) = self.wal_limits.get();
         let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > bytes.max(bound));
-        if has_space && bytes < bound * BACKUP_WAL_TIMES { Err(in_use) } else { Ok(None) }
+        if has_space && bytes < bound * BACKUP_WAL_FACTOR { Err(in_use) } else { Ok(None) }
     }
 
     /// Suspends or resumes automatic checkpoints.

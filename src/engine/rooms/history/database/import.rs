@@ -36,7 +36,7 @@ use crate::{
 
 /// The default size limit of an imported history, as a multiple of `--keep-bytes`. 0.3 gave its large values
 /// as much, and its messages half as much.
-const IMPORTED_TIMES: u64 = 8;
+const IMPORTED_LIMIT_FACTOR: u64 = 8;
 
 /// Maximum memory for the messages that an import reads ahead, unless `--keep-bytes` is less. They are sorted
 /// again after each file.
@@ -62,9 +62,9 @@ struct Source<'a> {
     /// The SHA-256 of the file, by which the table `imports` identifies it.
     hash: [u8; 32],
     /// A bit for each message, which is set if only a later start can import that message.
-    open: Vec<u8>,
-    /// Whether the database has the bits of `open` already.
-    is_noted: bool,
+    postponed: Vec<u8>,
+    /// Whether the database has the bits of `postponed` already.
+    is_postponed_stored: bool,
     is_damaged: bool,
 }
 
@@ -85,9 +85,9 @@ impl OldMessage {
 }
 
 impl<'a> ReadAhead<'a> {
-    /// Removes and returns the oldest message, if the messages take more than `most` bytes.
-    fn take_beyond(&mut self, most: u64) -> Option<OldMessage> {
-        if self.bytes <= most {
+    /// Removes and returns the oldest message, if the messages take more than `max_bytes` bytes.
+    fn take_beyond(&mut self, max_bytes: u64) -> Option<OldMessage> {
+        if self.bytes <= max_bytes {
             return None;
         }
         let old = self.messages.pop()?;
@@ -131,16 +131,16 @@ impl Database {
         let may_grow = self.books.head.bytes.is_none();
         // A new database derives its size limit from `--keep-bytes`. One that an earlier start has written
         // keeps its limit.
-        let inherits = may_grow && self.books.head.start == 1 && !paths.is_empty();
-        if inherits {
-            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * IMPORTED_TIMES));
+        let derives_limit = may_grow && self.books.head.start == 1 && !paths.is_empty();
+        if derives_limit {
+            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * IMPORTED_LIMIT_FACTOR));
             self.space = Space::new(&self.file, self.books.bytes()).map_err(|e| e.explain(dir))?;
         }
         let mut ahead = ReadAhead::default();
         for (number, path) in paths.iter().enumerate() {
-            let most = if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
+            let max_bytes = if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
             let read = self.read_source((number, path), newest, describe, &mut ahead);
-            match read.and_then(|()| self.import_beyond(most, may_grow, &mut ahead)) {
+            match read.and_then(|()| self.import_beyond(max_bytes, may_grow, &mut ahead)) {
                 Ok(()) => {}
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(e),
                 Err(e) => {
@@ -154,7 +154,7 @@ impl Database {
                 }
             }
         }
-        if inherits {
+        if derives_limit {
             let name = dir.display();
             let bytes = self.books.bytes();
             logs::warn!("the imported history '{name}' keeps up to {bytes} bytes; --keep-disk changes that");
@@ -174,15 +174,15 @@ impl Database {
         let hash = sha256(&bytes);
         let steady = self.books.head.steady;
         let text = "SELECT open FROM imports WHERE hash = ?";
-        let was_open: Option<Vec<u8>> =
+        let stored_postponed: Option<Vec<u8>> =
             self.read(|view, _| view.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
-        let mut open = Vec::new();
+        let mut postponed = Vec::new();
         let mut count = 0_usize;
         let damaged = disk::decode(&bytes, &mut |room, data| {
             let byte = count / 8;
             let bit = 1_u8 << (count % 8);
             count += 1;
-            if was_open.as_ref().is_some_and(|open| open.get(byte).is_none_or(|bits| bits & bit == 0)) {
+            if stored_postponed.as_ref().is_some_and(|postponed| postponed.get(byte).is_none_or(|bits| bits & bit == 0)) {
                 return;
             }
             match describe(&room, data) {
@@ -196,44 +196,44 @@ impl Database {
                     ahead.messages.push(old);
                 }
                 Import::Later => {
-                    open.resize(byte + 1, 0);
-                    open[byte] |= bit;
+                    postponed.resize(byte + 1, 0);
+                    postponed[byte] |= bit;
                 }
                 Import::Never => {}
             }
         });
         disk::report_damage(path, damaged, &self.file.faults);
         ahead.messages.sort_unstable_by_key(|old| Reverse((old.entry.time, old.entry.id)));
-        let is_noted = was_open.as_ref() == Some(&open);
-        ahead.sources.push(Source { number, path, hash, open, is_noted, is_damaged: damaged > 0 });
+        let is_postponed_stored = stored_postponed.as_ref() == Some(&postponed);
+        ahead.sources.push(Source { number, path, hash, postponed, is_postponed_stored, is_damaged: damaged > 0 });
         Ok(())
     }
 
-    /// Imports messages until only `most` bytes of them are left. Each file is removed as early as possible,
-    /// since the disk may be small.
-    fn import_beyond(&mut self, most: u64, may_grow: bool, ahead: &mut ReadAhead<'_>) -> io::Result<()> {
+    /// Imports messages until only `max_bytes` bytes of them are left. Each file is removed as early as
+    /// possible, since the disk may be small.
+    fn import_beyond(&mut self, max_bytes: u64, may_grow: bool, ahead: &mut ReadAhead<'_>) -> io::Result<()> {
         loop {
             while let Some(source) = ahead.take_done() {
                 self.end_source(source)?;
             }
-            if ahead.bytes <= most {
+            if ahead.bytes <= max_bytes {
                 return Ok(());
             }
             self.commit(self.books.head.steady)?;
-            self.change(|work| work.import_some(&mut || ahead.take_beyond(most), may_grow))?;
+            self.change(|work| work.import_some(&mut || ahead.take_beyond(max_bytes), may_grow))?;
         }
     }
 
     /// Commits the messages of a file, and removes the file unless a later start needs it.
     fn end_source(
         &mut self,
-        Source { path, hash, open, is_noted, is_damaged, .. }: Source<'_>,
+        Source { path, hash, postponed, is_postponed_stored, is_damaged, .. }: Source<'_>,
     ) -> io::Result<()> {
-        if !is_noted {
-            self.change(|work| work.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &open]))?;
+        if !is_postponed_stored {
+            self.change(|work| work.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &postponed]))?;
         }
         self.commit(self.books.head.steady)?;
-        if open.is_empty() {
+        if postponed.is_empty() {
             let removed = if is_damaged { store::set_aside(path) } else { fs::remove_file(path) };
             match removed.and_then(|()| durable::sync_path(durable::dir_of(path))) {
                 Ok(()) => {

@@ -2,7 +2,7 @@
 
 /// The lowest size limit, in bytes. The empty tables, the write-ahead log and a few of the largest messages
 /// fit into it.
-pub(super) const DISK_BYTES_LEAST: u64 = 512 * 1024;
+pub(super) const MIN_DISK_BYTES: u64 = 512 * 1024;
 
 /// Bytes of a page. Smaller pages cost more system calls for each large message.
 pub(super) const PAGE_BYTES: u64 = 4096;

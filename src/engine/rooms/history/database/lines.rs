@@ -22,8 +22,9 @@ use crate::{
 };
 
 impl View<'_, '_> {
-    /// Returns the wanted messages with a timestamp above `after`, sorted by timestamp, up to `most` bytes.
-    pub(super) fn lines(&self, room: RoomId, wants: &[Want], after: Timestamp, most: usize) -> Result<Found> {
+    /// Returns the wanted messages with a timestamp above `after`, sorted by timestamp, up to `max_bytes`
+    /// bytes.
+    pub(super) fn lines(&self, room: RoomId, wants: &[Want], after: Timestamp, max_bytes: usize) -> Result<Found> {
         let after = time_column(after);
         let mut stretches = Vec::new();
         let mut starts = Vec::new();
@@ -59,14 +60,14 @@ impl View<'_, '_> {
             self.sql.first(text, values, |row| key.read(row))
         };
         let mut found = Found::default();
-        let mut left = most.min(limits::ANSWER_BYTES) as i64;
+        let mut bytes_left = max_bytes.min(limits::ANSWER_BYTES) as i64;
         walk(starts, Direction::Forward, &step, &mut |key| {
             // Two wants may name lines of one message.
             if found.entries.last().is_some_and(|last| last.id == key.id) {
                 return Ok(true);
             }
-            left = left.saturating_sub(key.size);
-            if left < 0 && !found.entries.is_empty() || found.entries.len() >= HISTORY_WINDOW {
+            bytes_left = bytes_left.saturating_sub(key.size);
+            if bytes_left < 0 && !found.entries.is_empty() || found.entries.len() >= HISTORY_WINDOW {
                 found.next = Some(time_of(key.time));
                 return Ok(false);
             }
@@ -103,7 +104,7 @@ impl View<'_, '_> {
         while low < high {
             let row = self.sql.first(FROM, &[&room, &share, &run, &probe], numbers_of)?;
             match row.filter(|[number, _, _]| *number < high) {
-                Some([number, time, said]) if time <= after || said < want.since => {
+                Some([number, time, written_at]) if time <= after || written_at < want.since => {
                     low = number.max(probe) + 1
                 }
                 Some(_) => {

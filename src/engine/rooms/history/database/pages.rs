@@ -29,7 +29,7 @@ pub(super) struct Pages<'a> {
     main: &'a File,
     wal: Option<&'a File>,
     /// The pages that the write-ahead log has, with their offsets there.
-    logged: HashMap<u32, u64>,
+    wal_offsets: HashMap<u32, u64>,
     page_bytes: usize,
     /// The number of pages in the database.
     count: u32,
@@ -39,9 +39,9 @@ pub(super) struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     pub(super) fn new(main: &'a File, wal: Option<&'a File>, page_bytes: u64) -> io::Result<Self> {
-        let (logged, count) = wal.map(|wal| wal::pages(wal, page_bytes as usize)).unwrap_or_default();
+        let (wal_offsets, count) = wal.map(|wal| wal::pages(wal, page_bytes as usize)).unwrap_or_default();
         let count = count.unwrap_or(main.metadata()?.len().div_ceil(page_bytes) as u32);
-        Ok(Pages { main, wal, logged, page_bytes: page_bytes as usize, count, errors: 0 })
+        Ok(Pages { main, wal, wal_offsets, page_bytes: page_bytes as usize, count, errors: 0 })
     }
 
     /// Calls `visit` for the records of all tables and indexes. The row ID is filled in for the column that
@@ -55,8 +55,8 @@ impl<'a> Pages<'a> {
                 INDEX_LEAF | TABLE_LEAF => 8,
                 _ => page.len(),
             };
-            for pointer in page[header..].chunks_exact(2).take(unsigned(&page[3..5]) as usize) {
-                let row = page.get(unsigned(pointer) as usize..).and_then(|cell| self.row(page[0], cell));
+            for pointer in page[header..].chunks_exact(2).take(read_big_endian(&page[3..5]) as usize) {
+                let row = page.get(read_big_endian(pointer) as usize..).and_then(|cell| self.row(page[0], cell));
                 if let Some(row) = row {
                     visit(&row)?;
                 }
@@ -71,7 +71,7 @@ impl<'a> Pages<'a> {
     /// Reads a page. Bytes that cannot be read are zero.
     fn read(&mut self, number: u32) -> Vec<u8> {
         let mut page = vec![0; self.page_bytes];
-        let result = match self.wal.zip(self.logged.get(&number)) {
+        let result = match self.wal.zip(self.wal_offsets.get(&number)) {
             Some((wal, offset)) => wal.read_exact_at(&mut page, *offset),
             None => {
                 self.main.read_exact_at(&mut page, u64::from(number.wrapping_sub(1)) * self.page_bytes as u64)
@@ -91,15 +91,15 @@ impl<'a> Pages<'a> {
         let size = varint(&mut cell).filter(|size| *size <= ROW_BYTES)? as usize;
         let id = if kind == TABLE_LEAF { Some(varint(&mut cell)? as i64) } else { None };
         // These formulas from section 1.6 give the part of the record that is in the cell itself.
-        let most = if kind == TABLE_LEAF { page - 35 } else { (page - 12) * 64 / 255 - 23 };
-        let least = (page - 12) * 32 / 255 - 23;
-        let local = if size <= most { size } else { least + (size - least) % (page - 4) };
-        let mut record = cell.split_off(..if local <= most { local } else { least })?.to_vec();
-        let mut next = cell.get(..4).map(unsigned);
+        let max_local = if kind == TABLE_LEAF { page - 35 } else { (page - 12) * 64 / 255 - 23 };
+        let min_local = (page - 12) * 32 / 255 - 23;
+        let local = if size <= max_local { size } else { min_local + (size - min_local) % (page - 4) };
+        let mut record = cell.split_off(..if local <= max_local { local } else { min_local })?.to_vec();
+        let mut next = cell.get(..4).map(read_big_endian);
         while record.len() < size {
             let overflow = self.read(next.filter(|next| *next > 0)? as u32);
             record.extend(overflow[4..].iter().take(size - record.len()));
-            next = Some(unsigned(&overflow[..4]));
+            next = Some(read_big_endian(&overflow[..4]));
         }
         let mut row = values(&record)?;
         if let Some(id) = id
@@ -123,7 +123,7 @@ fn values(record: &[u8]) -> Option<Vec<Value>> {
             1..=6 => {
                 let bytes = body.split_off(..[1, 2, 3, 4, 6, 8][kind as usize - 1])?;
                 let unused = 64 - 8 * bytes.len();
-                Value::Integer((unsigned(bytes) << unused).cast_signed() >> unused)
+                Value::Integer((read_big_endian(bytes) << unused).cast_signed() >> unused)
             }
             8 | 9 => Value::Integer(kind as i64 - 8),
             12.. if kind % 2 == 0 => Value::Blob(body.split_off(..((kind - 12) / 2) as usize)?.into()),
@@ -147,6 +147,6 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// Reads bytes as a big-endian number.
-pub(super) fn unsigned(bytes: &[u8]) -> u64 {
+pub(super) fn read_big_endian(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }

@@ -28,14 +28,14 @@ use crate::{
 
 /// Maximum number of waiting messages, and of messages with large values, that a start reads of a room. A
 /// node knows at most as many bodies of large values.
-const OPENED_ENTRIES: usize = 4096;
+const MAX_ENTRIES_AT_START: usize = 4096;
 
 /// The result of a query while it is being filled.
 struct Page {
     found: Found,
     /// The number of entries and bytes that still fit into the page.
-    entries: usize,
-    bytes: usize,
+    entries_left: usize,
+    bytes_left: usize,
 }
 
 impl View<'_, '_> {
@@ -46,7 +46,7 @@ impl View<'_, '_> {
         const LARGE: &str = "SELECT * FROM messages INDEXED BY large \
                              WHERE room = ? AND large AND size IS NOT NULL AND turn >= 0 ORDER BY turn DESC";
         let mut rooms = Vec::new();
-        for (id, room, tally) in self.books.named() {
+        for (id, room, tally) in self.books.unforgotten_rooms() {
             let read = |text, entries, bytes| -> Result<Vec<Entry>> {
                 let mut page = Page::new(entries, bytes);
                 self.sql.each(text, &[&id], &mut |row| Ok(page.push(self.entry(id, row))))?;
@@ -54,7 +54,7 @@ impl View<'_, '_> {
             };
             let mut retained = read("SELECT * FROM retained WHERE room = ?", usize::MAX, usize::MAX)?;
             Entry::sort(&mut retained);
-            let mut large = read(LARGE, OPENED_ENTRIES, limits::ANSWER_BYTES)?;
+            let mut large = read(LARGE, MAX_ENTRIES_AT_START, limits::ANSWER_BYTES)?;
             large.reverse();
             rooms.push(StoredRoom {
                 room,
@@ -66,7 +66,7 @@ impl View<'_, '_> {
                 runs: self.latest_runs(id)?,
                 floors: tally.floors.clone(),
                 retained,
-                waiting: read(WAITING, OPENED_ENTRIES, limits::ANSWER_BYTES)?,
+                waiting: read(WAITING, MAX_ENTRIES_AT_START, limits::ANSWER_BYTES)?,
                 large,
             });
         }
@@ -160,8 +160,8 @@ impl View<'_, '_> {
 }
 
 impl Page {
-    fn new(entries: usize, bytes: usize) -> Self {
-        Page { found: Found::default(), entries, bytes }
+    fn new(entries_left: usize, bytes_left: usize) -> Self {
+        Page { found: Found::default(), entries_left, bytes_left }
     }
 
     /// Adds an entry, or returns `false` if the page is full. `None` stands for a damaged entry, which is
@@ -169,10 +169,10 @@ impl Page {
     fn push(&mut self, entry: Option<Entry>) -> bool {
         match entry {
             None => {}
-            Some(entry) if self.entries == 0 || self.bytes == 0 => self.found.next = Some(entry.time),
+            Some(entry) if self.entries_left == 0 || self.bytes_left == 0 => self.found.next = Some(entry.time),
             Some(entry) => {
-                self.entries -= 1;
-                self.bytes = self.bytes.saturating_sub(entry.size());
+                self.entries_left -= 1;
+                self.bytes_left = self.bytes_left.saturating_sub(entry.size());
                 self.found.entries.push(entry);
             }
         }

@@ -25,7 +25,7 @@ use super::{
     books::{Books, Share},
     failure::{Failure, Result},
     file, limits,
-    pages::{Pages, unsigned},
+    pages::{Pages, read_big_endian},
     rows::{self, RoomId},
     sql::{Sql, numbers_of},
 };
@@ -44,29 +44,29 @@ use crate::{
 impl Database {
     /// Whether the disk has space for a second database.
     pub(crate) fn can_rebuild(dir: &Path) -> bool {
-        let (path, part) = paths(dir);
+        let (path, new_path) = paths(dir);
         let needed = file::length(&path) + file::length(&file::wal_of(&path));
-        store::Disk::of(&path).is_none_or(|disk| disk.free + file::length(&part) > needed)
+        store::Disk::of(&path).is_none_or(|disk| disk.free + file::length(&new_path) > needed)
     }
 
     /// Rebuilds the database in a directory. This process must not have it open. Fails for another program's
     /// file, or for that of a later warren. `identify` returns the room and the author of a stored message,
     /// from which lost names are restored.
     pub(crate) fn rebuild(dir: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> io::Result<()> {
-        let (path, part) = paths(dir);
+        let (path, new_path) = paths(dir);
         let _lock = store::lock(&path, Duration::ZERO).map_err(|_| Failure::InUse.explain(&path))?;
         let discard = || {
             // Usually these files do not exist.
-            let _ = fs::remove_file(file::wal_of(&part));
-            let _ = fs::remove_file(&part);
+            let _ = fs::remove_file(file::wal_of(&new_path));
+            let _ = fs::remove_file(&new_path);
         };
         discard();
-        let copied = copy(&path, &part, identify, faults).inspect_err(|_| discard());
-        let (kept, all) = copied.map_err(|failure| failure.explain(&path))?;
+        let copied = copy(&path, &new_path, identify, faults).inspect_err(|_| discard());
+        let (copied_count, old_count) = copied.map_err(|failure| failure.explain(&path))?;
         store::set_aside(&path).and_then(|()| finish(dir)).map_err(|e| Failure::from(e).explain(&path))?;
-        let all = if all < kept { "its".into() } else { format!("its {all}") };
+        let old_count = if old_count < copied_count { "its".into() } else { format!("its {old_count}") };
         logs::warn!(
-            "the history '{}' was damaged, and is rebuilt with {kept} of {all} messages",
+            "the history '{}' was damaged, and is rebuilt with {copied_count} of {old_count} messages",
             path.display()
         );
         Ok(())
@@ -75,14 +75,14 @@ impl Database {
 
 /// Renames a finished new database to `history.db`, if the damaged one has been set aside.
 pub(super) fn finish(dir: &Path) -> io::Result<()> {
-    let (path, part) = paths(dir);
-    if store::exists(&path) || !store::exists(&part) {
+    let (path, new_path) = paths(dir);
+    if store::exists(&path) || !store::exists(&new_path) {
         return Ok(());
     }
     if file::length(&file::wal_of(&path)) > 0 {
         store::set_aside(&file::wal_of(&path))?;
     }
-    durable::rename(&part, &path)
+    durable::rename(&new_path, &path)
 }
 
 /// Reports a fault for as long as the damaged file that was set aside exists.
@@ -102,60 +102,60 @@ pub(super) fn report(dir: &Path, faults: &FaultList) {
 /// Returns the path of the database, after following a symbolic link, and the path of its replacement.
 fn paths(dir: &Path) -> (PathBuf, PathBuf) {
     let path = dir.join(fs::read_link(dir.join(file::NAME)).unwrap_or(file::NAME.into()));
-    let part = store::with_suffix(&path, ".part");
-    (path, part)
+    let new_path = store::with_suffix(&path, ".part");
+    (path, new_path)
 }
 
-/// Copies the intact rows into a new database at `part`. Returns the number of messages that were copied, and
-/// the number that the old database had counted.
-fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> Result<(i64, i64)> {
+/// Copies the intact rows into a new database at `new_path`. Returns the number of messages that were copied,
+/// and the number that the old database had counted.
+fn copy(path: &Path, new_path: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> Result<(i64, i64)> {
     let main = files::open(path)?;
     let wal = files::open(&file::wal_of(path)).ok();
     let mut header = [0; 72];
     // An unreadable header is treated as a damaged one.
     let _ = main.read_exact_at(&mut header, 0);
-    let mut is_own = unsigned(&header[68..]) == file::APPLICATION;
-    if is_own && unsigned(&header[60..64]) > file::VERSION {
+    let mut is_warren_file = read_big_endian(&header[68..]) == file::APPLICATION;
+    if is_warren_file && read_big_endian(&header[60..64]) > file::VERSION {
         return Err(Failure::NewerVersion);
     }
-    let mut new = Database::load(part, DiskKeep::default(), faults)?;
+    let mut new = Database::load(new_path, DiskKeep::default(), faults)?;
     let sql = Sql::new(&new.file.connection);
     sql.pragma("journal_mode=OFF")?;
     sql.batch("BEGIN")?;
     let sizes = [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES];
-    let named = unsigned(&header[16..18]);
-    for page_bytes in sizes.into_iter().filter(|size| *size == named || !sizes.contains(&named)) {
+    let header_page_bytes = read_big_endian(&header[16..18]);
+    for page_bytes in sizes.into_iter().filter(|size| *size == header_page_bytes || !sizes.contains(&header_page_bytes)) {
         Pages::new(&main, wal.as_ref(), page_bytes)?.each_row(&mut |row| {
             if let Some(text) = insertion(row) {
                 let values: Vec<_> = row.iter().map(|value| value as &dyn ToSql).collect();
                 if sql.change(text, &values)? {
-                    is_own = true;
+                    is_warren_file = true;
                 }
             }
             Ok(())
         })?;
     }
-    if !is_own {
+    if !is_warren_file {
         return Err(Failure::Foreign);
     }
     // If the options are lost, their defaults must not delete messages that they would have kept.
     let has_head = sql.number("SELECT 1 FROM books WHERE room = 0", &[])?.is_some();
     let bytes = Some(2 * file::length(path)).filter(|bytes| *bytes > file::default_bytes(path));
     let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
-    new.books = Books::load(&sql, if has_head { DiskKeep::default() } else { cautious }, part)?;
+    new.books = Books::load(&sql, if has_head { DiskKeep::default() } else { cautious }, new_path)?;
     drop(sql);
-    let all = new.books.count_all();
+    let old_count = new.books.count_all();
     recount(&mut new.work(), identify)?;
     new.file.connection.execute_batch("COMMIT")?;
-    durable::sync_path(part)?;
-    Ok((new.books.count_all(), all))
+    durable::sync_path(new_path)?;
+    Ok((new.books.count_all(), old_count))
 }
 
 /// Returns the statement that inserts a recovered row into its table, or `None` if the row is damaged or not
 /// needed. The row's shape identifies the table, since no two tables or indexes have records of the same
 /// shape.
 fn insertion(row: &[Value]) -> Option<&'static str> {
-    let is_sealed = |record: &[u8]| rows::unsealed(record).is_some();
+    let is_sealed = |record: &[u8]| rows::strip_checksum(record).is_some();
     let are_numbers = |values: &[Value]| values.iter().all(|value| matches!(value, Integer(_)));
     match row {
         [Integer(_), Blob(record)] if is_sealed(record) => Some("REPLACE INTO books VALUES(?,?)"),
@@ -206,7 +206,7 @@ fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
         let [room, author, run, changed] = numbers_of(row)?;
         let tally = work.books.edit(room);
         tally.changes = tally.changes.max(changed as u64);
-        work.note_emptiness([room, author, run])?;
+        work.update_emptied([room, author, run])?;
         Ok(true)
     })?;
     for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {

@@ -63,7 +63,7 @@ pub(super) const LANES: Range<i64> = 0..4;
 const ARRIVAL_BITS: u32 = 44;
 
 /// The index of the column `time`, with which the fields of an entry begin.
-const FIELDS: usize = 6;
+const FIRST_FIELD_COLUMN: usize = 6;
 
 /// Converts a timestamp to a signed number that sorts in the same order.
 pub(super) fn time_column(time: Timestamp) -> i64 {
@@ -136,11 +136,11 @@ pub(super) fn seal(record: &impl prost::Message) -> Vec<u8> {
 
 /// Decodes the sealed record in a column. Returns `None` if it is damaged.
 pub(super) fn unseal<T: prost::Message + Default>(row: &Row<'_>, column: usize) -> Option<T> {
-    T::decode(unsealed(row.get_ref(column).ok()?.as_blob().ok()?)?).ok()
+    T::decode(strip_checksum(row.get_ref(column).ok()?.as_blob().ok()?)?).ok()
 }
 
 /// Returns a record without its checksum, or `None` if the checksum is wrong.
-pub(super) fn unsealed(record: &[u8]) -> Option<&[u8]> {
+pub(super) fn strip_checksum(record: &[u8]) -> Option<&[u8]> {
     let (sum, bytes) = record.split_at_checked(4)?;
     sha256(bytes).starts_with(sum).then_some(bytes)
 }
@@ -181,10 +181,10 @@ impl View<'_, '_> {
 
 /// Decodes a whole row. `start` is the number of the current start.
 fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
-    let number = |field: usize| row.get::<_, i64>(FIELDS + field).ok();
+    let number = |field: usize| row.get::<_, i64>(FIRST_FIELD_COLUMN + field).ok();
     let small = |field| u32::try_from(number(field)?).ok();
-    let id = row.get(FIELDS + 1).ok()?;
-    let data = match row.get_ref(FIELDS + 17).ok()? {
+    let id = row.get(FIRST_FIELD_COLUMN + 1).ok()?;
+    let data = match row.get_ref(FIRST_FIELD_COLUMN + 17).ok()? {
         ValueRef::Null => None,
         ValueRef::Blob(data) if sha256(data) == id => Some(Arc::from(data)),
         _ => return None,

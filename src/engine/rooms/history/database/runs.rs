@@ -32,7 +32,7 @@ const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
 
 /// One run without messages is kept for so many bytes of the size limit. Together such runs take a sixteenth
 /// of it.
-const EMPTY_RUN_BYTES: u64 = 4096;
+const LIMIT_BYTES_PER_EMPTY_RUN: u64 = 4096;
 
 /// The stored form of a [`Run`], which documents the fields.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -104,10 +104,10 @@ impl View<'_, '_> {
         let after = signed(after);
         let mut page = BinaryHeap::new();
         let mut row_limit = 2 * QUERY_RUNS as u64;
-        let mut is_sorted = true;
+        let mut uses_change_index = true;
         loop {
-            let (text, from) = if is_sorted { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
-            let mut left = row_limit;
+            let (text, from) = if uses_change_index { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
+            let mut rows_left = row_limit;
             page.clear();
             self.sql.each(text, &[&room, &from], &mut |row| {
                 let [changed, said, author, run] = numbers_of(row)?;
@@ -117,14 +117,14 @@ impl View<'_, '_> {
                 if page.len() > QUERY_RUNS + 1 {
                     page.pop();
                 }
-                left -= 1;
-                Ok(left > 0 && !(is_sorted && page.len() > QUERY_RUNS))
+                rows_left -= 1;
+                Ok(rows_left > 0 && !(uses_change_index && page.len() > QUERY_RUNS))
             })?;
-            if left > 0 {
+            if rows_left > 0 {
                 break;
             }
             row_limit *= 2;
-            is_sorted = !is_sorted;
+            uses_change_index = !uses_change_index;
         }
         let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
         let page = page.into_sorted_vec();
@@ -157,12 +157,12 @@ impl Work<'_> {
         };
         self.sql.change(text, values)?;
         self.space.touch(0);
-        self.note_emptiness([room, author, run]).map(drop)
+        self.update_emptied([room, author, run]).map(drop)
     }
 
     /// Updates the column `emptied`, the time since which a run has had no message. Returns whether the run
     /// has no message left.
-    pub(super) fn note_emptiness(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
+    pub(super) fn update_emptied(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
         let text = "SELECT 1 FROM messages INDEXED BY by_number \
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";
         let mut is_empty = true;
@@ -184,11 +184,11 @@ impl Work<'_> {
     /// Removes some runs that have been empty since before a time, or the longest empty ones if there are too
     /// many. Returns whether it has found any.
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
-        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / EMPTY_RUN_BYTES);
-        let (before, most) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
+        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / LIMIT_BYTES_PER_EMPTY_RUN);
+        let (before, max_rows) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
         let text =
             "SELECT room, author, run, said FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
-        let runs = self.sql.numbers(text, &[&before], most.min(self.space.step_rows() as u64) as usize)?;
+        let runs = self.sql.numbers(text, &[&before], max_rows.min(self.space.step_rows() as u64) as usize)?;
         for &[room, author, run, said] in &runs {
             if self.remove_run_if_empty([room, author, run])? {
                 self.books.edit(room).floors.raise((author as u64, run as u64), said);
@@ -199,7 +199,7 @@ impl Work<'_> {
 
     /// Removes a run if it has no message left, and returns whether it had none.
     pub(super) fn remove_run_if_empty(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
-        let is_empty = self.note_emptiness([room, author, run])?;
+        let is_empty = self.update_emptied([room, author, run])?;
         if is_empty {
             let text = "DELETE FROM runs WHERE room = ? AND author = ? AND run = ?";
             if !self.sql.change(text, &[&room, &author, &run])? {

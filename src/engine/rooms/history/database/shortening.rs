@@ -20,7 +20,7 @@ pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<S
 /// Returns a warning if the age limit was shortened, and more than half of the messages exceed it. The count
 /// uses their timestamps, since their arrival times have no index.
 pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp) -> Option<String> {
-    if !books.is_shortened {
+    if !books.is_age_limit_lowered {
         return None;
     }
     let text = "SELECT count(*) FROM messages INDEXED BY by_time WHERE time < ?";

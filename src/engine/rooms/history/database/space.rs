@@ -14,24 +14,24 @@ use crate::base::{
     store::Disk,
 };
 
-/// Maximum bytes that the database leaves free on its disk as headroom. Beyond [`limits::DISK_BYTES_LEAST`],
+/// Maximum bytes that the database leaves free on its disk as headroom. Beyond [`limits::MIN_DISK_BYTES`],
 /// it leaves as many bytes free as it takes, up to this. A tenth of a router's flash is less than one large
 /// transaction, and jffs2 gets very slow when it is nearly full.
 pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The database may always take the size of its file system divided by this, since a large one that is nearly
 /// full still has gigabytes free.
-const GRANTED_PART: u64 = 1000;
+const GRANTED_DIVISOR: u64 = 1000;
 
 /// While the database has the only copy of some lines, it leaves only the size of a large disk divided by
 /// this free, plus the headroom.
-const QUEUE_FREE_PART: u64 = 100;
+const QUEUE_FREE_DIVISOR: u64 = 100;
 
 /// Maximum pages that one row adds beside its data, if its table and each index have to split.
 const ROW_PAGES: u64 = 8;
 
 /// The write-ahead log gets the size limit divided by this.
-const WAL_PART: u64 = 8;
+const WAL_DIVISOR: u64 = 8;
 
 /// Maximum bytes of the write-ahead log. A start after a crash reads all of it.
 const WAL_BYTES: u64 = 16 * 1024 * 1024;
@@ -40,26 +40,26 @@ const WAL_BYTES: u64 = 16 * 1024 * 1024;
 const FAT_WAL_BYTES: u64 = 2 * 1024 * 1024;
 
 /// Minimum pages that the write-ahead log and the main file each need for tables and indexes.
-const LEAST_PAGES: u64 = 40;
+const MIN_PAGES: u64 = 40;
 
 /// Minimum bytes that each of the two files needs in addition, for a few of the largest messages.
-pub(super) const LEAST_DATA_BYTES: u64 = 96 * 1024;
+pub(super) const MIN_DATA_BYTES: u64 = 96 * 1024;
 
-const _: () = assert!(limits::DISK_BYTES_LEAST >= 2 * (LEAST_PAGES * limits::PAGE_BYTES + LEAST_DATA_BYTES));
+const _: () = assert!(limits::MIN_DISK_BYTES >= 2 * (MIN_PAGES * limits::PAGE_BYTES + MIN_DATA_BYTES));
 
 /// Free pages are returned to the file system when they exceed the size of the file divided by this. Fewer
 /// are soon used again.
-const UNUSED_PART: u64 = 8;
+const FREE_PAGES_DIVISOR: u64 = 8;
 
 /// The size limits of the files, and the space that the open transaction uses. All sizes are in bytes.
 #[derive(Default)]
 pub(super) struct Space {
     /// The size of a page.
-    page: u64,
+    page_bytes: u64,
     /// The minimum size that each file needs to be of use.
-    pub(super) least: u64,
+    pub(super) min_file_bytes: u64,
     /// The part of the limit that is set aside for the write-ahead log.
-    wal: u64,
+    wal_limit: u64,
     is_on_fat: bool,
     /// The size limit of the main file, by `--keep-disk`.
     pub(super) bound: u64,
@@ -70,13 +70,13 @@ pub(super) struct Space {
     /// headroom.
     for_retained: u64,
     /// The ceiling while the database has lines of this node that no other member has yet.
-    for_queue: u64,
+    queue_ceiling: u64,
     /// Whether the disk's free space determines the ceiling, and not `--keep-disk`.
     pub(super) is_disk_short: bool,
     /// A lower bound of the space that is left below the ceiling.
     spare: u64,
     /// An estimate of how much the transaction has changed.
-    touched: u64,
+    changed_bytes: u64,
     /// Whether the transaction has evicted messages that had not expired.
     pub(super) has_evicted: bool,
     /// Whether the transaction has removed data that should not stay in the write-ahead log, or has shrunk
@@ -86,13 +86,13 @@ pub(super) struct Space {
 
 impl Space {
     pub(super) fn new(file: &File, bytes: u64) -> Result<Self> {
-        let page = Sql::new(&file.connection).pragma("page_size")?;
-        let least = LEAST_PAGES * page + LEAST_DATA_BYTES;
-        let most = if file.is_on_fat { FAT_WAL_BYTES } else { WAL_BYTES };
+        let page_bytes = Sql::new(&file.connection).pragma("page_size")?;
+        let min_file_bytes = MIN_PAGES * page_bytes + MIN_DATA_BYTES;
+        let max_wal_bytes = if file.is_on_fat { FAT_WAL_BYTES } else { WAL_BYTES };
         let usual = allowed(Disk::of(&file.path), file.bytes()).usual;
-        let wal = (bytes.min(usual) / WAL_PART).min(most).max(least);
-        file.limit_wal(wal, page)?;
-        Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
+        let wal_limit = (bytes.min(usual) / WAL_DIVISOR).min(max_wal_bytes).max(min_file_bytes);
+        file.limit_wal(wal_limit, page_bytes)?;
+        Ok(Space { page_bytes, min_file_bytes, wal_limit, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
     /// Computes the limits for a transaction that has just begun. `bytes` is the limit of both files.
@@ -102,10 +102,10 @@ impl Space {
         let taken = file.bytes();
         let Allowed { usual, for_retained } = allowed(disk, taken);
         let [by_disk, for_retained] =
-            [usual, for_retained].map(|bytes| bytes.saturating_sub(self.wal).max(size));
-        self.bound = bytes.saturating_sub(self.wal);
-        let for_queue = disk.map_or(0, |disk| allowed_for_queue(disk, taken));
-        self.for_queue = self.bound.min(for_queue.saturating_sub(self.wal));
+            [usual, for_retained].map(|bytes| bytes.saturating_sub(self.wal_limit).max(size));
+        self.bound = bytes.saturating_sub(self.wal_limit);
+        let queue_ceiling = disk.map_or(0, |disk| allowed_for_queue(disk, taken));
+        self.queue_ceiling = self.bound.min(queue_ceiling.saturating_sub(self.wal_limit));
         self.is_disk_short = by_disk < self.bound;
         self.ceiling = self.bound.min(by_disk).max(used);
         self.spare = self.ceiling - used;
@@ -123,17 +123,17 @@ impl Space {
     /// Raises the ceiling because an eviction might remove the only copy of a line. Returns whether it has
     /// risen.
     pub(super) fn stretch_for_queue(&mut self) -> bool {
-        let rises = self.ceiling < self.for_queue;
-        self.ceiling = self.ceiling.max(self.for_queue);
-        self.for_retained = self.for_retained.max(self.for_queue);
-        self.is_disk_short &= self.for_queue < self.bound;
+        let rises = self.ceiling < self.queue_ceiling;
+        self.ceiling = self.ceiling.max(self.queue_ceiling);
+        self.for_retained = self.for_retained.max(self.queue_ceiling);
+        self.is_disk_short &= self.queue_ceiling < self.bound;
         rises
     }
 
     /// Empties the write-ahead log if that is needed, and reports to the user if the transaction has evicted
     /// messages.
     pub(super) fn on_committed(&mut self, file: &File) {
-        if self.wants_checkpoint || file.owes_checkpoint() || (self.is_due() && file.wal_bytes() > self.wal) {
+        if self.wants_checkpoint || file.owes_checkpoint() || (self.is_due() && file.wal_bytes() > self.wal_limit) {
             file.checkpoint(true);
         }
         if self.has_evicted {
@@ -153,14 +153,14 @@ impl Space {
     /// Empties an oversized log, so that a transaction that was too large for the disk does not keep the disk
     /// full.
     pub(super) fn on_rolled_back(&mut self, file: &File) {
-        if file.wal_bytes() > self.wal {
+        if file.wal_bytes() > self.wal_limit {
             file.checkpoint(true);
         }
         self.on_ended();
     }
 
     fn on_ended(&mut self) {
-        self.touched = 0;
+        self.changed_bytes = 0;
         self.has_evicted = false;
         self.wants_checkpoint = false;
     }
@@ -168,12 +168,12 @@ impl Space {
     /// Returns the size of the main file, and the size of its used pages.
     pub(super) fn measure(&self, sql: &Sql<'_>) -> Result<(u64, u64)> {
         let pages = sql.pragma("page_count")?;
-        Ok((pages * self.page, pages.saturating_sub(sql.pragma("freelist_count")?) * self.page))
+        Ok((pages * self.page_bytes, pages.saturating_sub(sql.pragma("freelist_count")?) * self.page_bytes))
     }
 
-    /// Reserves space for a row with `data` bytes. Returns `false` if there is not enough.
-    pub(super) fn reserve(&mut self, sql: &Sql<'_>, data: usize) -> Result<bool> {
-        let needed = data as u64 + ROW_PAGES * self.page;
+    /// Reserves space for a row with `data_bytes` bytes. Returns `false` if there is not enough.
+    pub(super) fn reserve(&mut self, sql: &Sql<'_>, data_bytes: usize) -> Result<bool> {
+        let needed = data_bytes as u64 + ROW_PAGES * self.page_bytes;
         if self.spare < needed {
             self.spare = self.ceiling.saturating_sub(self.measure(sql)?.1);
         }
@@ -184,33 +184,33 @@ impl Space {
         Ok(true)
     }
 
-    /// Records that a row with `data` bytes was added, changed or removed. The estimate adds only half a
-    /// page, since a row shares most index pages with its neighbours.
-    pub(super) fn touch(&mut self, data: u64) {
-        self.touched = self.touched.saturating_add(data).saturating_add(self.page / 2);
+    /// Records that a row with `data_bytes` bytes was added, changed or removed. The estimate adds only half
+    /// a page, since a row shares most index pages with its neighbours.
+    pub(super) fn touch(&mut self, data_bytes: u64) {
+        self.changed_bytes = self.changed_bytes.saturating_add(data_bytes).saturating_add(self.page_bytes / 2);
     }
 
     /// Whether the transaction is so large that it should be committed.
     pub(super) fn is_due(&self) -> bool {
-        self.touched >= self.step_bytes()
+        self.changed_bytes >= self.step_bytes()
     }
 
     /// Returns the bytes of data that one step of expiry or eviction removes.
     pub(super) fn step_bytes(&self) -> u64 {
-        self.wal / WAL_PART
+        self.wal_limit / WAL_DIVISOR
     }
 
     /// Returns the number of rows that such a step removes. They fit into the log even if no two of them
     /// share a page.
     pub(super) fn step_rows(&self) -> usize {
-        (self.step_bytes() / self.page).max(1) as usize
+        (self.step_bytes() / self.page_bytes).max(1) as usize
     }
 
     /// Returns some free pages to the file system, if there are many or the file exceeds its bound. The
     /// result is whether the file has shrunk.
     pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
         let (size, used) = self.measure(sql)?;
-        let has_many_free_pages = size - used > (size / UNUSED_PART).max(self.least);
+        let has_many_free_pages = size - used > (size / FREE_PAGES_DIVISOR).max(self.min_file_bytes);
         let is_worthwhile = has_many_free_pages && (!self.is_on_fat || used <= size / 2);
         if size == used || (size <= self.bound && !is_worthwhile) {
             return Ok(false);
@@ -236,7 +236,7 @@ fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
 
 /// Returns the bytes that the disk allows while lines are queued. A router's flash has nothing to spare.
 fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
-    let free = disk.size / QUEUE_FREE_PART + HEADROOM_BYTES;
+    let free = disk.size / QUEUE_FREE_DIVISOR + HEADROOM_BYTES;
     if disk.size < limits::SMALL_DISK_BYTES {
         0
     } else {
@@ -247,8 +247,8 @@ fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
 /// Returns what a disk allows for files that take `taken` bytes of it already.
 pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {
     let usable = disk.free.saturating_add(taken);
-    let granted = (disk.size / GRANTED_PART).min(usable / 2);
-    let headroom = HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
+    let granted = (disk.size / GRANTED_DIVISOR).min(usable / 2);
+    let headroom = HEADROOM_BYTES.min(usable.saturating_sub(limits::MIN_DISK_BYTES) / 2);
     let leaving = |free: u64| disk.allows(taken).min(usable - free).max(granted);
     Allowed { usual: leaving(headroom), for_retained: leaving(headroom / 2) }
 }

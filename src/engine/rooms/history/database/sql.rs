@@ -66,17 +66,17 @@ impl<'a> Sql<'a> {
         self.first(text, values, |row| Ok(row.get(0)?))
     }
 
-    /// Returns up to `most` rows, which consist of numbers. `most` has to be at least 1.
+    /// Returns up to `max_rows` rows, which consist of numbers. `max_rows` has to be at least 1.
     pub(super) fn numbers<const N: usize>(
         &self,
         text: &'static str,
         values: Values<'_>,
-        most: usize,
+        max_rows: usize,
     ) -> Result<Vec<[i64; N]>> {
         let mut rows = Vec::new();
         self.each(text, values, &mut |row| {
             rows.push(numbers_of(row)?);
-            Ok(rows.len() < most)
+            Ok(rows.len() < max_rows)
         })?;
         Ok(rows)
     }

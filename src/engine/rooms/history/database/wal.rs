@@ -35,12 +35,12 @@ pub(super) fn lost_commits(wal: &File) -> usize {
 /// pages at the last commit.
 pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option<u32>) {
     let mut pages = HashMap::new();
-    let mut open = Vec::new();
+    let mut uncommitted = Vec::new();
     let mut count = None;
     scan(wal, page_bytes, &mut |[number, committed], offset| {
-        open.push((number, offset));
+        uncommitted.push((number, offset));
         if committed != 0 {
-            pages.extend(open.drain(..));
+            pages.extend(uncommitted.drain(..));
             count = Some(committed);
         }
     });
@@ -48,34 +48,34 @@ pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option
 }
 
 /// Reads all frames, and returns the number of commits after the first damage. For each frame before that
-/// damage, `sound` gets the frame's first two numbers and the offset of its page.
-fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> usize {
+/// damage, `on_intact_frame` gets the frame's first two numbers and the offset of its page.
+fn scan(wal: &File, page_bytes: usize, on_intact_frame: &mut dyn FnMut([u32; 2], u64)) -> usize {
     let mut header = [0; HEADER_BYTES];
     let mut frame = vec![0; FRAME_HEADER_BYTES + page_bytes];
     if wal.read_exact_at(&mut header, 0).is_err() {
         return 0;
     }
     let [magic, _] = pair(&header);
-    let [named_bytes, _] = pair(&header[8..]);
+    let [header_page_bytes, _] = pair(&header[8..]);
     let mut previous = pair(&header[24..]);
     let has_header = MAGIC.contains(&magic) && checksum([0; 2], &header[..24], magic == MAGIC[1]) == previous;
-    if has_header && named_bytes as usize != page_bytes {
+    if has_header && header_page_bytes as usize != page_bytes {
         return 0;
     }
-    let is_big = if has_header { magic == MAGIC[1] } else { cfg!(target_endian = "big") };
+    let is_big_endian = if has_header { magic == MAGIC[1] } else { cfg!(target_endian = "big") };
     let mut offset = HEADER_BYTES as u64;
-    let mut is_whole = has_header;
+    let mut is_intact_so_far = has_header;
     let mut lost = 0;
     while wal.read_exact_at(&mut frame, offset).is_ok() {
         let has_salt = frame[8..16] == header[16..24];
         let stored = pair(&frame[16..]);
         let follows = || {
-            checksum(checksum(previous, &frame[..8], is_big), &frame[FRAME_HEADER_BYTES..], is_big) == stored
+            checksum(checksum(previous, &frame[..8], is_big_endian), &frame[FRAME_HEADER_BYTES..], is_big_endian) == stored
         };
-        if is_whole {
-            is_whole = has_salt && follows();
-            if is_whole {
-                sound(pair(&frame), offset + FRAME_HEADER_BYTES as u64);
+        if is_intact_so_far {
+            is_intact_so_far = has_salt && follows();
+            if is_intact_so_far {
+                on_intact_frame(pair(&frame), offset + FRAME_HEADER_BYTES as u64);
             }
         } else if pair(&frame)[1] != 0 {
             // Without a header the salt is unknown, so any commit with a valid checksum counts.

@@ -21,20 +21,21 @@ use crate::engine::rooms::history::{
 };
 
 impl View<'_, '_> {
-    /// Returns the messages of a window, up to `most` bytes. `is_rest` selects only the messages without a
-    /// number, regardless of the budget, since the numbered ones have been compared by their numbers.
+    /// Returns the messages of a window, up to `max_bytes` bytes. `only_unnumbered` selects only the messages
+    /// without a number, regardless of the budget, since the numbered ones have been compared by their
+    /// numbers.
     pub(super) fn window(
         &self,
         room: RoomId,
         window: &Window,
-        most: usize,
-        is_rest: bool,
+        max_bytes: usize,
+        only_unnumbered: bool,
         cutoffs: &mut Cutoffs,
     ) -> Result<Found> {
         let since = window.terms.map_or(window.from, |terms| terms.since.max(window.from));
         let [from, since, until, needed] = [window.from, since, window.until, window.needed].map(time_column);
-        let (count, mut left) = match window.terms {
-            Some(_) => (HISTORY_WINDOW, most.min(limits::ANSWER_BYTES) as i64),
+        let (count, mut bytes_left) = match window.terms {
+            Some(_) => (HISTORY_WINDOW, max_bytes.min(limits::ANSWER_BYTES) as i64),
             None => (HISTORY_ENTRIES, i64::MAX),
         };
         let mut keys = Vec::new();
@@ -43,8 +44,8 @@ impl View<'_, '_> {
             if key.time >= until {
                 return Ok(false);
             }
-            left = left.saturating_sub(key.size);
-            if left < 0 || keys.len() >= count {
+            bytes_left = bytes_left.saturating_sub(key.size);
+            if bytes_left < 0 || keys.len() >= count {
                 // The window ends before this timestamp, so that messages with equal timestamps stay
                 // together. It covers at least one timestamp, though.
                 next = Some(key.time.max(from.saturating_add(1)));
@@ -54,8 +55,8 @@ impl View<'_, '_> {
             Ok(true)
         };
         // The timestamp of the first message that is left out because of the budget.
-        let mut thinned = i64::MAX;
-        let cut = if is_rest { None } else { Some(cutoffs.cut(self, room, window.terms)?) };
+        let mut first_omitted_time = i64::MAX;
+        let cut = if only_unnumbered { None } else { Some(cutoffs.cut(self, room, window.terms)?) };
         match cut {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
             Some(Cut::Common(cutoff)) => {
@@ -64,7 +65,7 @@ impl View<'_, '_> {
                 self.walk_kinds(room, 0, first, Forward, &mut take)?;
                 self.walk_kinds(room, 0, since, Forward, &mut |key| {
                     if key.time < first {
-                        thinned = key.time;
+                        first_omitted_time = key.time;
                     }
                     Ok(false)
                 })?;
@@ -78,7 +79,7 @@ impl View<'_, '_> {
                         && let Some(first) = step(&IndexKey { time: before, ..*start })?
                         && first.time <= start.time
                     {
-                        thinned = thinned.min(first.time);
+                        first_omitted_time = first_omitted_time.min(first.time);
                     }
                 }
                 walk(starts, Forward, &step, &mut take)?;
@@ -88,12 +89,12 @@ impl View<'_, '_> {
         // The single window of 0.2 may have more data than an answer holds. Only its latest messages get
         // their envelopes then.
         let mut entries = Vec::with_capacity(keys.len());
-        let mut left = limits::ANSWER_BYTES as i64;
+        let mut bytes_left = limits::ANSWER_BYTES as i64;
         for key in keys.iter().rev().filter(|key| key.time < until) {
-            left = left.saturating_sub(key.size);
-            entries.extend(self.message(room, key.seq, left >= 0)?);
+            bytes_left = bytes_left.saturating_sub(key.size);
+            entries.extend(self.message(room, key.seq, bytes_left >= 0)?);
         }
         entries.reverse();
-        Ok(Found { entries, next: next.map(time_of), is_thinned: thinned < until, ..Found::default() })
+        Ok(Found { entries, next: next.map(time_of), is_thinned: first_omitted_time < until, ..Found::default() })
     }
 }

@@ -36,7 +36,7 @@ impl<'sql> Work<'sql> {
             match write {
                 Write::Add(entry) => match (self.find(room, entry.time, &entry.id)?, entry.offset) {
                     (None, _) => {
-                        self.make_room(entry.size())?;
+                        self.make_space(entry.size())?;
                         if !self.replace(room, &entry)? {
                             self.add(room, &entry)?;
                         }
@@ -46,7 +46,7 @@ impl<'sql> Work<'sql> {
                 },
                 Write::Replace(entry) => {
                     if self.find(room, entry.time, &entry.id)?.is_none() {
-                        self.make_room(entry.size())?;
+                        self.make_space(entry.size())?;
                         self.replace(room, &entry)?;
                     }
                 }
@@ -55,7 +55,7 @@ impl<'sql> Work<'sql> {
                     let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
                     // A full history still accepts a value that is no larger than the one that it replaces.
                     if self.sql.number(text, &[&room, &(entry.subject as i64)])? < Some(entry.size() as i64) {
-                        self.make_room(entry.size())?;
+                        self.make_space(entry.size())?;
                     }
                     self.retain(room, &entry, false)?;
                 }
@@ -63,7 +63,7 @@ impl<'sql> Work<'sql> {
                 Write::Run(run) => {
                     let stored = self.view().run(room, run.id())?;
                     if stored.is_none() {
-                        self.make_room(0)?;
+                        self.make_space(0)?;
                     }
                     self.merge_run(room, *run, stored.as_ref())?;
                 }

@@ -68,32 +68,32 @@ pub(super) async fn compare(
     let peer = ended.peer;
     let is_initiator = ended.sweep.is_some();
     let outcome = ended.by_numbers.insert(ByNumbers::default());
-    let offers = !(is_initiator && window.only_fetches);
+    let offers_runs = !(is_initiator && window.only_fetches);
     // `link.get` asks the node's loop, which owns the history, for the data of each step.
     let runs =
-        if offers { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
-    let offered = swap(stream, runs.bytes).await?;
+        if offers_runs { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
+    let offered = trade_ranges(stream, runs.bytes).await?;
     let end = numbers::decode_end(&mut &offered[..]);
-    let wanted = swap(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
-    let most = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
-    let lines = link.get(room, peer, Need::Lines(wanted, most(is_initiator))).await?;
+    let wanted = trade_ranges(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
+    let max_bytes = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
+    let lines = link.get(room, peer, Need::Lines(wanted, max_bytes(is_initiator))).await?;
     // The responder sends first.
     for sends in [!is_initiator, is_initiator] {
         if sends {
             send(stream, &lines).await?;
             continue;
         }
-        let is_cut = receive(stream, most(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
+        let is_cut = receive(stream, max_bytes(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
         outcome.has_more = is_cut || end.is_some_and(|(_, has_more)| has_more);
         outcome.checkpoint = if is_cut { None } else { end.map(|(checkpoint, _)| checkpoint) };
     }
     ended.has_pushed = runs.found.next.or(lines.found.next).is_some();
-    outcome.has_served = offers && !ended.has_pushed;
+    outcome.has_served = offers_runs && !ended.has_pushed;
     Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
 
 /// Sends this node's runs or wants, and returns those of the peer.
-async fn swap(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
+async fn trade_ranges(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
     write(stream, Step { ranges, ..Step::default() }).await?;
     Ok(read_with_timeout::<Step>(stream).await?.ranges)
 }
@@ -123,10 +123,10 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> i
     }
 }
 
-/// Receives up to `most` bytes of lines. Returns whether the peer has left some for the next exchange.
+/// Receives up to `max_bytes` bytes of lines. Returns whether the peer has left some for the next exchange.
 async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
-    mut most: usize,
+    mut max_bytes: usize,
     envelopes: &mut Vec<Vec<u8>>,
     datings: &mut Vec<u64>,
 ) -> io::Result<bool> {
@@ -134,7 +134,7 @@ async fn receive(
         let step: Step = read_with_timeout(stream).await?;
         let mut ages = &step.ranges[..];
         for envelope in step.messages(limits::HISTORY_ENTRIES - envelopes.len())? {
-            most = most.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;
+            max_bytes = max_bytes.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;
             datings.extend(varints::<1>(&mut ages).ok_or(Violation("half a message"))?);
             envelopes.push(envelope);
         }

@@ -57,7 +57,7 @@ pub(crate) struct LinkProgress {
     offset: u64,
     /// The offset in this node's log up to which the other end has acknowledged its lines.
     #[prost(uint64, tag = "4")]
-    pub(crate) passed: u64,
+    pub(crate) acknowledged_offset: u64,
     /// At a hub: the offset from which on the log has commands that the leaf has not acknowledged.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) due: Option<u64>,
@@ -108,10 +108,10 @@ pub(crate) struct LinkProgress {
     pub(crate) has_dropped_commands: bool,
     /// At a hub: the offset up to which commands may have reached a leaf without a disk.
     #[prost(uint64, tag = "19")]
-    pub(crate) handed: u64,
+    pub(crate) maybe_delivered_offset: u64,
     /// The gap with which the latest link began, until the other end is known to have stored it.
     #[prost(message, optional, tag = "20")]
-    reported: Option<ReportedGap>,
+    unconfirmed_gap: Option<ReportedGap>,
     /// The number of gaps from the other end that this node has stored.
     #[prost(uint32, tag = "21")]
     pub(crate) stored_gaps: u32,
@@ -208,24 +208,25 @@ impl LinkProgress {
     }
 
     /// Records a new link, with the mark and the count of stored gaps from the other end's greeting. That
-    /// end's mark keeps naming the same start until it stores a line of `present`, this node's current start.
-    pub(crate) fn on_linked(&mut self, mark: Mark, stored_gaps: u32, present: u64) {
-        if self.reported.is_some_and(|gap| gap.gaps_before < stored_gaps) {
+    /// end's mark keeps naming the same start until it stores a line of `current_start`, this node's current
+    /// start.
+    pub(crate) fn on_linked(&mut self, mark: Mark, stored_gaps: u32, current_start: u64) {
+        if self.unconfirmed_gap.is_some_and(|gap| gap.gaps_before < stored_gaps) {
             self.on_gap_stored();
         }
         // A leaf that has forgotten its mark may already have executed these commands.
-        if mark.log == 0 && self.due.is_some_and(|due| due < self.handed) {
-            self.due = Some(self.handed);
+        if mark.log == 0 && self.due.is_some_and(|due| due < self.maybe_delivered_offset) {
+            self.due = Some(self.maybe_delivered_offset);
             self.drop_commands();
         }
         self.greeted_start = mark.log as u32;
-        self.linked_start = present as u32;
+        self.linked_start = current_start as u32;
     }
 
     /// Records that a leaf is owed a gap for commands. A gap that was sent before does not cover them.
     pub(crate) fn drop_commands(&mut self) {
         self.has_dropped_commands = true;
-        self.reported = None;
+        self.unconfirmed_gap = None;
     }
 
     /// Records the current hub of a leaf. A new hub gets only the lines that the former one has not
@@ -233,8 +234,8 @@ impl LinkProgress {
     pub(crate) fn set_hub(&mut self, hub: Author) {
         if self.hub != hub {
             self.hub = hub;
-            self.first = self.passed;
-            self.reported = None;
+            self.first = self.acknowledged_offset;
+            self.unconfirmed_gap = None;
         }
     }
 
@@ -243,14 +244,14 @@ impl LinkProgress {
     pub(crate) fn report_gap(&mut self, cut_run: Option<u64>, gaps_before: u32) -> bool {
         let is_owed = cut_run.is_some() || self.has_dropped_commands;
         let cut_run = cut_run.unwrap_or(self.cut_run);
-        self.reported = is_owed.then_some(ReportedGap { gaps_before, cut_run });
+        self.unconfirmed_gap = is_owed.then_some(ReportedGap { gaps_before, cut_run });
         is_owed
     }
 
     /// Records that the other end has stored the first line of the latest link, which confirms a gap if one
     /// was sent.
     pub(crate) fn on_gap_stored(&mut self) {
-        if let Some(gap) = self.reported.take() {
+        if let Some(gap) = self.unconfirmed_gap.take() {
             self.cut_run = gap.cut_run;
             self.has_dropped_commands = false;
         }

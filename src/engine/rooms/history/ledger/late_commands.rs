@@ -8,7 +8,7 @@
 
 /// Maximum number of ranges, at about 10 bytes each. One restore or one split of the network takes a few. A
 /// leaf that is away while more than these accumulate gets the oldest late commands.
-const SPANS: usize = 256;
+const MAX_SPANS: usize = 256;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LateCommands {
@@ -37,7 +37,7 @@ impl LateCommands {
             _ => self.spans.push(Span { start, end }),
         }
         self.is_open = true;
-        if self.spans.len() > SPANS {
+        if self.spans.len() > MAX_SPANS {
             self.spans.remove(0);
         }
     }

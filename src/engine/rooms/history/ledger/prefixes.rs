@@ -11,7 +11,7 @@ use std::ops::Range;
 
 /// Maximum number of prefixes that a hub remembers for each room. Each commit stores 4 bytes for each, and a
 /// home uses about ten.
-const PREFIXES: usize = 4096;
+const MAX_PREFIXES: usize = 4096;
 
 /// The known prefixes of a room, and the progress of the search for more.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -44,7 +44,7 @@ impl UsedPrefixes {
 
     /// Whether prefixes may have been dropped.
     pub(crate) fn is_full(&self) -> bool {
-        self.keys.len() >= PREFIXES
+        self.keys.len() >= MAX_PREFIXES
     }
 
     /// Records that the messages at these offsets have entered the log without being checked for prefixes.
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn a_full_list_keeps_the_prefixes_that_are_in_use() {
         let mut prefixes = UsedPrefixes::default();
-        for key in 1..=PREFIXES as u64 {
+        for key in 1..=MAX_PREFIXES as u64 {
             prefixes.add(key);
             prefixes.add(0);
         }

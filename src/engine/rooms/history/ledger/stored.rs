@@ -22,7 +22,7 @@ use crate::{
 
 /// The number of earlier starts for which cursors and checkpoints stay valid, at 20 bytes each in every
 /// commit.
-const STARTS: usize = 64;
+const REMEMBERED_STARTS: usize = 64;
 
 /// The stored form of a ledger, without its runs. Most fields are those of [`Ledger`].
 #[derive(Clone, PartialEq, prost::Message)]
@@ -68,7 +68,7 @@ impl Ledger {
         let state = State::decode(state).unwrap_or_default();
         let mut ledger = Ledger::new();
         let (starts, _) = state.starts.as_chunks::<3>();
-        let old = starts.len().saturating_sub(STARTS);
+        let old = starts.len().saturating_sub(REMEMBERED_STARTS);
         let needed = starts[..old].iter().filter(|[id, ..]| state.crossings.needs_start(*id));
         for [id, length, changes] in needed.chain(&starts[old..]) {
             ledger.starts.push((*id, Counts { length: *length, changes: *changes }));

@@ -150,7 +150,7 @@ impl History {
         let all = self.message_bytes();
         let free = all.saturating_sub(others.sum()).max(all / (self.logs.len() + 1));
         let is_full = self.logs.get(room).is_some_and(|log| log.evicted != Timestamp::default());
-        if is_full { free - 2 * (free / limits::HISTORY_EVICTED) } else { free }
+        if is_full { free - 2 * (free / limits::EVICTION_DIVISOR) } else { free }
     }
 }
 
@@ -159,9 +159,9 @@ impl Log {
     fn encode_evicted(&self) -> Vec<u8> {
         let mut evicted = Vec::new();
         for (author, share) in &self.authors {
-            if share.removed.bits() > 0 && evicted.len() < 16 * limits::HISTORY_FORMER_AUTHORS {
+            if share.evicted_until.bits() > 0 && evicted.len() < 16 * limits::HISTORY_FORMER_AUTHORS {
                 evicted.extend_from_slice(&author.to_be_bytes());
-                evicted.extend_from_slice(&share.removed.bits().to_be_bytes());
+                evicted.extend_from_slice(&share.evicted_until.bits().to_be_bytes());
             }
         }
         evicted

@@ -33,7 +33,7 @@ impl History {
     /// Returns the retained values of a room that follow a bookmark, which is the timestamp and ID of the
     /// last value that a reader has got.
     pub(crate) fn retained_behind(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
-        self.retained.get(room).map(|log| log.behind(bookmark)).unwrap_or_default()
+        self.retained.get(room).map(|log| log.entries_after(bookmark)).unwrap_or_default()
     }
 
     /// Returns the subjects of a room that have a retained value or a deletion, in ascending order.
@@ -59,7 +59,7 @@ impl History {
 
     /// Returns how the value with this ID ranks against the subject's current retained value.
     pub(crate) fn standing(&self, room: &Room, subject: u64, id: &MessageId) -> Standing {
-        let next = u64::from(self.laps) << 32 | u64::from(self.serial);
+        let next = u64::from(self.serial_wraps) << 32 | u64::from(self.serial);
         let Some(last) = self.last(room, subject) else {
             return Standing { rank: 2 * next, winner_offset: None };
         };
@@ -104,12 +104,12 @@ impl History {
         log.subjects.insert(subject, time);
         self.serial = self.serial.wrapping_add(1);
         if self.serial == 0 {
-            self.laps += 1;
+            self.serial_wraps += 1;
         }
         while self.retained_cost() > self.keep.retained_bytes()
             && let Some((room, largest)) = self.retained.iter_mut().max_by_key(|(_, log)| log.cost())
         {
-            let most = largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED);
+            let most = largest.cost() - largest.cost().div_ceil(limits::EVICTION_DIVISOR);
             largest.evict(Measure::Deletions, most);
             let before = largest.entries.len();
             largest.evict(Measure::Bytes, most);
@@ -126,7 +126,7 @@ impl History {
             if has_room {
                 // There is space again, so evicted values may come back.
                 for share in log.authors.values_mut() {
-                    share.removed = Timestamp::default();
+                    share.evicted_until = Timestamp::default();
                 }
             }
             if !is_joined(room) {

@@ -133,7 +133,7 @@ impl Log {
             let is_removed =
                 !is_spared && (entry.time <= cutoff || measure.of(share.entries, share.bytes) > kept);
             if is_removed {
-                share.removed = share.removed.max(cutoff);
+                share.evicted_until = share.evicted_until.max(cutoff);
                 evicted = evicted.max(cutoff);
             }
             is_removed

@@ -277,7 +277,7 @@ fn a_value_from_the_future_keeps_no_later_one_out() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     let ahead = Key { time: at(0).ahead(CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
     history.insert(&room(), ahead, b"x", at(0));
-    assert!(history.is_last(&room(), ahead.time, &id(0)), "it may be this node that is behind");
+    assert!(history.is_retained_value(&room(), ahead.time, &id(0)), "it may be this node that is behind");
     history.insert(&room(), Key { subject: 1, ..key(&ada, 1) }, b"y", at(1));
     history.insert(&room(), ahead, b"x", at(1));
     assert!(history.retained(&room()).map(|entry| entry.id).eq([id(1)]));
@@ -339,9 +339,9 @@ fn a_deletion_that_cannot_be_kept_still_deletes() {
     let mut history = with_values(KEEP.bytes, 1, &ada);
     let deletion = |subject, n| Key { subject, class: Class::Deletion, ..key(&ada, n) };
     (10..1000).for_each(|n| _ = history.insert(&room(), deletion(n as u64, n), &[0; 100], now));
-    assert!(history.is_last(&room(), at(1), &id(1)) && history.evicted == 0);
+    assert!(history.is_retained_value(&room(), at(1), &id(1)) && history.evicted == 0);
     history.insert(&room(), deletion(1, 2), &[0; 100], now);
-    assert!(!history.subjects(&room()).contains(&1) && !history.is_last(&room(), at(1), &id(1)));
+    assert!(!history.subjects(&room()).contains(&1) && !history.is_retained_value(&room(), at(1), &id(1)));
 }
 
 proptest! {

@@ -431,7 +431,7 @@ fn a_line_from_before_a_removal_counts_although_its_timestamp_is_hours_ahead() {
     access.update(&notice.expect("a change"), &owner).expect("valid");
     let admitted = |lead| {
         let header = crate::engine::rooms::envelope::Header { lead, ..Default::default() };
-        access.admitted(&guest.peer, None, header.written(removal.ahead(Duration::from_secs(20_000))))
+        access.admitted(&guest.peer, None, header.permission_time(removal.ahead(Duration::from_secs(20_000))))
     };
     assert_eq!([0, 19_999, 20_001, seconds(removal)].map(admitted), [false, false, true, false]);
 }

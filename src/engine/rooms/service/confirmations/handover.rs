@@ -75,7 +75,7 @@ impl Confirmations {
             let is_visitor = match ended.result.as_ref().map_err(std::io::Error::kind) {
                 Ok(()) if !has_span(ended, handover.span) => continue,
                 // A peer that wants retained values is more than a passing visitor.
-                Ok(()) if ended.wants_last || is_keeper => {
+                Ok(()) if ended.wants_retained || is_keeper => {
                     state.note_received(handover.span, cx.mesh);
                     continue;
                 }

@@ -260,7 +260,7 @@ fn open_fetched(
     let header = message.header();
     // A retained value that was dropped may come back.
     let was_here = shared.log.has_had(room, &message, &id);
-    if was_here && (!message.is_retained() || history.is_last(room, time, &id)) {
+    if was_here && (!message.is_retained() || history.is_retained_value(room, time, &id)) {
         if message.may_have_versions() && (!has_age || header.revision() > 0) {
             accept_version(room, data, shared, cx);
         }
@@ -274,7 +274,7 @@ fn open_fetched(
     // In a private room, a member could encrypt another member's envelope again and again, each time with a
     // new ID.
     let is_twin = !was_here && privacy.is_confidential(room) && history.has_of(room, time, &author);
-    if is_twin || !privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
+    if is_twin || !privacy.admitted(room, &author, admission.as_ref(), header.permission_time(time)) {
         return Err(OpenError::Unreadable);
     }
     let envelope = message.verify_signature().map_err(|error| privacy.signature_error(room, error))?;

@@ -140,7 +140,7 @@ impl Presence {
         self.members.set_older(author, !is_numbered);
         if matches!(envelope.body, Body::Here(..)) {
             let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
-            let shown = header.shown(envelope.time);
+            let shown = header.shown_time(envelope.time);
             self.members.compare_clock(author, shown, time);
             let announced = self.members.own_time(author, shown);
             self.members.announced(author, is_numbered.then_some(announced), pulse);

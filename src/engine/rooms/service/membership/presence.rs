@@ -293,7 +293,7 @@ impl Membership {
         if !self.moderation.take_rate(author, 1, now) {
             return Err(Validation::Ignored);
         }
-        let mark = MissingMark { author, time: header.shown(*time), missing, is_muted };
+        let mark = MissingMark { author, time: header.shown_time(*time), missing, is_muted };
         state.presence.on_missing_mark(&mark, &self.local, clocks.time(), now);
         // A mark that names nobody asks all members: its author was cut off.
         if kind == MISSING && missing.is_empty() {

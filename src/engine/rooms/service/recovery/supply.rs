@@ -54,7 +54,7 @@ impl Recovery {
         Link {
             errands: self.errands.0.clone(),
             request: request.unwrap_or_default(),
-            is_known: checkpoint.is_some(),
+            has_compared_by_numbers: checkpoint.is_some(),
             began: shared.clocks.steady(),
             most,
         }
@@ -118,10 +118,10 @@ pub(crate) fn supply(
                     .on_served(peer, &Window { from: first.time, until, bytes, ..Window::default() });
             }
         }
-        Need::Window { window, most, has_last, is_rest } => {
+        Need::Window { window, most, has_retained, is_rest } => {
             supply.own = match found {
-                Some(found) => history.window_with(&room, found, window, most, has_last),
-                None => history.window(&room, window, most, has_last),
+                Some(found) => history.window_with(&room, found, window, most, has_retained),
+                None => history.window(&room, window, most, has_retained),
             };
             supply.own.cost = shared.log.reach(&room).bytes;
             if !is_rest {
@@ -130,7 +130,7 @@ pub(crate) fn supply(
                 supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
             // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
-            if has_last || !is_rest {
+            if has_retained || !is_rest {
                 shared.exchanges.on_served(peer, &supply.own.window);
             }
         }

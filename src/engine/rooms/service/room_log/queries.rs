@@ -111,7 +111,7 @@ impl RoomLog {
 
     /// Whether the disk may have entries that queries do not find.
     pub(crate) fn is_away(&self) -> bool {
-        self.store().is_some_and(|store| store.archive.was_away)
+        self.store().is_some_and(|store| store.archive.was_unreachable)
     }
 
     /// Returns the ID of a room's ledger, which changes whenever the ledger is loaded anew.
@@ -153,7 +153,7 @@ impl RoomLog {
     /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other
     /// messages.
     pub(crate) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
-        match (message.place_of_lines(), self.rooms.get(room)) {
+        match (message.first_line_number(), self.rooms.get(room)) {
             (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
             _ => self.history.has(room, message.time(), id),
         }

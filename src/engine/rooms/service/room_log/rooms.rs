@@ -263,7 +263,7 @@ impl RoomLog {
         latest_old: Option<Timestamp>,
         clocks: &Clocks,
     ) -> bool {
-        let is_readable = self.store().is_none_or(|store| !store.archive.was_away);
+        let is_readable = self.store().is_none_or(|store| !store.archive.was_unreachable);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
         let ledger = &mut state.order.ledger;
         let outcome = ended.by_numbers.as_ref();
@@ -286,7 +286,7 @@ impl RoomLog {
             outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
         // Queued lines are safe once a peer that stays has them. A peer that wants retained values stays,
         // since visitors want none. So does a keeper, which stores the room without reading it.
-        let stays = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
+        let stays = ended.wants_retained || ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.result.is_ok()
             && has_served
             && is_readable

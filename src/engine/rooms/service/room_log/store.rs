@@ -488,7 +488,7 @@ impl RoomLog {
     /// Handles the answers and the finished commits that the disk reports. Without `mesh`, acknowledgements
     /// are dropped.
     fn take_news(&mut self, mut mesh: Option<&mut Router>) {
-        while let Some(news) = self.store_mut().and_then(|store| store.archive.next_news()) {
+        while let Some(news) = self.store_mut().and_then(|store| store.archive.next_event()) {
             match (news, &mut mesh) {
                 (ArchiveEvent::Found((room, query, requester), found), _) => {
                     self.on_disk_answer(&room, &query, requester, found)

@@ -116,7 +116,7 @@ impl Sending {
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members().is_neighbour(&ended.peer);
         // A neighbour that only visits the room is no receipt. Such a node wants no retained values.
-        let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
+        let stays = ended.wants_retained || terms.is_none_or(|terms| terms.is_keeper);
         if !(has_no_history || ended.result.is_ok() && has_served && stays) {
             return None;
         }

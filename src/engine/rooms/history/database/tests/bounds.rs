@@ -158,7 +158,7 @@ fn options_hold_until_others_are_given_and_a_smaller_bound_shrinks_the_file() {
 fn a_tenth_of_a_disk_stays_free_but_a_large_one_grants_a_little() {
     let allowed = |size, free| space::allowed_of(Disk { size, free }, 0).usual;
     assert_eq!(allowed(100 * MB, 60 * MB), 50 * MB);
-    assert!(allowed(10 * MB, MB) < space::LEAST_DATA_BYTES);
+    assert!(allowed(10 * MB, MB) < space::MIN_DATA_BYTES);
     assert_eq!(allowed(1_000_000 * MB, 50_000 * MB), 1000 * MB);
 }
 
