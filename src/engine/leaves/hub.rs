@@ -457,7 +457,7 @@ impl Hub {
         let fleet = rooms.membership().meeting_point(room);
         let crossings = rooms.log().crossings(room);
         let value = subject.and_then(|subject| {
-            Some((subject, rooms.log().history().last(room, subject.hash())?.offsets().end))
+            Some((subject, rooms.log().history().retained_value(room, subject.hash())?.offsets().end))
         });
         let own_faults = self.faults.standing(Instant::now());
         let device = |peer: &PeerId, one: &Enrolment, state| {

@@ -143,7 +143,7 @@ impl Endings {
                 let is_known = ending.flags & STORED != 0 && (stored.is_some() || has_previous);
                 ending.flags = ending.flags & DATED | if is_known { 0 } else { CUT };
                 ending.lines =
-                    stored.and_then(|run| run.had.iter().last()).map_or(0, |span| span.numbers().end.into());
+                    stored.and_then(|run| run.received_lines.iter().last()).map_or(0, |span| span.numbers().end.into());
             }
             if ending.lines > 0 || ending.flags & CUT != 0 {
                 has_previous = stored.is_some();

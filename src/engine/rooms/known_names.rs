@@ -34,16 +34,16 @@ pub(super) struct KnownNames {
 
 impl KnownNames {
     /// Loads the names from the file beside `keys`, which is the file of private rooms. The names are only
-    /// written if `is_own`, that is, if this node has the identity that the files belong to.
-    pub(super) fn open(keys: Option<&Path>, is_own: bool, faults: &FaultList) -> Self {
+    /// written if `owns_state`, that is, if this node has the identity that the files belong to.
+    pub(super) fn open(keys: Option<&Path>, owns_state: bool, faults: &FaultList) -> Self {
         let path = keys.map(|keys| store::with_suffix(keys, ".names"));
         let (mut file, bytes) = StateFile::open_cache(path.as_deref(), limits::ROOM_NAMES_FILE_BYTES, faults);
-        if !is_own {
+        if !owns_state {
             file = StateFile::default();
         }
         let bytes = bytes.unwrap_or_default();
-        let (names, is_whole) = parse(&text_input::decode(&bytes));
-        let is_changed = !is_whole && !bytes.is_empty();
+        let (names, is_intact) = parse(&text_input::decode(&bytes));
+        let is_changed = !is_intact && !bytes.is_empty();
         if is_changed {
             file.set_damaged();
         }
@@ -118,15 +118,15 @@ impl KnownNames {
 /// A line without a newline is invalid, since a truncated name would be another name.
 pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
     let mut names = Vec::new();
-    let mut is_whole = text.starts_with(HEADER);
+    let mut is_intact = text.starts_with(HEADER);
     for line in text.split_inclusive('\n').skip(1) {
         let words = line.strip_suffix('\n').and_then(|line| line.split_once(' '));
         match words.map(|(kind, name)| (kind, name.parse())) {
             Some((kind @ ("private" | "public"), Ok(name))) => names.push((name, kind == "private")),
-            _ => is_whole = false,
+            _ => is_intact = false,
         }
     }
-    (names, is_whole)
+    (names, is_intact)
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ pub const HISTORY_PACE: Duration = Duration::from_secs(2);
 /// Time within which a message has spread by gossip, and each neighbour has sent or announced it. An exchange
 /// in a busy room nearly always fetches a message that is still spreading. If each such message led to
 /// exchanges with all other neighbours, the exchanges would never end.
-pub(crate) const SPREADING: Duration = Duration::from_secs(3);
+pub(crate) const GOSSIP_SPREAD_TIME: Duration = Duration::from_secs(3);
 
 const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
 
@@ -226,7 +226,7 @@ const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
 pub(crate) const ORDER_AUTHORS: usize = MEMBERS;
 
 /// The messages that wait for earlier ones, in all rooms together, may use `--keep-bytes` divided by this.
-pub(crate) const ORDER_SHARE: usize = 4;
+pub(crate) const ORDER_BUDGET_DIVISOR: usize = 4;
 
 /// Minimum budget in bytes for the messages that wait: enough for one exchange that arrives in any order.
 /// Above the budget, a hole of the author with the most waiting bytes is given up.
@@ -248,13 +248,13 @@ pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);
 
 /// Maximum wait for the messages of a hole. It applies while this node has no neighbour, while exchanges keep
 /// going, or while neighbours are still fetching.
-pub(crate) const ORDER_PATIENCE_MOST: Duration = Duration::from_secs(10 * 60);
+pub(crate) const ORDER_MAX_WAIT: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of history entries that are scanned for one reader before other events get a turn.
-pub(crate) const FEED_PASSED: usize = 4096;
+pub(crate) const FEED_SCANS_PER_TURN: usize = 4096;
 
-/// The cost of decoding an entry, as a number of scanned entries. It counts towards [`FEED_PASSED`].
-pub(crate) const FEED_DECODED: usize = 32;
+/// The cost of decoding an entry, as a number of scanned entries. It counts towards [`FEED_SCANS_PER_TURN`].
+pub(crate) const FEED_DECODE_COST: usize = 32;
 
 /// Maximum bytes of earlier messages that a terminal or a page gets at once, in addition to retained values.
 pub(crate) const EARLIER_BYTES: usize = CONTROL_EVENT_BYTES / 4;
@@ -267,14 +267,14 @@ pub(crate) const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) const CONFIRM_PATIENCE_MOST: Duration = Duration::from_secs(5 * 60);
 
 /// How often a waiting publisher compares histories with the members that have not acknowledged its lines.
-pub(crate) const CONFIRM_AGAIN: Duration = HISTORY_PACE;
+pub(crate) const CONFIRM_RETRY_INTERVAL: Duration = HISTORY_PACE;
 
 /// How long a neighbour of an older version has to stay connected to count as a receiver. It may be a
 /// `warren pub`, which leaves within half a second.
-pub(crate) const CONFIRM_STAY: Duration = Duration::from_secs(1);
+pub(crate) const CONFIRM_MIN_CONNECTED: Duration = Duration::from_secs(1);
 
 /// Maximum number of neighbours per room that are remembered as having fallen behind a publisher.
-pub(crate) const LAGGING: usize = 16;
+pub(crate) const LAGGING_NEIGHBOURS: usize = 16;
 
 const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());
 
@@ -284,7 +284,7 @@ pub(crate) const BATCH_LINES: usize = 512;
 /// Maximum number of clients whose next lines may be chained to their earlier ones. Chained lines are dropped
 /// unless the earlier ones were all sent, so that they cannot overtake those. The number is more than the
 /// control socket accepts. A client that is forgotten sends its lines again.
-pub(crate) const CHAINS: usize = 32;
+pub(crate) const CHAINED_CLIENTS: usize = 32;
 
 // ---- presence -----------------------------------------------------------------------------------
 
@@ -294,26 +294,26 @@ pub(crate) const WATCHED_MEMBERS: usize = 128;
 
 /// Mean time between the answers to a newcomer, in a large room whose members send heartbeats. A burst of
 /// answers would delay the heartbeats.
-pub(crate) const LATER_ANSWERS: Duration = Duration::from_millis(400);
+pub(crate) const NEWCOMER_ANSWER_SPACING: Duration = Duration::from_millis(400);
 
 /// Maximum number of members of a small room. They all stay connected, and can all be asked for at once.
 pub(crate) const FEW_MEMBERS: usize = 16;
 
 /// Minimum time between a member's last announcement and the one with which it answers a question about it.
-pub(crate) const MISSING_ANSWER: Duration = Duration::from_secs(5);
+pub(crate) const MISSING_ANSWER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a member has to answer a question about it. With the delay before the question, and the time to notice a
 /// dead link, a dead member is removed after 45 s.
-pub(crate) const MISSING_WAIT: Duration = Duration::from_secs(12);
+pub(crate) const MISSING_ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 
-const _: () = assert!(2 * MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
+const _: () = assert!(2 * MISSING_ANSWER_INTERVAL.as_secs() < MISSING_ANSWER_TIMEOUT.as_secs());
 
 /// How far the time of a question about a missing member may differ from this node's clock. An older question
 /// is stale, and so might not reach the member.
-pub(crate) const MISSING_AGE: Duration = Duration::from_secs(60);
+pub(crate) const MISSING_QUESTION_MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Minimum time between two messages by which this node tells a room that its user is typing.
-pub(crate) const ROOM_TYPING_SENT: Duration = Duration::from_secs(3);
+pub(crate) const TYPING_SEND_INTERVAL: Duration = Duration::from_secs(3);
 
 const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 
@@ -328,7 +328,7 @@ pub(crate) const INDEXED_COMMANDS: usize = 32 * 1024;
 
 /// How long an enrolment or a leaf's acknowledgement stays uncommitted, so that those of many leaves share a
 /// commit.
-pub(crate) const CROSSINGS_SAVE: Duration = Duration::from_millis(250);
+pub(crate) const BRIDGE_COMMIT_DELAY: Duration = Duration::from_millis(250);
 
 /// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.
 pub(crate) const BRIDGED_BATCH_BYTES: usize = 3600;
@@ -337,4 +337,4 @@ pub(crate) const BRIDGED_BATCH_BYTES: usize = 3600;
 pub(crate) const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
 
 /// Bytes that an envelope needs for the time at which one of its lines was first published.
-pub(crate) const TAKEN_BYTES: usize = 6;
+pub(crate) const PUBLISH_TIME_BYTES: usize = 6;

@@ -36,16 +36,16 @@ use crate::{
 /// How long a neighbour that has not announced itself is assumed to run warren 0.1 or 0.2. Meanwhile this
 /// node sends no batches (several messages in one envelope). The time is limited, since other libp2p programs
 /// never announce themselves.
-const BATCH_UNSURE: Duration = Duration::from_secs(3);
+const VERSION_UNKNOWN_TIME: Duration = Duration::from_secs(3);
 
 /// Maximum number of departed members that get their nicknames back when they return: enough for a small room
 /// whose members all restart at once.
 const DEPARTED_NAMES: usize = limits::FEW_MEMBERS;
 
 /// Minimum time between two *typing marks* of a member (signals that its user is typing) that this node shows
-/// and forwards. It is shorter than [`limits::ROOM_TYPING_SENT`], since the network may move two marks closer
+/// and forwards. It is shorter than [`limits::TYPING_SEND_INTERVAL`], since the network may move two marks closer
 /// together.
-const ROOM_TYPING_SHOWN: Duration = Duration::from_secs(2);
+const TYPING_SHOW_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The members of one room, without this node.
 #[derive(Default)]
@@ -70,24 +70,24 @@ pub struct Member {
     pub nick: Option<Nick>,
     /// The nicknames that it has used.
     names: UsedNames,
-    joined: Instant,
+    joined_at: Instant,
     /// When its last message arrived, or when it became a member.
     last_message: Instant,
     /// When its last chat message arrived.
     last_chat: Option<Instant>,
     /// When its last accepted typing mark arrived.
-    typed: Option<Instant>,
+    last_typing: Option<Instant>,
     /// The time of its last announcement, or 0 if it does not answer questions about whether it is online.
-    announced: Timestamp,
+    last_announcement: Timestamp,
     /// How far its clock was ahead of this node's at that announcement, in the units of [`Timestamp::bits`].
     /// The value wraps around for a clock that is behind.
     skew: u64,
     /// The address of the peer that delivered its first message.
     from: Option<IpAddr>,
     /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
-    neighbour: bool,
+    is_neighbour: bool,
     /// Whether it runs version 0.1 or 0.2, which do not number their messages.
-    is_older: bool,
+    is_older_version: bool,
     /// The longer `--offline-after` of the member and of this node, if both have one and so use heartbeats.
     pulse: Option<OfflineAfter>,
 }
@@ -119,7 +119,7 @@ pub struct Announcer {
     /// When the next announcement is due.
     due: Instant,
     /// When the last one was made.
-    last: Option<Instant>,
+    last_sent: Option<Instant>,
     /// Minimum time from the last announcement to an answer to a new member.
     interval: Duration,
     /// The time from the next announcement to the one after it.
@@ -129,12 +129,12 @@ pub struct Announcer {
 impl Members {
     /// Whether a member has joined so recently that this node may not have answered it yet.
     pub(crate) fn has_newcomer(&self, now: Instant) -> bool {
-        self.all.values().any(|member| now < member.joined + limits::PRESENCE_INTERVAL)
+        self.all.values().any(|member| now < member.joined_at + limits::PRESENCE_INTERVAL)
     }
 
     /// Records that a connected peer has subscribed to the room, which makes it a neighbour.
     pub fn subscribed(&mut self, peer: PeerId, now: Instant) -> MemberChange {
-        self.entry(peer, now, |member| member.neighbour = true)
+        self.add_or_update(peer, now, |member| member.is_neighbour = true)
     }
 
     /// Records a message from `peer`, and adds the peer as a member if it is new.
@@ -142,7 +142,7 @@ impl Members {
         let Sign { nick, is_chat, from } = sign;
         let mut renamed = false;
         let order = self.renamings;
-        let change = self.entry(peer, now, |member| {
+        let change = self.add_or_update(peer, now, |member| {
             member.last_message = now;
             if is_chat {
                 member.last_chat = Some(now);
@@ -162,16 +162,16 @@ impl Members {
     }
 
     /// Records whether a member runs version 0.1 or 0.2.
-    pub(super) fn set_older(&mut self, peer: &PeerId, is_older: bool) {
+    pub(super) fn set_older_version(&mut self, peer: &PeerId, is_older_version: bool) {
         if let Some(member) = self.all.get_mut(peer) {
-            member.is_older = is_older;
+            member.is_older_version = is_older_version;
         }
     }
 
     /// Whether any member runs version 0.1 or 0.2, or has joined too recently to know.
-    pub(super) fn has_older(&self, now: Instant) -> bool {
-        let is_new = |member: &Member| member.nick.is_none() && now < member.joined + BATCH_UNSURE;
-        self.all.values().any(|member| member.is_older || is_new(member))
+    pub(super) fn has_older_version(&self, now: Instant) -> bool {
+        let is_new = |member: &Member| member.nick.is_none() && now < member.joined_at + VERSION_UNKNOWN_TIME;
+        self.all.values().any(|member| member.is_older_version || is_new(member))
     }
 
     /// Whether a member has sent a chat message since it joined.
@@ -182,11 +182,11 @@ impl Members {
     /// Applies the rate limit to a member's typing mark. Returns whether the mark is accepted, or `None` if
     /// the peer is no member.
     pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
-        let typed = &mut self.all.get_mut(peer)?.typed;
-        if typed.is_some_and(|last| now < last + ROOM_TYPING_SHOWN) {
+        let last_typing = &mut self.all.get_mut(peer)?.last_typing;
+        if last_typing.is_some_and(|last| now < last + TYPING_SHOW_INTERVAL) {
             return Some(false);
         }
-        *typed = Some(now);
+        *last_typing = Some(now);
         Some(true)
     }
 
@@ -214,9 +214,9 @@ impl Members {
     /// stays a member until it expires, or fails to answer a question about it.
     pub fn disconnected(&mut self, peer: &PeerId) {
         if let Some(member) = self.all.get_mut(peer)
-            && member.neighbour
+            && member.is_neighbour
         {
-            member.neighbour = false;
+            member.is_neighbour = false;
             self.neighbours -= 1;
         }
     }
@@ -228,12 +228,12 @@ impl Members {
 
     /// The members that are neighbours.
     pub fn iter_neighbours(&self) -> impl Iterator<Item = &PeerId> {
-        self.all.iter().filter(|(_, member)| member.neighbour).map(|(peer, _)| peer)
+        self.all.iter().filter(|(_, member)| member.is_neighbour).map(|(peer, _)| peer)
     }
 
     /// Whether a peer is a neighbour.
     pub fn is_neighbour(&self, peer: &PeerId) -> bool {
-        self.all.get(peer).is_some_and(|member| member.neighbour)
+        self.all.get(peer).is_some_and(|member| member.is_neighbour)
     }
 
     /// The number of neighbours.
@@ -243,7 +243,7 @@ impl Members {
 
     /// Removes the members that are not neighbours and have been silent for [`limits::MEMBER_SILENCE`].
     pub fn expire(&mut self, now: Instant) -> Vec<PeerId> {
-        let gone = |m: &Member| !m.neighbour && now.duration_since(m.last_message) >= limits::MEMBER_SILENCE;
+        let gone = |m: &Member| !m.is_neighbour && now.duration_since(m.last_message) >= limits::MEMBER_SILENCE;
         let peers: Vec<_> = self.all.iter().filter(|(_, m)| gone(m)).map(|(p, _)| *p).collect();
         for peer in &peers {
             self.forget(peer);
@@ -278,30 +278,30 @@ impl Members {
 
     /// Applies `update` to a member, which is added first if it is new. In a full table, that evicts a
     /// member.
-    fn entry(&mut self, peer: PeerId, now: Instant, update: impl FnOnce(&mut Member)) -> MemberChange {
+    fn add_or_update(&mut self, peer: PeerId, now: Instant, update: impl FnOnce(&mut Member)) -> MemberChange {
         if let Some(member) = self.all.get_mut(&peer) {
-            let was_neighbour = member.neighbour;
+            let was_neighbour = member.is_neighbour;
             update(member);
-            self.neighbours += usize::from(member.neighbour && !was_neighbour);
+            self.neighbours += usize::from(member.is_neighbour && !was_neighbour);
             return MemberChange::None;
         }
         let earlier = self.departed.iter().position(|(other, _)| *other == peer);
         let mut member = Member {
             nick: None,
             names: earlier.map(|at| self.departed.remove(at).1).unwrap_or_default(),
-            joined: now,
+            joined_at: now,
             last_message: now,
             last_chat: None,
-            typed: None,
-            announced: Timestamp::default(),
+            last_typing: None,
+            last_announcement: Timestamp::default(),
             skew: 0,
             from: None,
-            neighbour: false,
-            is_older: false,
+            is_neighbour: false,
+            is_older_version: false,
             pulse: None,
         };
         update(&mut member);
-        self.neighbours += usize::from(member.neighbour);
+        self.neighbours += usize::from(member.is_neighbour);
         self.all.insert(peer, member);
         if self.all.len() > MEMBERS {
             let evicted = self.evict(now);
@@ -316,7 +316,7 @@ impl Members {
     /// Removes a member but remembers its nicknames. Returns whether it was a member.
     fn forget(&mut self, peer: &PeerId) -> bool {
         let Some(member) = self.all.remove(peer) else { return false };
-        self.neighbours -= usize::from(member.neighbour);
+        self.neighbours -= usize::from(member.is_neighbour);
         if self.departed.len() >= DEPARTED_NAMES {
             self.departed.remove(0);
         }
@@ -330,7 +330,7 @@ impl Members {
         let has_distant = self.neighbours < self.all.len();
         // Neighbours are spared while any other member can go. The victim comes from the IP network that has
         // delivered the most members.
-        let may_go = |member: &Member| !(member.neighbour && has_distant);
+        let may_go = |member: &Member| !(member.is_neighbour && has_distant);
         let network = shares::greatest(self.all.values().filter(|member| may_go(member)).map(|m| m.from));
         let is_in_network = |member: &Member| match (network, member.from) {
             (Some(network), Some(ip)) => network.contains(ip),
@@ -340,8 +340,8 @@ impl Members {
             member.last_chat.is_some_and(|last| now.saturating_duration_since(last) < limits::MEMBER_SILENCE)
         };
         let candidates = self.all.iter().filter(|(_, member)| may_go(member) && is_in_network(member));
-        let least = candidates.min_by_key(|(_, member)| (has_spoken(member), Reverse(member.joined)));
-        let (peer, nick) = least.map(|(peer, member)| (*peer, member.nick.clone()))?;
+        let victim = candidates.min_by_key(|(_, member)| (has_spoken(member), Reverse(member.joined_at)));
+        let (peer, nick) = victim.map(|(peer, member)| (*peer, member.nick.clone()))?;
         self.forget(&peer);
         Some((peer, nick))
     }
@@ -350,7 +350,7 @@ impl Members {
 impl Announcer {
     /// Creates an announcer for a room joined at `now`. The first announcement is due at once.
     pub fn new(now: Instant) -> Self {
-        Self { due: now, last: None, interval: limits::PRESENCE_INTERVAL, repeat: limits::PRESENCE_REPEAT }
+        Self { due: now, last_sent: None, interval: limits::PRESENCE_INTERVAL, repeat: limits::PRESENCE_REPEAT }
     }
 
     /// Makes a second announcement follow soon after the next one, which may miss a member.
@@ -361,7 +361,7 @@ impl Announcer {
     /// Schedules an answer to a new member within `delay`, but never more often than
     /// [`limits::PRESENCE_INTERVAL`].
     pub fn answer(&mut self, now: Instant, delay: Duration) {
-        let earliest = self.last.map_or(now, |last| last + self.interval);
+        let earliest = self.last_sent.map_or(now, |last_sent| last_sent + self.interval);
         self.due = self.due.min((now + delay).max(earliest));
     }
 
@@ -374,7 +374,7 @@ impl Announcer {
     /// Schedules an announcement as soon as `pause` has passed since the last one. It is used when a member
     /// asks whether this node is still online.
     pub(crate) fn hurry(&mut self, now: Instant, pause: Duration) {
-        self.due = self.due.min(self.last.map_or(now, |last| last + pause));
+        self.due = self.due.min(self.last_sent.map_or(now, |last_sent| last_sent + pause));
     }
 
     /// Whether an announcement is due.
@@ -384,7 +384,7 @@ impl Announcer {
 
     /// Records that the announcement was sent, and schedules the next periodic one.
     pub fn done(&mut self, now: Instant) {
-        self.last = Some(now);
+        self.last_sent = Some(now);
         self.due = now + std::mem::replace(&mut self.repeat, limits::PRESENCE_REPEAT);
     }
 
@@ -474,12 +474,12 @@ mod tests {
         members.set_patience(patience);
         for peer in peers {
             members.subscribed(peer, now);
-            members.set_older(&peer, peer == older);
+            members.set_older_version(&peer, peer == older);
             members.on_asked(&peer, Some((PeerId::random(), time)), now);
         }
         members.announced(&alive, Some(time), Some(patience));
         let end = now + patience.answer();
-        members.take_missing(end);
+        members.take_due_questions(end);
         assert_eq!([members.next_gone(end), members.next_gone(end)], [Some(dead), None]);
     }
 
@@ -578,8 +578,8 @@ mod tests {
         announcer.slow_down(4);
         announcer.answer(now, Duration::ZERO);
         assert_eq!(announcer.due(), now + 4 * limits::PRESENCE_INTERVAL);
-        announcer.hurry(now, limits::MISSING_ANSWER);
-        assert_eq!(announcer.due(), now + limits::MISSING_ANSWER);
+        announcer.hurry(now, limits::MISSING_ANSWER_INTERVAL);
+        assert_eq!(announcer.due(), now + limits::MISSING_ANSWER_INTERVAL);
     }
 
     #[test]

@@ -33,15 +33,15 @@ pub(super) struct NotedNames {
     /// not mounted, or an old backup.
     pub(super) lost: Vec<Room>,
     /// The names of the latest write. `None` if there was no write since the start.
-    written: Option<Vec<Room>>,
+    last_written: Option<Vec<Room>>,
     /// Runs the writes, so that a hanging disk does not block the node for long.
     errands: Arc<Errands>,
 }
 
 impl NotedNames {
-    /// Reads the notes. They are only written if `is_own`, that is, if this node owns its state directory.
+    /// Reads the notes. They are only written if `owns_state`, that is, if this node owns its state directory.
     /// `is_known` returns whether that directory knows a name.
-    pub(super) fn open(notes: &NameNotes, is_own: bool, is_known: impl Fn(&Room) -> bool) -> Self {
+    pub(super) fn open(notes: &NameNotes, owns_state: bool, is_known: impl Fn(&Room) -> bool) -> Self {
         let mut lost = Vec::new();
         for (name, is_private) in notes
             .in_home
@@ -55,9 +55,9 @@ impl NotedNames {
             }
         }
         NotedNames {
-            notes: if is_own { notes.clone() } else { NameNotes::default() },
+            notes: if owns_state { notes.clone() } else { NameNotes::default() },
             lost,
-            written: None,
+            last_written: None,
             errands: Errands::new(DISK_PATIENCE),
         }
     }
@@ -72,13 +72,13 @@ impl NotedNames {
     /// Writes the notes if the private names have changed. It waits for the write, since changes are rare and
     /// a command may rely on the notes at once. `is_complete` says that no other name can be private.
     pub(super) fn save<'a>(&mut self, private: impl Iterator<Item = &'a Room> + Clone, is_complete: bool) {
-        let is_written = |written: &Vec<Room>| {
-            written.strip_prefix(&self.lost[..]).is_some_and(|rest| rest.iter().eq(private.clone()))
+        let is_written = |last_written: &Vec<Room>| {
+            last_written.strip_prefix(&self.lost[..]).is_some_and(|rest| rest.iter().eq(private.clone()))
         };
-        if self.written.as_ref().is_some_and(is_written) {
+        if self.last_written.as_ref().is_some_and(is_written) {
             return;
         }
-        let names = self.written.insert(self.lost.iter().cloned().chain(private.cloned()).collect());
+        let names = self.last_written.insert(self.lost.iter().cloned().chain(private.cloned()).collect());
         if self.notes.in_home.is_some() || self.notes.beside_socket.is_some() {
             let notes = self.notes.clone();
             let names = names.clone();
@@ -99,7 +99,7 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
         let result = match &notes.link_target {
             _ if names.is_empty() => fs::remove_file(path),
             Some(target) => link(target, path),
-            None => write(path, &text(names.iter().map(Room::to_string))),
+            None => write(path, &format_note(names.iter().map(Room::to_string))),
         };
         if let Err(e) = result {
             warn(path, e);
@@ -109,7 +109,7 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
         && let Some(path) = &notes.beside_socket
     {
         // A reader treats a note with an unknown line as incomplete.
-        let text = text(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
+        let text = format_note(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
         let result =
             write(path, &text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));
         if let Err(e) = result {
@@ -124,10 +124,10 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
 /// # Errors
 /// The file cannot be read, or the name may have been in a damaged part of it.
 pub(crate) fn is_private(path: &Path, room: &Room) -> io::Result<Option<bool>> {
-    let (names, is_whole) = read(path)?;
+    let (names, is_intact) = read(path)?;
     let digest = digest(room);
     match names.iter().find(|(name, _)| name == room || name.as_str() == digest) {
-        None if !is_whole => Err(io::Error::other("it is incomplete")),
+        None if !is_intact => Err(io::Error::other("it is incomplete")),
         found => Ok(found.map(|(_, is_private)| *is_private)),
     }
 }
@@ -138,7 +138,7 @@ fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
 }
 
 /// Formats a note that lists `names` as private.
-fn text(names: impl Iterator<Item = String>) -> String {
+fn format_note(names: impl Iterator<Item = String>) -> String {
     names.fold(HEADER.into(), |text, name| text + "private " + &name + "\n")
 }
 
@@ -199,7 +199,7 @@ mod tests {
         for name in ["first", "second"] {
             let (state, path) = (TestDir::new(), home.0.join(name));
             let target = state.0.join("names");
-            fs::write(&target, text([family.to_string()].into_iter())).expect("written");
+            fs::write(&target, format_note([family.to_string()].into_iter())).expect("written");
             let notes =
                 NameNotes { in_home: Some(path.clone()), link_target: Some(target), ..NameNotes::default() };
             NotedNames::open(&notes, true, |_| true).save([&family].into_iter(), true);

@@ -169,7 +169,7 @@ impl Order {
     /// runs that the post lists.
     pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
         self.ledger.run_order.note_endings(post, goodbyes);
-        if self.ledger.run_order.take_change() {
+        if self.ledger.run_order.take_has_changed() {
             for sequence in self.sequences.values_mut() {
                 sequence.sort(&self.ledger);
             }
@@ -178,7 +178,7 @@ impl Order {
 
     /// Whether a *goodbye*, a post without lines that tells where a run has ended, has yet to be appended.
     /// The goodbye comes from its author's list of ended runs.
-    pub(crate) fn is_news(&self, goodbye: &Post) -> bool {
+    pub(crate) fn is_goodbye_pending(&self, goodbye: &Post) -> bool {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
@@ -248,17 +248,17 @@ impl Order {
     /// that the neighbour is still fetching from others.
     pub(crate) fn on_exchanged(&mut self, is_fetching: bool, now: Instant) {
         if let Some(round) = &mut self.round {
-            round.active = now;
+            round.last_success = now;
             round.is_spreading |= is_fetching;
         }
     }
 
     /// Records that a neighbour has nothing more to send, or cannot be asked. `began` is when it was last
-    /// asked. `is_answer` says that the answer is complete: the neighbour would have the messages if it could
+    /// asked. `is_complete` says that the answer is complete: the neighbour would have the messages if it could
     /// get them.
-    pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_answer: bool, now: Instant) {
+    pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_complete: bool, now: Instant) {
         if let Some(round) = self.round.as_mut().filter(|round| round.began <= began) {
-            round.on_answer(peer, is_answer);
+            round.on_answer(peer, is_complete);
             self.due = Some(now);
         }
     }
@@ -305,7 +305,7 @@ impl Order {
             self.release(Trigger::Alone, now);
         } else if let Some(round) = self.round.take() {
             let state = round.state(neighbours, now);
-            self.is_settled |= state.has_ended && !round.has_early_answer || state.ends_beginnings;
+            self.is_settled |= state.has_ended && !round.has_early_answer || state.may_release_first_posts;
             self.release(Trigger::Asked(&round, state), now);
             if !state.has_ended && self.bytes > 0 {
                 self.round = Some(round);
@@ -325,7 +325,7 @@ impl Order {
     /// Whether a live post of the same author shows that a fetched post is no older than the neighbour
     /// claims.
     pub(crate) fn vouches_for(&self, post: &Post) -> bool {
-        let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.live);
+        let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.last_live_post);
         live.is_some_and(|(time, at)| post.time >= time.back(post.said.age(at) + limits::CLOCK_SLACK))
     }
 
@@ -335,11 +335,11 @@ impl Order {
         let author = first.end.author;
         let run = first.end.next.run;
         let follows_heard =
-            self.sequences.get(&author).is_some_and(|sequence| sequence.hears(run, &self.ledger));
+            self.sequences.get(&author).is_some_and(|sequence| sequence.has_heard_up_to(run, &self.ledger));
         let known = self.ledger.get((author, run));
-        let heard = self.listening.heard_from(first, known, follows_heard);
-        let heard = heard.or_else(|| self.listening.tail_from(known?));
-        heard.unwrap_or(u32::MAX).min(self.listening.unread_from(first))
+        let heard = self.listening.first_heard_number(first, known, follows_heard);
+        let heard = heard.or_else(|| self.listening.continuation_number(known?));
+        heard.unwrap_or(u32::MAX).min(self.listening.first_unread_number(first))
     }
 
     /// Returns how far this node has come in an author's current run.
@@ -396,9 +396,9 @@ impl Order {
     /// Evicts the author that has been idle longest, and releases its held posts. Authors without held posts
     /// are evicted first.
     fn evict(&mut self, now: Instant) {
-        let least =
+        let most_idle =
             self.sequences.iter().min_by_key(|(_, sequence)| (sequence.is_waiting(), sequence.waits_since));
-        let key = least.map_or(0, |(key, _)| *key);
+        let key = most_idle.map_or(0, |(key, _)| *key);
         let Some(mut sequence) = self.sequences.remove(&key) else { return };
         self.bytes -= sequence.bytes;
         while Trigger::Forced.release(&mut sequence, &mut self.split(now).1) {}

@@ -45,15 +45,15 @@ use crate::{
 };
 
 /// Maximum bytes of the texts of all waiting lines. An edit rewrites the whole file.
-const BYTES: usize = 512 * 1024;
+const MAX_TEXT_BYTES: usize = 512 * 1024;
 
 /// Maximum size of the file, in bytes. The file has a text twice once it is signed. A deletion, which has the
 /// most signatures, takes less than 16 kB. Half of the file may be outdated.
-const FILE_BYTES: u64 = 2 * (2 * BYTES + 16 * 1024 * limits::LINES) as u64;
+const FILE_BYTES: u64 = 2 * (2 * MAX_TEXT_BYTES + 16 * 1024 * limits::LINES) as u64;
 
-/// How long new lines wait for the receipts of older ones when a member returns. It covers [`limits::MISSES`]
+/// How long new lines wait for the receipts of older ones when a member returns. It covers [`limits::EXCHANGES_WITHOUT_RECEIPT`]
 /// exchanges.
-const ORDER_PATIENCE: Duration = Duration::from_secs(20);
+const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 
 /// The unconfirmed chat lines of all rooms, and the file that stores them.
 pub(super) struct Outbox {
@@ -72,7 +72,7 @@ pub(super) struct Outbox {
     pub(super) writing: Option<Written>,
     /// While the disk fails: when to check it again. Until it works, the unsigned lines in the file are held
     /// back, since a restart would send them a second time.
-    pub(super) held: Option<Instant>,
+    pub(super) disk_retry_at: Option<Instant>,
     /// The state of the rate limit [`limits::QUESTIONS`].
     pub(super) questions: Option<Bucket>,
 }
@@ -94,13 +94,13 @@ pub(super) struct RoomQueue {
     /// Why the lines wait, as last reported to the frontends.
     pub(super) reason: Option<&'static str>,
     /// Since when a member has been reachable.
-    pub(super) contact: Option<Instant>,
+    pub(super) reachable_since: Option<Instant>,
     /// No line is signed before this time.
-    pub(super) pause: Option<Instant>,
+    pub(super) paused_until: Option<Instant>,
     /// When to ask a neighbour which lines it has.
-    pub(super) question: Option<Instant>,
+    pub(super) next_question_at: Option<Instant>,
     /// Number of such questions since the latest receipt.
-    pub(super) asked: u32,
+    pub(super) questions_asked: u32,
 }
 
 /// A chat line in the outbox.
@@ -117,7 +117,7 @@ pub(super) struct Line {
     /// The line that it edits or deletes.
     pub(super) corrects: Option<LineRef>,
     /// The envelope of the line in `corrects`, until this line is sent.
-    pub(super) corrected: Vec<u8>,
+    pub(super) corrected_envelope: Vec<u8>,
     /// The line's message ID in the room, which an edit does not change.
     message: Option<MessageId>,
     /// The signed and encrypted line. Empty if the line is not signed yet.
@@ -156,7 +156,7 @@ impl Outbox {
             key: key.clone(),
             current: None,
             writing: None,
-            held: None,
+            disk_retry_at: None,
             questions: None,
         };
         if let Some(bytes) = bytes {
@@ -178,14 +178,14 @@ impl Outbox {
     /// Decodes the file, and puts its lines before those in memory.
     fn read(&mut self, bytes: &[u8]) {
         let recent = std::mem::take(&mut self.trays);
-        let (lines, is_whole) = self.contents.decode(bytes, &self.key);
+        let (lines, is_intact) = self.contents.decode(bytes, &self.key);
         for (to, line) in lines {
             self.tray(to).lines.push(line);
         }
         for tray in recent {
             self.tray(tray.to).lines.extend(tray.lines);
         }
-        if !is_whole {
+        if !is_intact {
             self.file.set_damaged();
         }
     }
@@ -199,10 +199,10 @@ impl Outbox {
                 to,
                 lines: Vec::new(),
                 reason: None,
-                contact: None,
-                pause: None,
-                question: None,
-                asked: 0,
+                reachable_since: None,
+                paused_until: None,
+                next_question_at: None,
+                questions_asked: 0,
             }),
         }
         &mut self.trays[at]
@@ -216,14 +216,14 @@ impl Outbox {
     }
 
     /// Whether another line with this content fits into the outbox.
-    pub(super) fn has_room(&self, content: &Content) -> bool {
+    pub(super) fn has_space_for(&self, content: &Content) -> bool {
         let mut count = 1;
         let mut bytes = content.size();
         for line in self.trays.iter().flat_map(|tray| &tray.lines) {
             count += 1;
-            bytes += line.content.size() + line.corrected.len();
+            bytes += line.content.size() + line.corrected_envelope.len();
         }
-        count <= limits::LINES && bytes <= BYTES
+        count <= limits::LINES && bytes <= MAX_TEXT_BYTES
     }
 
     /// Starts writing the changes, by appending to the file if possible.
@@ -289,11 +289,11 @@ impl Outbox {
         }
     }
 
-    /// Updates [`Self::held`]. Returns whether the sending of the current line has to be cancelled, because
+    /// Updates [`Self::disk_retry_at`]. Returns whether the sending of the current line has to be cancelled, because
     /// the disk fails and a restart would load the line again.
-    pub(super) fn review_disk(&mut self, now: Instant) -> bool {
-        self.held = (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
-        if self.held.is_none() {
+    pub(super) fn check_disk_failure(&mut self, now: Instant) -> bool {
+        self.disk_retry_at = (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
+        if self.disk_retry_at.is_none() {
             return false;
         }
         self.current.and_then(|id| self.find(id)).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
@@ -301,7 +301,7 @@ impl Outbox {
 
     /// Whether the current line may be sent in this envelope. If the envelope is not stored yet, this starts
     /// storing it.
-    pub(super) fn has_stored(&mut self, envelope: &[u8]) -> bool {
+    pub(super) fn ensure_stored(&mut self, envelope: &[u8]) -> bool {
         if let Some((tray, at)) = self.current.and_then(|id| self.find(id))
             && tray.lines[at].envelope != envelope
         {
@@ -316,7 +316,7 @@ impl Outbox {
     pub(super) async fn written(&mut self) {
         let written = async {
             match &mut self.writing {
-                // `review_disk` decides what a failure means for the line.
+                // `check_disk_failure` decides what a failure means for the line.
                 Some(writing) => drop(writing.await),
                 None => future::pending().await,
             }
@@ -327,10 +327,10 @@ impl Outbox {
     }
 
     /// Cancels the sending of the current line, if there is one. The line is signed again after a pause.
-    pub(super) fn take_back(&mut self, now: Instant) {
+    pub(super) fn cancel_current(&mut self, now: Instant) {
         self.writing = None;
         if let Some((tray, at)) = self.current.take().and_then(|id| self.find(id)) {
-            tray.pause = Some(now + limits::RETRY);
+            tray.paused_until = Some(now + limits::RETRY);
             if !tray.lines[at].envelope.is_empty() {
                 tray.lines[at].set_envelope(&[]);
                 self.save();
@@ -339,7 +339,7 @@ impl Outbox {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.trays.iter().flat_map(|tray| [tray.pause, tray.question]).chain([self.held]).flatten().min()
+        self.trays.iter().flat_map(|tray| [tray.paused_until, tray.next_question_at]).chain([self.disk_retry_at]).flatten().min()
     }
 }
 
@@ -371,21 +371,21 @@ impl RoomQueue {
 
     /// Schedules a question for receipts shortly, if a member is reachable.
     pub(super) fn ask_soon(&mut self, now: Instant) {
-        let soon = now + limits::FIRST_QUESTION;
-        let due = self.question.map_or(soon, |due| due.min(soon));
-        self.question = self.contact.is_some().then_some(due);
+        let soon = now + limits::FIRST_QUESTION_DELAY;
+        let due = self.next_question_at.map_or(soon, |due| due.min(soon));
+        self.next_question_at = self.reachable_since.is_some().then_some(due);
     }
 
     /// Records whether a member is reachable. A member that has just appeared gets the lines that were sent
     /// earlier before any new line.
-    pub(super) fn set_contact(&mut self, has_contact: bool, now: Instant) {
-        self.pause.take_if(|until| *until <= now);
-        if has_contact != self.contact.is_some() {
-            let is_behind = has_contact && self.lines.iter().any(|line| line.sent.is_some());
-            self.contact = has_contact.then_some(now);
-            self.asked = 0;
-            self.question = is_behind.then_some(now + limits::FIRST_QUESTION);
-            self.pause = is_behind.then_some(now + ORDER_PATIENCE);
+    pub(super) fn set_reachable(&mut self, is_reachable: bool, now: Instant) {
+        self.paused_until.take_if(|until| *until <= now);
+        if is_reachable != self.reachable_since.is_some() {
+            let is_behind = is_reachable && self.lines.iter().any(|line| line.sent.is_some());
+            self.reachable_since = is_reachable.then_some(now);
+            self.questions_asked = 0;
+            self.next_question_at = is_behind.then_some(now + limits::FIRST_QUESTION_DELAY);
+            self.paused_until = is_behind.then_some(now + RECEIPT_WAIT);
         }
     }
 }
@@ -399,7 +399,7 @@ impl Line {
             content,
             reply: None,
             corrects: None,
-            corrected: Vec::new(),
+            corrected_envelope: Vec::new(),
             message: None,
             envelope: Vec::new(),
             sent: None,

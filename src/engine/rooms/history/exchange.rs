@@ -145,7 +145,7 @@ pub(super) async fn ask(
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         ended.window = answer.window();
-        ended.wants_last = answer.last;
+        ended.wants_last = answer.wants_retained;
         match link {
             Some(link) if !hello.request.is_empty() && !answer.request.is_empty() => {
                 own = Remembered::default();
@@ -172,7 +172,7 @@ pub(super) async fn ask(
     {
         own.leave_out_sent(&sent, link.began);
     }
-    let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);
+    let would_differ = ended.window.terms.map_or(!own.matches_v0_2, |terms| terms.budget < own.cost);
     if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
         // The sides would select different messages. The next exchange repeats this window on the peer's
         // terms.
@@ -180,7 +180,7 @@ pub(super) async fn ask(
         return stream.close().await;
     }
     own.end_at(ended.window.until);
-    own.leave_out(&answer.evicted);
+    own.leave_out_evicted(&answer.evicted);
     let common = hello.common(&answer);
     let has_last = hello.wants_last(&answer);
     ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
@@ -220,7 +220,7 @@ pub(super) async fn respond(
     let mut hello = hello.clone();
     let has_last = own.has_last;
     ended.window = hello.window();
-    ended.wants_last = hello.last;
+    ended.wants_last = hello.wants_retained;
     if let Some(link) = link {
         let is_rest = !hello.request.is_empty() && !link.request.is_empty();
         let mut sent = Vec::new();
@@ -240,7 +240,7 @@ pub(super) async fn respond(
         let window = Window { until: named.until, terms: named.terms, ..own.window };
         let most = named.bytes + named.step();
         // Retained values that the peer does not want would only shorten the window.
-        let has_last = has_last && hello.last;
+        let has_last = has_last && hello.wants_retained;
         own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_last, is_rest }).await?.own;
         own.window.terms = terms;
         if is_rest {
@@ -258,7 +258,7 @@ pub(super) async fn respond(
     ended.is_whole =
         is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
     ended.until = if ended.is_whole { Timestamp::END } else { Timestamp::default() };
-    own.leave_out(&hello.evicted);
+    own.leave_out_evicted(&hello.evicted);
     let entries = own.since(common, hello.wants_last(&answer));
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, answer).await?;

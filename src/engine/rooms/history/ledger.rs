@@ -29,7 +29,7 @@ use super::{
     limits,
     query::Found,
     run_order::RunOrder,
-    runs::{End, Heard, Run, RunId},
+    runs::{End, PartSinceJoin, Run, RunId},
 };
 use crate::{
     base::{
@@ -42,7 +42,7 @@ use crate::{
             spans::Span,
         },
     },
-    engine::rooms::limits::SPREADING,
+    engine::rooms::limits::GOSSIP_SPREAD_TIME,
 };
 
 /// Maximum number of neighbours in a room whose checkpoints are kept. With any other neighbour, all runs are
@@ -140,17 +140,17 @@ impl Ledger {
 
     /// Whether the line with this run and number has arrived.
     pub(crate) fn has(&self, author: Author, first: SequenceNumber) -> bool {
-        self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
+        self.get((author, first.run)).is_some_and(|run| run.received_lines.missing(Span { first, lines: 1 }) == 0)
     }
 
     /// Returns the time before which a line may be a duplicate from a run that this node has forgotten. If
     /// such a run has continued since, the floor applies only to the lines before the run's new record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
-        let first = || self.get(id)?.had.iter().next();
+        let first = || self.get(id)?.received_lines.iter().next();
         match self.floors.until(id).max(self.disk_floors.until(id)) {
             Some(said) if first().is_none_or(|span| number < span.first.number) => {
                 // A neighbour may have received the line a moment later than this node.
-                said.saturating_add(millis(SPREADING))
+                said.saturating_add(millis(GOSSIP_SPREAD_TIME))
             }
             _ => Steady::MIN,
         }
@@ -195,21 +195,21 @@ impl Ledger {
         let length = self.counts.length;
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
-            // `heard` marks the part of a run that was written while this node was in the room, so that
+            // `since_join` marks the part of a run that was written while this node was in the room, so that
             // missing lines of it count as lost.
             if length > first && (appended.is_heard || !post.is_earlier()) {
                 let number = post.place.before(appended.gap).number.max(run.next);
                 let heard =
-                    run.heard.get_or_insert(Heard { offset: first, number, said_by: appended.said_by });
-                heard.said_by = heard.said_by.max(appended.said_by);
+                    run.since_join.get_or_insert(PartSinceJoin { offset: first, number, written_until: appended.said_by });
+                heard.written_until = heard.written_until.max(appended.said_by);
             }
-            run.note_unseen(&appended, first);
+            run.note_unseen_start(&appended, first);
             run.next = run.next.max(next.number);
             run.end_offset = length;
             run.nick = post.nick.clone();
             run.time = run.time.max(post.time);
             run.said = run.said.max(post.said.at);
-            run.had.close_holes(run.next);
+            run.received_lines.close_holes(run.next);
             if post.is_goodbye {
                 run.end = if post.is_cut { End::Unknown } else { End::Known };
             }
@@ -252,8 +252,8 @@ impl Ledger {
 
     /// Answers [`Query::Changed`](super::query::Query::Changed).
     pub(crate) fn changed(&self, after: u64, since: Steady) -> Found {
-        let changed = || self.runs().filter(|run| run.changed > after && run.said >= since);
-        let mut counts: Vec<u64> = changed().map(|run| run.changed).collect();
+        let changed = || self.runs().filter(|run| run.last_change > after && run.last_written_at >= since);
+        let mut counts: Vec<u64> = changed().map(|run| run.last_change).collect();
         let is_cut = counts.len() > limits::QUERY_RUNS;
         let end = if is_cut {
             counts.sort_unstable();
@@ -261,7 +261,7 @@ impl Ledger {
         } else {
             u64::MAX
         };
-        let runs = changed().filter(|run| run.changed < end).cloned().collect();
+        let runs = changed().filter(|run| run.last_change < end).cloned().collect();
         Found { runs, next: is_cut.then(Timestamp::default), ..Found::default() }
     }
 
@@ -289,10 +289,10 @@ impl Ledger {
         self.runs.retain(|_, run| {
             let stays = is_needed.next() == Some(true) || run.end_offset > last;
             if !stays {
-                said = said.max(run.said);
+                said = said.max(run.last_written_at);
                 self.forgotten_end = self.forgotten_end.max(run.end_offset);
-                if !is_stored && run.had.iter().next().is_some() {
-                    self.floors.raise(run.id(), run.said);
+                if !is_stored && run.received_lines.iter().next().is_some() {
+                    self.floors.raise(run.id(), run.last_written_at);
                 }
             }
             stays

@@ -44,7 +44,7 @@ use crate::base::{
 
 /// Maximum number of ranges of lines that one exchange asks for, at up to 40 bytes each. They fit into a
 /// step.
-const WANTS: usize = limits::HISTORY_STEP_BYTES / 40;
+const MAX_WANTS: usize = limits::HISTORY_STEP_BYTES / 40;
 
 /// A run that a neighbour has listed.
 pub(crate) struct Offered {
@@ -53,15 +53,15 @@ pub(crate) struct Offered {
     /// The size of the run's chat, and of its other messages.
     bytes: [u64; 2],
     /// The lines that have arrived at the neighbour.
-    pub(crate) had: Spans,
+    pub(crate) received_lines: Spans,
 }
 
 /// Which lines of an offered run this node is interested in.
 pub(crate) struct Interest<'a> {
     /// The lines that have arrived here already, which are never wanted.
-    pub(crate) had: Option<&'a Spans>,
+    pub(crate) received_lines: Option<&'a Spans>,
     /// Lines from this number on would count as lost, so they are wanted whatever their age and size.
-    pub(crate) needed: u32,
+    pub(crate) needed_from_number: u32,
     /// Earlier lines are wanted if they were written at or after this time, and fit into the budget.
     pub(crate) since: Steady,
 }
@@ -85,21 +85,21 @@ pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> 
 /// checkpoint of this node's ledger at the time of the query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
     // If the list is cut short, its checkpoint is that of its last change.
-    let latest = if found.next.is_some() { found.runs.iter().map(|run| run.changed).max() } else { None };
+    let latest = if found.next.is_some() { found.runs.iter().map(|run| run.last_change).max() } else { None };
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[end.id, latest.unwrap_or(end.changes), latest.is_some().into()]);
     for run in &found.runs {
         let (author, id) = run.id();
         let [chat, data] = run.bytes;
         // All runs have to fit into one step.
-        let mut had = run.had.clone();
+        let mut received_lines = run.received_lines.clone();
         // This merges spans if there are too many, so the list may include lines that never arrived.
-        had.close_holes(u32::MAX);
+        received_lines.close_holes(u32::MAX);
         if author == peer {
-            had.remove_inexact();
+            received_lines.remove_inexact();
         }
-        write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, had.iter().count() as u64]);
-        for span in had.iter() {
+        write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, received_lines.iter().count() as u64]);
+        for span in received_lines.iter() {
             write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]);
         }
     }
@@ -107,7 +107,7 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
 }
 
 /// Decodes the head of a list of runs: the checkpoint after those runs, and whether more runs follow.
-pub(super) fn decode_end(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)> {
+pub(super) fn decode_runs_header(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)> {
     let [id, changes, more] = varints(bytes)?;
     Some((Checkpoint { id, changes, ..Checkpoint::default() }, more != 0))
 }
@@ -116,21 +116,21 @@ pub(super) fn decode_end(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)> {
 pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     let bytes = &mut bytes;
     let mut runs = Vec::<Offered>::new();
-    decode_end(bytes);
+    decode_runs_header(bytes);
     while let Some([author, run, age, chat, data, count]) = varints(bytes)
         && runs.len() < limits::QUERY_RUNS
     {
         let id = (author, run);
-        let mut had = Spans::default();
-        had.set_run(run);
+        let mut received_lines = Spans::default();
+        received_lines.set_run(run);
         for [number, lines] in (0..count).map_while(|_| varints(bytes)) {
-            had.cover(
+            received_lines.cover(
                 Span { first: SequenceNumber { run, number: number as u32 }, lines: lines as u32 },
                 u32::MAX,
             );
         }
         if let Err(at) = runs.binary_search_by_key(&id, |other| other.id) {
-            runs.insert(at, Offered { id, began: time_of(age, now), bytes: [chat, data], had });
+            runs.insert(at, Offered { id, began: time_of(age, now), bytes: [chat, data], received_lines });
         }
     }
     runs
@@ -144,8 +144,8 @@ pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<
     // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no
     // receipt.
     for run in &mut runs {
-        run.had.mark_inexact_if_full();
-        run.had.remove_inexact();
+        run.received_lines.mark_inexact_if_full();
+        run.received_lines.remove_inexact();
     }
     runs
 }
@@ -158,27 +158,27 @@ pub(crate) fn wants<'a>(
     interest: &dyn Fn(&Offered) -> Interest<'a>,
 ) -> Vec<Want> {
     // A binary search for the largest size to which the runs can be capped so that all fit.
-    let mut level = 0;
+    let mut share_cap = 0;
     for bit in (0..=budget.max(1).ilog2()).rev() {
-        let shares = runs.iter().flat_map(|run| run.bytes).map(|bytes| bytes.min(level | 1 << bit));
+        let shares = runs.iter().flat_map(|run| run.bytes).map(|bytes| bytes.min(share_cap | 1 << bit));
         if shares.fold(0, u64::saturating_add) <= budget {
-            level |= 1 << bit;
+            share_cap |= 1 << bit;
         }
     }
     let mut wants = Vec::new();
     for run in runs {
-        let Interest { had, needed, since } = interest(run);
-        let [chat, data] = run.bytes.map(|bytes| run.first_fitting(bytes, level).min(needed));
+        let Interest { received_lines, needed_from_number, since } = interest(run);
+        let [chat, data] = run.bytes.map(|bytes| run.first_number_that_fits(bytes, share_cap).min(needed_from_number));
         let all = chat.max(data);
         // Three ranges: where only chat fits the budget, where all lines fit, and the needed lines. A run
         // without chat skips the first.
         let parts =
-            [(chat..all, true, since), (all..needed, false, since), (needed..u32::MAX, false, Steady::MIN)];
+            [(chat..all, true, since), (all..needed_from_number, false, since), (needed_from_number..u32::MAX, false, Steady::MIN)];
         for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
-            for offered in run.had.iter().map(Span::numbers) {
+            for offered in run.received_lines.iter().map(Span::numbers) {
                 let mut start = offered.start.max(part.start);
                 let end = offered.end.min(part.end);
-                let own = had.into_iter().flat_map(Spans::iter).map(Span::numbers);
+                let own = received_lines.into_iter().flat_map(Spans::iter).map(Span::numbers);
                 for own in own.chain(std::iter::once(end..end)) {
                     let numbers = start..own.start.min(end);
                     start = start.max(own.end);
@@ -195,7 +195,7 @@ pub(crate) fn wants<'a>(
 pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[after.bits()]);
-    for Want { run, numbers, is_chat, since } in wants.iter().take(WANTS) {
+    for Want { run, numbers, is_chat, since } in wants.iter().take(MAX_WANTS) {
         let first = numbers.start.into();
         let lines = numbers.len() as u64;
         write_varints(&mut bytes, &[run.0, run.1, first, lines, (*is_chat).into(), age(*since, now)]);
@@ -205,22 +205,22 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
 
 /// Decodes wants into the query for their lines. It stops at the first want that is malformed or out of
 /// order.
-pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option<Query> {
+pub(crate) fn decode_wants(mut bytes: &[u8], max_bytes: usize, now: Steady) -> Option<Query> {
     let [after] = varints(&mut bytes)?;
     let mut wants = Vec::<Want>::new();
     while let Some([author, run, first, lines, is_chat, age]) = varints(&mut bytes)
         && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
-        && wants.len() < WANTS
+        && wants.len() < MAX_WANTS
     {
         let numbers = first as u32..(first as u32).saturating_add(lines as u32);
         wants.push(Want { run: (author, run), numbers, is_chat: is_chat != 0, since: time_of(age, now) });
     }
-    Some(Query::Lines { wants, after: Timestamp::from_bits(after), most })
+    Some(Query::Lines { wants, after: Timestamp::from_bits(after), max_bytes })
 }
 
 /// Encodes when a message was written, as its age and two flags.
-pub(super) fn encode_dating(said: Dating, now: Steady) -> u64 {
-    age(said.at, now) << 2 | u64::from(said.is_exact) | u64::from(said.is_dated) << 1
+pub(super) fn encode_dating(dating: Dating, now: Steady) -> u64 {
+    age(dating.at, now) << 2 | u64::from(dating.is_exact) | u64::from(dating.is_dated) << 1
 }
 
 pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
@@ -228,13 +228,13 @@ pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
 }
 
 impl Offered {
-    /// Estimates the number of the first line to fetch, so that the lines from there on take `level` bytes.
+    /// Estimates the number of the first line to fetch, so that the lines from there on take `share_cap` bytes.
     /// All lines together take `bytes`.
-    fn first_fitting(&self, bytes: u64, level: u64) -> u32 {
+    fn first_number_that_fits(&self, bytes: u64, share_cap: u64) -> u32 {
         let (lines, end) =
-            self.had.iter().fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
-        if bytes > level {
-            end.saturating_sub(u64::from(lines).saturating_mul(level).div_ceil(bytes) as u32)
+            self.received_lines.iter().fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
+        if bytes > share_cap {
+            end.saturating_sub(u64::from(lines).saturating_mul(share_cap).div_ceil(bytes) as u32)
         } else {
             0
         }

@@ -6,14 +6,14 @@
 //! it.
 
 /// Returns whether a peer's proof is valid.
-type Test = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
+type ProofCheck = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
 /// This node's proof for a peer, and the check of the peer's proof. The default is for public rooms, which
 /// any peer may read: it has an empty proof and accepts everything.
 #[derive(Default)]
 pub struct Pass {
     pub(super) proof: Vec<u8>,
-    accepts: Option<Test>,
+    accepts: Option<ProofCheck>,
 }
 
 impl Pass {

@@ -31,19 +31,19 @@ pub(crate) enum Query {
     /// it to [`Class::Chat`](super::Class::Chat).
     Page { before: (u64, Timestamp, MessageId), is_chat: bool },
     /// A page of the runs that have had a new message since the room's count of arrivals was `after`
-    /// (`changed`), and whose latest line was written at or after `since` (`said`). If there are more, the
-    /// page has those with the lowest `changed`.
+    /// (`last_change`), and whose latest line was written at or after `since` (`last_written_at`). If there are more, the
+    /// page has those with the lowest `last_change`.
     Changed { after: u64, since: Steady },
     /// The runs with these IDs. Unknown ones are left out.
     Runs(Vec<RunId>),
     /// The entries that have an envelope, a wanted line and a timestamp above `after`, sorted by timestamp.
-    /// The result ends before it exceeds `most` bytes or [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW)
+    /// The result ends before it exceeds `max_bytes` bytes or [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW)
     /// entries.
-    Lines { wants: Vec<Want>, after: Timestamp, most: usize },
+    Lines { wants: Vec<Want>, after: Timestamp, max_bytes: usize },
     /// The entries of a window that fit its terms, as `log/comparing.rs` selects them, sorted by timestamp
-    /// and ID. The result ends early if they are too many, or have more than `most` bytes. `is_rest` selects
+    /// and ID. The result ends early if they are too many, or have more than `max_bytes` bytes. `only_unnumbered` selects
     /// only unnumbered entries, regardless of the budget: the rest after a comparison by numbers.
-    Window { window: Window, most: usize, is_rest: bool },
+    Window { window: Window, max_bytes: usize, only_unnumbered: bool },
 }
 
 /// A range of lines of one run that a node asks for. A list of wants is sorted by run and number, without
@@ -69,5 +69,5 @@ pub(crate) struct Found {
     /// runs.
     pub(crate) next: Option<Timestamp>,
     /// Whether entries of a window were left out because they do not fit its terms.
-    pub(crate) is_thinned: bool,
+    pub(crate) has_omissions: bool,
 }

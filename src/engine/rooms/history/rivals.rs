@@ -6,9 +6,8 @@
 //!
 //! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
 //! `kitchen/temp`. A value's *version* is normally the time at which it was written. A *void* version is out
-//! of range, and loses against any other. `is_named` says that the value's *envelope*, its signed data,
-//! states the version. `said` is this node's estimate of when the value was written. Numbers such as 0.2 are
-//! releases of warren.
+//! of range, and loses against any other. A value's *envelope* is its signed data. `said` is this node's
+//! estimate of when the value was written. Numbers such as 0.2 are releases of warren.
 
 use super::{Entry, version::Version};
 use crate::{
@@ -16,20 +15,20 @@ use crate::{
     engine::rooms::limits::{CLOCK_FOLLOWED, CLOCK_RESERVE, CLOCK_SLACK},
 };
 
-/// Whether the arriving value `new` replaces the stored value `held`. The winner may inherit the loser's
+/// Whether the arriving value `new` replaces the stored value `stored`. The winner may inherit the loser's
 /// version.
-pub(super) fn replaces(new: &mut Entry, held: &mut Entry, now: Timestamp) -> bool {
-    let is_new_void = is_void(new, held, now);
-    if new.id == held.id || is_new_void != is_void(held, new, now) {
-        return new.id != held.id && !is_new_void;
+pub(super) fn replaces(new: &mut Entry, stored: &mut Entry, now: Timestamp) -> bool {
+    let is_new_void = is_void(new, stored, now);
+    if new.id == stored.id || is_new_void != is_void(stored, new, now) {
+        return new.id != stored.id && !is_new_void;
     }
-    let is_greater = (new.version, new.sort_key()) > (held.version, held.sort_key());
-    let (greater, less) = if is_greater { (new, held) } else { (held, new) };
-    if !now.is_plausible() || !is_later(less, greater, !is_greater, now) {
+    let is_greater = (new.version, new.sort_key()) > (stored.version, stored.sort_key());
+    let (greater, lesser) = if is_greater { (new, stored) } else { (stored, new) };
+    if !now.is_plausible() || !was_written_later(lesser, greater, !is_greater, now) {
         return is_greater;
     }
-    if !less.version.is_named() {
-        less.version = Version(greater.version.0 | 1);
+    if !lesser.version.is_stated() {
+        lesser.version = Version(greater.version.0 | 1);
     }
     !is_greater
 }
@@ -40,23 +39,23 @@ fn is_void(value: &Entry, rival: &Entry, now: Timestamp) -> bool {
     let far = now.ahead(CLOCK_RESERVE);
     // If both are far ahead, it is more likely that this node's clock is behind.
     let is_future = now.is_plausible() && value.time > far && !rival.version.is_beyond(far);
-    value.version.unless_void(now) != value.version || (is_future && !value.version.is_named())
+    value.version.unless_void(now) != value.version || (is_future && !value.version.is_stated())
 }
 
 /// Whether `value` was written after `greater` although its version is lower. That happens if a node with 0.2
 /// or 0.3 has hidden the greater version from the writer, or was the writer and could not exceed it.
-/// `has_just_come`: `value` is the one that arrives.
-fn is_later(value: &Entry, greater: &Entry, has_just_come: bool, now: Timestamp) -> bool {
+/// `is_arriving`: `value` is the one that arrives.
+fn was_written_later(value: &Entry, greater: &Entry, is_arriving: bool, now: Timestamp) -> bool {
     let soon = now.ahead(CLOCK_FOLLOWED);
-    if value.version.is_named() {
+    if value.version.is_stated() {
         // The writer of `value` may have seen `greater` without the version that `greater` has inherited
         // here.
-        return !greater.version.is_named()
+        return !greater.version.is_stated()
             && value.version > Version::of(greater.time, Version::default())
             && !value.version.is_beyond(soon);
     }
     let written = Timestamp::from_ms(greater.shown_ms());
-    if !greater.version.is_named() {
+    if !greater.version.is_stated() {
         value.sort_key() > greater.sort_key()
     } else if value.said.is_exact
         && greater.said.is_exact
@@ -73,7 +72,7 @@ fn is_later(value: &Entry, greater: &Entry, has_just_come: bool, now: Timestamp)
     } else if value.said.is_exact {
         value.said.at > greater.said.at
     } else {
-        has_just_come && value.time.is_near(now, CLOCK_SLACK)
+        is_arriving && value.time.is_near(now, CLOCK_SLACK)
     }
 }
 

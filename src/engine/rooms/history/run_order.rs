@@ -22,7 +22,7 @@ use crate::{
         limits::{CLOCKS_AGREE, SET_BACK},
         post::Post,
     },
-    engine::rooms::limits::SPREADING,
+    engine::rooms::limits::GOSSIP_SPREAD_TIME,
 };
 
 /// Maximum number of runs of one author whose order a node knows, at 48 bytes each. Each start of the author
@@ -38,7 +38,7 @@ const STORED_ORDER_WORDS: usize = 256;
 pub(crate) struct RunOrder {
     /// Sorted by author, and each author's earliest run first.
     runs: Vec<RunTimes>,
-    /// Whether a [`Self::rank`] may have changed since [`Self::take_change`].
+    /// Whether a [`Self::rank`] may have changed since [`Self::take_has_changed`].
     has_changed: bool,
 }
 
@@ -54,12 +54,12 @@ struct RunTimes {
     is_exact: bool,
     /// The run lasted at least until this time. `Steady::MIN` unless a post with an exact age has shown that
     /// the run has lines.
-    alive: Steady,
+    active_until: Steady,
     /// The ID of the next run according to the author's endings, or 0.
     successor: u64,
     /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed
     /// that one.
-    shown: Option<i64>,
+    began_by_author_ms: Option<i64>,
     /// Whether the run was restored from the disk. This node has then been off since `began`, so the run is
     /// older than it seems.
     is_stored: bool,
@@ -86,7 +86,7 @@ impl RunOrder {
     pub(super) fn restore(mut words: &[u64], stored: &[(RunId, Steady)]) -> Self {
         let mut order = RunOrder::default();
         for &(id, began) in stored {
-            let known = order.of(id.0);
+            let known = order.indices_of(id.0);
             // 0.4 stored no order, so the order of IDs is trusted only as far as the ages agree with it.
             if order.runs[known.clone()].last().is_some_and(|last| last.began > began) {
                 order.runs.drain(known);
@@ -96,10 +96,10 @@ impl RunOrder {
         while let [author, count, rest @ ..] = words
             && let Some((runs, rest)) = rest.split_at_checked(*count as usize)
         {
-            order.runs.drain(order.of(*author));
+            order.runs.drain(order.indices_of(*author));
             for run in runs {
                 if let Some(&(id, began)) = stored.iter().find(|(id, _)| *id == (*author, *run)) {
-                    order.insert(order.of(*author).end, RunTimes::stored(id, began));
+                    order.insert(order.indices_of(*author).end, RunTimes::stored(id, began));
                 }
             }
             words = rest;
@@ -117,8 +117,8 @@ impl RunOrder {
                 ..stored.partition_point(|(id, _)| id.0 <= author)];
             let is_stored = |run: &u64| stored.binary_search_by_key(run, |(id, _)| id.1).is_ok();
             let runs: Vec<_> = known.iter().map(|known| known.run).filter(is_stored).collect();
-            let is_plain = runs.is_sorted() && stored.is_sorted_by_key(|(_, began)| began);
-            if !is_plain && words.len() + runs.len() < STORED_ORDER_WORDS {
+            let is_order_implied = runs.is_sorted() && stored.is_sorted_by_key(|(_, began)| began);
+            if !is_order_implied && words.len() + runs.len() < STORED_ORDER_WORDS {
                 words.extend([author, runs.len() as u64]);
                 words.extend(runs);
             }
@@ -128,7 +128,7 @@ impl RunOrder {
 
     /// Updates the times and the position of a post's run from the age of the post.
     fn note(&mut self, post: &Post) {
-        let new = RunTimes::of(post);
+        let new = RunTimes::from_post(post);
         if new.run == 0 {
             return;
         }
@@ -136,7 +136,7 @@ impl RunOrder {
             Some(at) => self.runs[at].merge(new),
             None => self.insert(self.index_for(&new), new),
         }
-        self.review((new.author, new.run));
+        self.sort_if_contradicted((new.author, new.run));
     }
 
     /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest
@@ -153,17 +153,17 @@ impl RunOrder {
             // stays empty.
             let is_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
             let known = self.position((author, self.runs[at].successor));
-            if !is_empty || known.is_none_or(|known| self.runs[known].alive == Steady::MIN) {
+            if !is_empty || known.is_none_or(|known| self.runs[known].active_until == Steady::MIN) {
                 self.runs[at].successor = successor;
             }
             successor = run;
-            self.review((author, run));
+            self.sort_if_contradicted((author, run));
         }
     }
 
     /// Sorts an author's runs again if there is evidence against the position of the run `id`.
-    fn review(&mut self, id: RunId) {
-        let Range { start, end } = self.of(id.0);
+    fn sort_if_contradicted(&mut self, id: RunId) {
+        let Range { start, end } = self.indices_of(id.0);
         let Some(at) = self.position(id) else { return };
         let runs = &self.runs;
         let run = &self.runs[at];
@@ -197,12 +197,12 @@ impl RunOrder {
     pub(crate) fn may_precede(&self, author: Author, run: u64, other: u64) -> Option<bool> {
         let at = self.position((author, run))?;
         let other_at = self.position((author, other))?;
-        Some(at < other_at || self.runs[other_at].is_first_by_chance(&self.runs[at]))
+        Some(at < other_at || self.runs[other_at].is_order_uncertain(&self.runs[at]))
     }
 
     /// Returns the runs that an author has begun after a known run.
     pub(super) fn after(&self, (author, run): RunId) -> impl Iterator<Item = u64> {
-        self.runs[self.of(author)]
+        self.runs[self.indices_of(author)]
             .iter()
             .map(|known| known.run)
             .skip_while(move |known| *known != run)
@@ -210,14 +210,14 @@ impl RunOrder {
     }
 
     /// Returns when the successor of a run began, if the author's endings name a successor.
-    pub(crate) fn ended_by(&self, id: RunId) -> Option<Steady> {
+    pub(crate) fn successor_began(&self, id: RunId) -> Option<Steady> {
         let successor = self.runs[self.position(id)?].successor;
         Some(self.runs[self.position((id.0, successor))?].began)
     }
 
     /// Returns a key that sorts the runs of one author. Unknown runs are sorted by their IDs.
     pub(crate) fn rank(&self, (author, run): RunId) -> (u64, isize) {
-        let onwards = self.runs[self.of(author)].iter().skip_while(|known| known.run != run);
+        let onwards = self.runs[self.indices_of(author)].iter().skip_while(|known| known.run != run);
         // A run ranks by the lowest ID among itself and the later runs, and then by its distance before that
         // run.
         let lowest = onwards.zip(0..).map(|(known, distance): (_, isize)| (known.run, -distance)).min();
@@ -226,23 +226,23 @@ impl RunOrder {
 
     /// Returns whether anything that is sorted by [`Self::rank`] has to be sorted again, and clears that
     /// flag.
-    pub(crate) fn take_change(&mut self) -> bool {
+    pub(crate) fn take_has_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
 
     /// Returns the indices of an author's runs.
-    fn of(&self, author: Author) -> Range<usize> {
+    fn indices_of(&self, author: Author) -> Range<usize> {
         let start = self.runs.partition_point(|known| known.author < author);
         start..start + self.runs[start..].iter().take_while(|known| known.author == author).count()
     }
 
     fn position(&self, (author, run): RunId) -> Option<usize> {
-        self.of(author).rfind(|at| self.runs[*at].run == run)
+        self.indices_of(author).rfind(|at| self.runs[*at].run == run)
     }
 
     /// Returns the index for a new run: just after the author's last run that seems earlier.
     fn index_for(&self, new: &RunTimes) -> usize {
-        let Range { start, end } = self.of(new.author);
+        let Range { start, end } = self.indices_of(new.author);
         (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
     }
 
@@ -250,7 +250,7 @@ impl RunOrder {
     fn insert(&mut self, at: usize, new: RunTimes) {
         self.runs.insert(at, new);
         self.note_change(new.author);
-        let known = self.of(new.author);
+        let known = self.indices_of(new.author);
         if known.len() > ORDERED_RUNS {
             self.runs.remove(known.start);
         } else if self.runs.len() >= limits::RUNS
@@ -266,17 +266,17 @@ impl RunOrder {
     /// Notes that adding or removing a run may change an author's ranks. While the author's IDs are in order,
     /// each rank is just the run's ID, and so cannot change.
     fn note_change(&mut self, author: Author) {
-        self.has_changed |= !self.runs[self.of(author)].is_sorted_by_key(|known| known.run);
+        self.has_changed |= !self.runs[self.indices_of(author)].is_sorted_by_key(|known| known.run);
     }
 }
 
 impl RunTimes {
     /// Returns what a post shows about its run.
-    fn of(post: &Post) -> Self {
+    fn from_post(post: &Post) -> Self {
         let has_lines = post.place.after(post.lines).number > 0;
         RunTimes {
-            alive: if post.said.is_exact && has_lines { post.said.at } else { Steady::MIN },
-            shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
+            active_until: if post.said.is_exact && has_lines { post.said.at } else { Steady::MIN },
+            began_by_author_ms: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_exact: post.said.is_exact,
             is_stored: false,
             was_live: !post.is_earlier(),
@@ -289,9 +289,9 @@ impl RunTimes {
             author,
             run,
             began,
-            alive: Steady::MIN,
+            active_until: Steady::MIN,
             successor: 0,
-            shown: None,
+            began_by_author_ms: None,
             is_exact: false,
             is_stored: true,
             was_live: false,
@@ -305,21 +305,21 @@ impl RunTimes {
             (false, true) => other.began,
             _ => self.began.min(other.began),
         };
-        self.alive = self.alive.max(other.alive);
+        self.active_until = self.active_until.max(other.active_until);
         self.is_exact |= other.is_exact;
         self.was_live |= other.was_live;
-        self.shown = self.shown.map(|shown| other.shown.map_or(shown, |other| other.min(shown)));
+        self.began_by_author_ms = self.began_by_author_ms.map(|shown| other.began_by_author_ms.map_or(shown, |other| other.min(shown)));
     }
 
     fn latest(&self) -> Steady {
-        self.began.max(self.alive)
+        self.began.max(self.active_until)
     }
 
     /// Whether this run was still active after `other` had begun. It allows a margin, because an exact age
     /// leaves out the time for which a post was in transit.
     fn was_alive_after(&self, other: &RunTimes) -> bool {
-        let under_way = if self.shares_clock(other) { CLOCKS_AGREE } else { SPREADING };
-        self.alive > other.began.saturating_add(millis(under_way))
+        let transit_margin = if self.shares_clock(other) { CLOCKS_AGREE } else { GOSSIP_SPREAD_TIME };
+        self.active_until > other.began.saturating_add(millis(transit_margin))
     }
 
     /// Whether this run is older than another by their ages, and the ages are more trustworthy than the IDs.
@@ -328,24 +328,24 @@ impl RunTimes {
         // still counts if the IDs are days apart, because those IDs are even less reliable.
         let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
         let is_doubtful = other.is_stored || (self.is_exact && !other.is_exact && !self.was_live && are_near);
-        self.began.saturating_add(millis(SPREADING)) < other.began
+        self.began.saturating_add(millis(GOSSIP_SPREAD_TIME)) < other.began
             && !is_doubtful
             && !self.shares_clock(other)
     }
 
     /// Whether both runs were dated by a confirmed clock that was not set in between.
     fn shares_clock(&self, other: &RunTimes) -> bool {
-        let offset = |run: &RunTimes| Some(run.shown? - run.began);
+        let offset = |run: &RunTimes| Some(run.began_by_author_ms? - run.began);
         offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
     }
 
     /// Whether nothing reliable puts this run before `other`. Lines that waited for a connection all get the
     /// age of their arrival, and the IDs mean nothing if the author's clock was set between the runs.
-    fn is_first_by_chance(&self, other: &RunTimes) -> bool {
+    fn is_order_uncertain(&self, other: &RunTimes) -> bool {
         let offset = |run: &RunTimes| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
         let was_set =
             (offset(self) - offset(other)).abs() > millis(CLOCKS_AGREE) && !self.shares_clock(other);
-        let came_together = self.alive.saturating_add(millis(SPREADING)) >= other.latest();
+        let came_together = self.active_until.saturating_add(millis(GOSSIP_SPREAD_TIME)) >= other.latest();
         self.successor == 0 && came_together && was_set && !other.was_live
     }
 
@@ -372,10 +372,10 @@ impl RunTimes {
             (false, false) if self.seems_older(other) => true,
             (false, false) if other.seems_older(self) => false,
             // After a crash, IDs are ahead of the clock for a while.
-            _ if self.shares_clock(other) => (self.shown, self.run) < (other.shown, other.run),
+            _ if self.shares_clock(other) => (self.began_by_author_ms, self.run) < (other.began_by_author_ms, other.run),
             // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a
             // run least.
-            (true, true) => self.began.midpoint(self.alive) < other.began.midpoint(other.alive),
+            (true, true) => self.began.midpoint(self.active_until) < other.began.midpoint(other.active_until),
             _ => self.run < other.run,
         }
     }

@@ -28,16 +28,16 @@ pub(crate) struct Run {
     pub(crate) nick: Option<Nick>,
     /// The run's ID and the lines that have arrived, whether the history still has them or not. Below
     /// [`Spans::exact_from`], the set may also include lines that never arrived.
-    pub(crate) had: Spans,
+    pub(crate) received_lines: Spans,
     /// Bytes of the history's memory budget that the run's messages have taken: first for chat, then for all
     /// other messages.
     pub(crate) bytes: [u64; 2],
     /// When the run's first line was written.
     pub(crate) began: Steady,
     /// When the run's latest line was written.
-    pub(crate) said: Steady,
+    pub(crate) last_written_at: Steady,
     /// The ledger's count of changes when the run's latest message arrived.
-    pub(crate) changed: u64,
+    pub(crate) last_change: u64,
     /// The lines before this number have been appended to the log, or given up as lost.
     pub(crate) next: u32,
     /// The timestamp of the run's latest appended post.
@@ -45,21 +45,21 @@ pub(crate) struct Run {
     /// The offset in the log just after that post.
     pub(crate) end_offset: u64,
     pub(crate) end: End,
-    pub(crate) heard: Option<Heard>,
+    pub(crate) since_join: Option<PartSinceJoin>,
     pub(crate) unseen: Option<UnseenStart>,
 }
 
 /// The part of a run that may have been written while this node was in the room, so that missing lines of it
 /// count as lost. `offset` and `number` are those of the part's first line.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(crate) struct Heard {
+pub(crate) struct PartSinceJoin {
     #[prost(uint64, tag = "1")]
     pub(crate) offset: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) number: u32,
     /// The part's last line was written no later than this time.
     #[prost(sint64, tag = "3")]
-    pub(crate) said_by: i64,
+    pub(crate) written_until: i64,
 }
 
 /// The first lines of a run that began before this node was in the room, if no neighbour had them.
@@ -89,62 +89,64 @@ pub(crate) enum End {
 }
 
 impl Run {
-    /// Creates the record of a run without any line. `said`: when its first known post was written.
-    pub(crate) fn new(author: PeerId, run: u64, said: Steady) -> Self {
-        let mut had = Spans::default();
-        had.set_run(run);
+    /// Creates the record of a run without any line. `written_at`: when its first known post was written.
+    pub(crate) fn new(author: PeerId, run: u64, written_at: Steady) -> Self {
+        let mut received_lines = Spans::default();
+        received_lines.set_run(run);
         Run {
             author,
             nick: None,
-            had,
+            received_lines,
             bytes: [0; 2],
-            began: said,
-            said,
-            changed: 0,
+            began: written_at,
+            last_written_at: written_at,
+            last_change: 0,
             next: 0,
             time: Timestamp::from_bits(run),
             end_offset: 0,
             end: End::Open,
-            heard: None,
+            since_join: None,
             unseen: None,
         }
     }
 
     pub(crate) fn id(&self) -> RunId {
-        (author_of(&self.author), self.had.run())
+        (author_of(&self.author), self.received_lines.run())
     }
 
     /// Returns the run and number of the next line to append.
     pub(crate) fn place(&self) -> SequenceNumber {
-        SequenceNumber { run: self.had.run(), number: self.next }
+        SequenceNumber { run: self.received_lines.run(), number: self.next }
     }
 
     /// Returns a *head*: a post without lines, which reports that the run has reached [`Self::place`].
     pub(crate) fn head(&self) -> Post {
-        // `run_age` includes lines that are still held back, and `self.time` does not. The timestamp is
-        // raised so that the run does not seem to have begun earlier than it did.
-        let run_age = self.said - self.began;
+        // A post implies that its run began `run_age` before its timestamp. `run_age` includes lines that have
+        // arrived but are not appended yet, and `self.time` does not. The timestamp is therefore raised, so
+        // that the run does not seem to have begun earlier than it did.
+        let run_age = self.last_written_at - self.began;
         let time = self.time.max(
             Timestamp::before_run(self.place().run).ahead(Duration::from_millis(run_age.unsigned_abs())),
         );
         Post {
-            said: Dating { at: self.said, is_exact: true, is_dated: false },
+            said: Dating { at: self.last_written_at, is_exact: true, is_dated: false },
             run_age,
             ..Post::head(self.author, self.nick.clone(), time, self.place())
         }
     }
 
-    /// Records the arrival of a message. `changed` is the ledger's new count of changes.
-    pub(crate) fn add(&mut self, entry: &Entry, changed: u64) {
-        self.had.cover(entry.span(), self.next);
+    /// Records the arrival of a message. `last_change` is the ledger's new count of changes.
+    pub(crate) fn add(&mut self, entry: &Entry, last_change: u64) {
+        self.received_lines.cover(entry.span(), self.next);
         self.bytes[usize::from(!entry.is_chat())] += (limits::HISTORY_ENTRY_BYTES + entry.size()) as u64;
         self.began = self.began.min(entry.said.at);
-        self.said = self.said.max(entry.said.at);
-        self.changed = changed;
+        self.last_written_at = self.last_written_at.max(entry.said.at);
+        self.last_change = last_change;
     }
 
-    /// Records the unseen start before a post that is appended at `offset`. A late line shortens that start.
-    pub(crate) fn note_unseen(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
+    /// Records the unseen start before a post that is appended at `offset`. If the post is itself one of the
+    /// unseen lines and has arrived late, only the lines before it remain unseen.
+    pub(crate) fn note_unseen_start(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
         let lines = post.place.number;
         let unseen = match self.unseen {
             None => unseen_until.map(|until| UnseenStart { offset, lines, until }),
@@ -160,20 +162,20 @@ impl Run {
         self.nick = self.nick.take().or_else(|| other.nick.clone());
         self.bytes = [0, 1].map(|class| self.bytes[class].max(other.bytes[class]));
         self.began = self.began.min(other.began);
-        self.said = self.said.max(other.said);
-        self.changed = self.changed.max(other.changed);
+        self.last_written_at = self.last_written_at.max(other.last_written_at);
+        self.last_change = self.last_change.max(other.last_change);
         self.end_offset = self.end_offset.max(other.end_offset);
         self.next = self.next.max(other.next);
         self.time = self.time.max(other.time);
         self.end = self.end.max(other.end);
         self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.lines);
-        self.heard = self.heard.into_iter().chain(other.heard).reduce(|one, other| Heard {
-            said_by: one.said_by.max(other.said_by),
+        self.since_join = self.since_join.into_iter().chain(other.since_join).reduce(|one, other| PartSinceJoin {
+            written_until: one.written_until.max(other.written_until),
             ..if one.offset <= other.offset { one } else { other }
         });
-        self.had.mark_inexact_below(other.had.exact_from());
-        for span in other.had.iter() {
-            self.had.cover(span, self.next);
+        self.received_lines.mark_inexact_below(other.received_lines.exact_from());
+        for span in other.received_lines.iter() {
+            self.received_lines.cover(span, self.next);
         }
     }
 }

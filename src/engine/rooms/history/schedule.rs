@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// After an exchange that took less than this, a halved window is doubled again.
-const HISTORY_QUICK: Duration = Duration::from_secs(4);
+const QUICK_EXCHANGE_TIME: Duration = Duration::from_secs(4);
 
 /// The number of retries that follow eight times as soon if messages wait for the exchange.
 const HISTORY_QUICK_TRIES: u32 = 2;
@@ -38,32 +38,32 @@ const FRUITLESS_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(crate) struct Schedule {
     /// The planned exchanges, by room and neighbour.
-    due: FlatMap<(Room, PeerId), Due>,
+    due: FlatMap<(Room, PeerId), PlannedExchange>,
     /// The exchanges that this node has begun. Each stays here until its messages are validated.
-    running: FlatMap<Room, Running>,
+    running: FlatMap<Room, RunningExchange>,
     /// The rooms of which this node may lack much, each with the start of its first exchange once that has
     /// begun. Other exchanges wait for that one, since their neighbours would send the same messages.
-    first: FlatMap<Room, Option<Instant>>,
+    first_exchanges: FlatMap<Room, Option<Instant>>,
 }
 
 /// A planned exchange.
 #[derive(Clone, Copy)]
-struct Due {
+struct PlannedExchange {
     at: Instant,
     sweep: Sweep,
 }
 
 /// An exchange that this node has begun.
-struct Running {
+struct RunningExchange {
     peer: PeerId,
     began: Instant,
     /// [`Sweep::is_fetching`] when the exchange began.
     is_fetching: bool,
     /// Dropping this aborts the exchange.
-    _end: Sender<()>,
+    _abort_on_drop: Sender<()>,
 }
 
-impl Running {
+impl RunningExchange {
     /// Returns the time from which the exchange is aborted in favour of another one that is due.
     fn preemptible_at(&self) -> Instant {
         self.began + limits::HISTORY_PATIENCE
@@ -74,7 +74,7 @@ impl Schedule {
     /// Returns when to call [`Self::next_due`].
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let is_full = self.running.len() >= limits::HISTORY_OWN;
-        let slowest = if is_full { self.running.values().map(Running::preemptible_at).min() } else { None };
+        let slowest = if is_full { self.running.values().map(RunningExchange::preemptible_at).min() } else { None };
         let free = self.due.iter().filter_map(|((room, peer), due)| match self.running.get(room) {
             Some(running) if running.peer == *peer => None,
             Some(running) => Some(due.at.max(running.preemptible_at())),
@@ -86,7 +86,7 @@ impl Schedule {
     /// Plans a sweep for the time `at`. If one is planned already, the two are merged, and the earlier time
     /// applies. A running exchange is no substitute, since it does not know of later messages.
     pub(super) fn request(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
-        let due = self.due.get_or_insert((room.clone(), peer), Due { at, sweep });
+        let due = self.due.get_or_insert((room.clone(), peer), PlannedExchange { at, sweep });
         let other = due.sweep;
         due.at = due.at.min(at);
         due.sweep = Sweep {
@@ -96,7 +96,7 @@ impl Schedule {
             has_pushed: (sweep.has_pushed && other.has_pushed) || sweep.halvings.max(other.halvings) > 0,
             halvings: sweep.halvings.max(other.halvings),
             is_optional: sweep.is_optional && other.is_optional,
-            asked: sweep.asked.zip(other.asked).map(|(one, other)| one.max(other)),
+            requested_at: sweep.requested_at.zip(other.requested_at).map(|(one, other)| one.max(other)),
             is_awaited: sweep.is_awaited || other.is_awaited,
             is_fetching: sweep.is_fetching || other.is_fetching,
             failures: sweep.failures.max(other.failures),
@@ -136,26 +136,26 @@ impl Schedule {
 
     /// Notes that this node may lack much of a room, so that the room's next exchange runs alone.
     pub(super) fn on_alone(&mut self, room: &Room) {
-        self.first.insert(room.clone(), None);
+        self.first_exchanges.insert(room.clone(), None);
     }
 
     /// Notes that other exchanges in the room need not wait for the first one any longer.
     pub(super) fn on_validated(&mut self, room: &Room) {
-        self.first.remove(room);
+        self.first_exchanges.remove(room);
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {
         self.due.retain(|(other, _), _| other != room);
         self.running.remove(room);
-        self.first.remove(room);
+        self.first_exchanges.remove(room);
     }
 
     /// Returns the next exchange that is due, and prefers neighbours with fewer failures. If a slow exchange
     /// is in its way, that one is aborted.
     pub(super) fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
-        let is_slow = |running: &Running| running.preemptible_at() <= now;
-        let is_due = |((room, peer), due): &(&(Room, PeerId), &Due)| {
-            let is_free = |running: &Running| running.peer != *peer && is_slow(running);
+        let is_slow = |running: &RunningExchange| running.preemptible_at() <= now;
+        let is_due = |((room, peer), due): &(&(Room, PeerId), &PlannedExchange)| {
+            let is_free = |running: &RunningExchange| running.peer != *peer && is_slow(running);
             due.at <= now && self.running.get(room).is_none_or(is_free)
         };
         let (key, _) = self.due.iter().filter(is_due).min_by_key(|(_, due)| (due.sweep.failures, due.at))?;
@@ -179,10 +179,10 @@ impl Schedule {
         let (slot, end) = async_channel::bounded(1);
         let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
         sweep.is_optional = false;
-        sweep.asked = None;
+        sweep.requested_at = None;
         self.running
-            .insert(room.clone(), Running { peer, began: now, is_fetching: sweep.is_fetching, _end: slot });
-        self.set_first(&room, now);
+            .insert(room.clone(), RunningExchange { peer, began: now, is_fetching: sweep.is_fetching, _abort_on_drop: slot });
+        self.note_first_exchange(&room, now);
         (Ended::new(peer, room, Some(sweep), now), end)
     }
 
@@ -192,7 +192,7 @@ impl Schedule {
         if self.must_wait(&room, now) && self.running.get(&room).is_none_or(|running| running.peer != peer) {
             return None;
         }
-        self.set_first(&room, now);
+        self.note_first_exchange(&room, now);
         Some(Ended::new(peer, room, None, now))
     }
 
@@ -205,11 +205,11 @@ impl Schedule {
         let room = &ended.room;
         let peer = ended.peer;
         // The exchange may have been aborted and replaced by another one.
-        let is_running = |running: &Running| ended.sweep.is_some() && running.began == ended.began;
+        let is_running = |running: &RunningExchange| ended.sweep.is_some() && running.began == ended.began;
         if self.running.get(room).is_some_and(is_running) {
             self.running.remove(room);
         }
-        let began = self.first.get(room).copied().flatten();
+        let began = self.first_exchanges.get(room).copied().flatten();
         let is_refused =
             began.is_some_and(|began| ended.sweep.is_some() && now < began + limits::HISTORY_RETRY);
         match &ended.result {
@@ -218,8 +218,8 @@ impl Schedule {
             // In any other case, further exchanges need not wait any longer.
             _ => self.on_validated(room),
         }
-        let has_news = latest_old.is_none();
-        let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_news, now) };
+        let has_new_messages = latest_old.is_none();
+        let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_new_messages, now) };
         let (at, next) = match &ended.result {
             Ok(()) => {
                 // `has_more_lines`: the neighbour has more numbered messages. `is_cut`: it has sent as much
@@ -239,22 +239,22 @@ impl Schedule {
                 };
                 // A sweep without progress ends or pauses. Otherwise a neighbour could keep this node busy
                 // with one window.
-                let is_stuck = from <= sweep.from && !has_news && sweep.terms.is_some();
+                let is_stuck = from <= sweep.from && !has_new_messages && sweep.terms.is_some();
                 if from == Timestamp::END || (is_stuck && !ended.has_more_lines()) {
                     return true;
                 }
                 let terms = Some(ended.window.terms);
                 let has_pushed = sweep.has_pushed || ended.has_pushed;
-                let is_quick = now < ended.began + HISTORY_QUICK;
+                let is_quick = now < ended.began + QUICK_EXCHANGE_TIME;
                 let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
                 (
                     if is_stuck { now + FRUITLESS_PAUSE } else { now },
-                    Sweep { from, terms, has_pushed, halvings, is_fetching: has_news, failures: 0, ..sweep },
+                    Sweep { from, terms, has_pushed, halvings, is_fetching: has_new_messages, failures: 0, ..sweep },
                 )
             }
             Err(error) => {
                 logs::debug!("compared no history of '{room}' with {peer}: {error}");
-                let failures = if has_news { 1 } else { sweep.failures + 1 };
+                let failures = if has_new_messages { 1 } else { sweep.failures + 1 };
                 if failures >= limits::HISTORY_TRIES || error.kind() == std::io::ErrorKind::Unsupported {
                     return true;
                 }
@@ -269,7 +269,7 @@ impl Schedule {
                 // messages should wait for them.
                 let is_slow = now >= ended.began + limits::HISTORY_PATIENCE
                     && (ended.until > sweep.from || ended.by_numbers.is_some());
-                let is_fetching = has_news || (is_slow && sweep.is_awaited);
+                let is_fetching = has_new_messages || (is_slow && sweep.is_awaited);
                 let halvings = if is_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
                 (now + pause, Sweep { failures, is_fetching, halvings, ..sweep })
             }
@@ -279,30 +279,30 @@ impl Schedule {
     }
 
     /// Does the work of [`Self::on_ended`] for an exchange that the neighbour has begun.
-    fn on_answered(&mut self, ended: &Ended, has_news: bool, now: Instant) -> bool {
+    fn on_answered(&mut self, ended: &Ended, has_new_messages: bool, now: Instant) -> bool {
         let key = (ended.room.clone(), ended.peer);
         let from = ended.window.from;
-        if (ended.is_cut() && has_news) || ended.has_more_lines() {
-            self.request(&ended.room, ended.peer, now, Sweep { is_fetching: has_news, ..Sweep::since(from) });
+        if (ended.is_cut() && has_new_messages) || ended.has_more_lines() {
+            self.request(&ended.room, ended.peer, now, Sweep { is_fetching: has_new_messages, ..Sweep::since(from) });
         }
-        let is_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
+        let has_compared_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
         // A sweep that was requested after this exchange began may be about newer messages.
-        let is_done = |due: &Due| !due.sweep.is_awaited && due.sweep.asked.unwrap_or(due.at) <= ended.began;
-        if is_all && self.due.get(&key).is_some_and(is_done) {
+        let is_done = |due: &PlannedExchange| !due.sweep.is_awaited && due.sweep.requested_at.unwrap_or(due.at) <= ended.began;
+        if has_compared_all && self.due.get(&key).is_some_and(is_done) {
             self.due.remove(&key);
         }
-        is_all
+        has_compared_all
     }
 
     /// Whether an exchange in the room has to wait for the first one.
     fn must_wait(&self, room: &Room, now: Instant) -> bool {
-        self.first.get(room).copied().flatten().is_some_and(|first| now < first + limits::HISTORY_FIRST)
+        self.first_exchanges.get(room).copied().flatten().is_some_and(|first| now < first + limits::HISTORY_FIRST)
     }
 
     /// Records the start of a room's first exchange. A later exchange does not restart the time for which
     /// others wait.
-    fn set_first(&mut self, room: &Room, now: Instant) {
-        if let Some(first) = self.first.get_mut(room) {
+    fn note_first_exchange(&mut self, room: &Room, now: Instant) {
+        if let Some(first) = self.first_exchanges.get_mut(room) {
             first.get_or_insert(now);
         }
     }

@@ -43,7 +43,7 @@ pub struct Exchanges {
     protocol: Protocol<ExchangeResult>,
     pub(crate) schedule: Schedule,
     /// Whether this node's history is enabled.
-    is_on: bool,
+    is_history_enabled: bool,
     rates: SyncRates,
 }
 
@@ -58,10 +58,10 @@ pub enum ExchangeResult {
 }
 
 impl Exchanges {
-    /// `is_on`: whether this node's history is enabled.
-    pub fn new(streams: &Streams, is_on: bool) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_on);
-        Exchanges { protocol, schedule: Schedule::default(), is_on, rates: SyncRates::default() }
+    /// `is_history_enabled`: whether this node's history is enabled.
+    pub fn new(streams: &Streams, is_history_enabled: bool) -> Self {
+        let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_history_enabled);
+        Exchanges { protocol, schedule: Schedule::default(), is_history_enabled, rates: SyncRates::default() }
     }
 
     /// Waits for the next event. Pass it to [`Self::on_event`].
@@ -82,7 +82,7 @@ impl Exchanges {
 
     /// Like [`Self::request`], but for the part of the history that `sweep` names.
     pub(crate) fn sweep(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
-        if self.is_on {
+        if self.is_history_enabled {
             self.schedule.request(room, peer, at, sweep);
         }
     }

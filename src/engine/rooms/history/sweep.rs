@@ -32,7 +32,7 @@ pub(crate) struct Sweep {
     pub(crate) is_optional: bool,
     /// An exchange that the neighbour begins after this time makes the sweep unnecessary. `None` stands for
     /// the time at which the sweep is due.
-    pub(crate) asked: Option<Instant>,
+    pub(crate) requested_at: Option<Instant>,
     /// Whether messages are held back until the sweep ends. An exchange that the neighbour begins then does
     /// not replace it.
     pub(super) is_awaited: bool,
@@ -53,7 +53,7 @@ impl Sweep {
             has_pushed: false,
             halvings: 0,
             is_optional: false,
-            asked: None,
+            requested_at: None,
             is_awaited: false,
             is_fetching: false,
             failures: 0,

@@ -28,8 +28,8 @@
 //!
 //! The stream is called an *exchange*. An *envelope* is a signed message as it travels. A *window* is a span
 //! of timestamps. A *retained value* is the message that members keep as the current one of its *subject*, a
-//! label such as `kitchen/temp`. The code also calls it a *last* value. Numbers such as 0.2 are releases of
-//! warren.
+//! label such as `kitchen/temp`. The wire format and some public names call it a *last* value. Numbers such
+//! as 0.2 are releases of warren.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -60,7 +60,7 @@ pub struct Hello {
     digest: Vec<u8>,
     /// Whether the side wants retained values.
     #[prost(bool, tag = "5")]
-    pub(super) last: bool,
+    pub(super) wants_retained: bool,
     /// The proof of access to a private room: see [`Pass`].
     #[prost(bytes = "vec", tag = "6")]
     pub(crate) proof: Vec<u8>,
@@ -100,8 +100,8 @@ pub struct Violation(pub(super) &'static str);
 
 impl Hello {
     /// Creates a greeting with a random nonce. `since`: the earliest timestamp of the messages that this side
-    /// keeps. `last`: whether it wants retained values, however old.
-    pub fn new(room: &Room, since: Timestamp, last: bool, pass: &Pass) -> Self {
+    /// keeps. `wants_retained`: whether it wants retained values, however old.
+    pub fn new(room: &Room, since: Timestamp, wants_retained: bool, pass: &Pass) -> Self {
         let mut nonce = vec![0; limits::HISTORY_NONCE_BYTES];
         nonce.fill_with(|| fastrand::u8(..));
         Hello {
@@ -109,7 +109,7 @@ impl Hello {
             nonce,
             since: since.ms(),
             digest: Vec::new(),
-            last,
+            wants_retained,
             proof: pass.proof.clone(),
             window: Vec::new(),
             evicted: Vec::new(),
@@ -138,7 +138,7 @@ impl Hello {
 
     /// Whether both sides want retained values.
     pub fn wants_last(&self, other: &Hello) -> bool {
-        self.last && other.last
+        self.wants_retained && other.wants_retained
     }
 
     /// Returns the earliest timestamp that both sides keep.
@@ -157,14 +157,14 @@ impl Step {
 
 /// The [`prefix`] of a salted ID, and the message's envelope. The envelope is `None` if this node has only
 /// the ID.
-type Salted = (u64, Option<Arc<[u8]>>);
+type SaltedEntry = (u64, Option<Arc<[u8]>>);
 
 /// The state that the initiator and the responder both have: their own messages by salted ID, and counters of
 /// what the peer has sent.
 pub struct Side {
     set: NegentropyStorageVector,
     /// Sorted by the prefix of the ID.
-    entries: Vec<Salted>,
+    entries: Vec<SaltedEntry>,
     /// The hash of all salted IDs. Sides with equal digests have nothing to exchange.
     digest: [u8; 32],
     /// The number of envelopes, bytes and steps that the peer has sent so far.
@@ -224,13 +224,13 @@ impl Side {
         self.received_bytes >= HISTORY_SYNC_BYTES
     }
 
-    /// Counts a step against the limits, and returns its envelopes. The peer may exceed a total of `most`
+    /// Counts a step against the limits, and returns its envelopes. The peer may exceed a total of `max_bytes`
     /// bytes by one step.
-    fn receive(&mut self, step: &Step, most: usize) -> Result<Vec<Vec<u8>>, Violation> {
+    fn receive(&mut self, step: &Step, max_bytes: usize) -> Result<Vec<Vec<u8>>, Violation> {
         self.steps += 1;
         self.received_bytes += step.envelopes.len();
         if self.steps > limits::HISTORY_STEPS
-            || self.received_bytes > most + limits::HISTORY_STEP_BYTES + 2 * limits::HISTORY_ENTRIES
+            || self.received_bytes > max_bytes + limits::HISTORY_STEP_BYTES + 2 * limits::HISTORY_ENTRIES
             || step.ranges.len() > limits::HISTORY_RANGE_BYTES as usize
         {
             return Err(Violation("it sends too much"));
@@ -242,13 +242,13 @@ impl Side {
 }
 
 impl Step {
-    /// Splits the step's envelopes. Fails if there are more than `most`, or if one is malformed.
-    pub(super) fn messages(&self, most: usize) -> Result<Vec<Vec<u8>>, Violation> {
+    /// Splits the step's envelopes. Fails if there are more than `max_count`, or if one is malformed.
+    pub(super) fn messages(&self, max_count: usize) -> Result<Vec<Vec<u8>>, Violation> {
         let mut envelopes = Vec::new();
         let mut rest = &self.envelopes[..];
         while let Some((length, behind)) = rest.split_first_chunk() {
             let length = usize::from(u16::from_be_bytes(*length));
-            if length == 0 || envelopes.len() >= most {
+            if length == 0 || envelopes.len() >= max_count {
                 return Err(Violation("it sends too many messages"));
             }
             let (envelope, behind) = behind.split_at_checked(length).ok_or(Violation("half a message"))?;
@@ -296,12 +296,12 @@ impl Initiator {
         if self.has_pushed() {
             self.to_send.clear();
         }
-        let envelopes = take_bytes(&mut self.to_send);
+        let envelopes = take_step_envelopes(&mut self.to_send);
         self.sent_bytes += envelopes.len();
         let wanted: Vec<u8> = self.wanted.iter().take(limits::HISTORY_WANTED).flatten().copied().collect();
         let ranges = std::mem::take(&mut self.ranges);
-        let is_left = !ranges.is_empty() || !wanted.is_empty() || !envelopes.is_empty();
-        is_left.then_some(Step { ranges, wanted, envelopes, handled: 0 })
+        let has_work_left = !ranges.is_empty() || !wanted.is_empty() || !envelopes.is_empty();
+        has_work_left.then_some(Step { ranges, wanted, envelopes, handled: 0 })
     }
 
     /// Handles the response to the last step, and returns its envelopes.
@@ -383,7 +383,7 @@ fn prefix(id: &[u8; 32]) -> u64 {
 }
 
 /// Removes as many envelopes from the front of the queue as fit into a step, and encodes them.
-fn take_bytes(queue: &mut VecDeque<Arc<[u8]>>) -> Vec<u8> {
+fn take_step_envelopes(queue: &mut VecDeque<Arc<[u8]>>) -> Vec<u8> {
     let mut bytes = 0;
     let fitting = queue.iter().take_while(|data| {
         bytes += data.len();

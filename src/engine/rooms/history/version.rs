@@ -31,10 +31,10 @@ pub(super) const CEILING: u64 = 1 << 63;
 pub(crate) struct Version(pub(crate) u64);
 
 impl Version {
-    /// Returns the version of a value with the timestamp `stamp`, whose envelope states the version `named`,
+    /// Returns the version of a value with the timestamp `stamp`, whose envelope states the version `stated`,
     /// or 0.
-    pub(crate) fn of(stamp: Timestamp, named: Version) -> Self {
-        Version(if named.0 == 0 { Self::at(stamp).0 | 1 } else { named.0 & !1 })
+    pub(crate) fn of(stamp: Timestamp, stated: Version) -> Self {
+        Version(if stated.0 == 0 { Self::at(stamp).0 | 1 } else { stated.0 & !1 })
     }
 
     /// Returns the version for a value that is written at `time` and replaces a value of this version.
@@ -48,7 +48,7 @@ impl Version {
     }
 
     /// Whether the envelope states the version.
-    pub(super) fn is_named(self) -> bool {
+    pub(super) fn is_stated(self) -> bool {
         self.0 & 1 == 0
     }
 

@@ -45,7 +45,7 @@ pub(crate) struct Window {
     /// Whether the side waits for messages of one of its neighbours, which may be too busy to answer.
     pub(crate) awaits_neighbour: bool,
     /// Whether the side's disk has failed. The disk may hold further messages.
-    pub(crate) is_disk_away: bool,
+    pub(crate) has_disk_failed: bool,
     /// How far the side has got in the messages that the other side has written.
     pub(crate) progress: Progress,
 }
@@ -85,7 +85,7 @@ impl Window {
             | u64::from(self.is_fetching) << 1
             | u64::from(self.only_fetches) << 2
             | u64::from(self.awaits_neighbour) << 3
-            | u64::from(self.is_disk_away) << 4
+            | u64::from(self.has_disk_failed) << 4
             | u64::from(self.halvings) << 8;
         let from = self.from.bits();
         let until = self.until.bits();
@@ -114,7 +114,7 @@ impl Window {
             only_fetches: flags & 4 != 0,
             is_fetching: flags & 2 != 0,
             awaits_neighbour: flags & 8 != 0,
-            is_disk_away: flags & 16 != 0,
+            has_disk_failed: flags & 16 != 0,
             progress: Progress {
                 next: SequenceNumber { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,

@@ -45,11 +45,11 @@ pub(super) struct Suspicions {
     /// The current minimum `--offline-after` for members with a pulse. It grows while the room is overloaded.
     patience: Option<OfflineAfter>,
     /// Number of suspicions that have proved false since [`Members::take_false_suspicions`].
-    needless: u8,
+    false_suspicions: u8,
     /// The neighbours to ping. Only neighbours with a pulse are ever suspected.
     to_ping: Vec<PeerId>,
     /// The author of the latest question about a member that proved alive, unless that was this node.
-    needless_asker: Option<PeerId>,
+    last_false_accuser: Option<PeerId>,
     /// The members with a pulse that have failed recently, each with the time of its failure, oldest first.
     failed: Vec<(PeerId, Instant)>,
 }
@@ -57,8 +57,8 @@ pub(super) struct Suspicions {
 /// One suspected member.
 struct Suspicion {
     peer: PeerId,
-    /// [`Member::announced`] when the suspicion began.
-    announced: Timestamp,
+    /// [`Member::last_announcement`] when the suspicion began.
+    last_announcement: Timestamp,
     /// When the member is removed unless it answers.
     deadline: Instant,
     /// When this node next asks the room about the member. It asks twice, since the room may still be
@@ -72,20 +72,20 @@ struct Suspicion {
 
 impl Member {
     /// Whether the member is expected to answer questions about it.
-    fn answers(&self) -> bool {
-        self.announced != Timestamp::default() || self.pulse.is_some()
+    fn answers_questions(&self) -> bool {
+        self.last_announcement != Timestamp::default() || self.pulse.is_some()
     }
 
     /// Whether the member can be suspected. A neighbour without a pulse cannot: its connection shows when it
     /// is gone.
     fn may_be_suspected(&self) -> bool {
-        !self.neighbour || self.pulse.is_some()
+        !self.is_neighbour || self.pulse.is_some()
     }
 
     /// Returns how long the member has to answer a question. `patience` is the room's current minimum
     /// `--offline-after`.
     fn answer_timeout(&self, patience: Option<OfflineAfter>) -> Duration {
-        self.pulse.map_or(limits::MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
+        self.pulse.map_or(limits::MISSING_ANSWER_TIMEOUT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
 }
 
@@ -94,8 +94,8 @@ impl Suspicion {
     /// that it adds no cost to each message.
     fn still_applies(&self, member: &Member) -> bool {
         // For a member that does not answer questions, any message counts as a sign of life.
-        let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.deadline;
-        member.may_be_suspected() && member.announced == self.announced && is_silent
+        let is_silent = member.answers_questions() || member.last_message + limits::MISSING_ANSWER_TIMEOUT <= self.deadline;
+        member.may_be_suspected() && member.last_announcement == self.last_announcement && is_silent
     }
 }
 
@@ -104,14 +104,14 @@ impl Members {
     /// ignored, since it may be transit time.
     pub(crate) fn compare_clock(&mut self, peer: &PeerId, time: Timestamp, own: Timestamp) {
         let skew =
-            if time.is_near(own, limits::MISSING_AGE) { 0 } else { time.bits().wrapping_sub(own.bits()) };
+            if time.is_near(own, limits::MISSING_QUESTION_MAX_AGE) { 0 } else { time.bits().wrapping_sub(own.bits()) };
         if let Some(member) = self.all.get_mut(peer) {
             member.skew = skew;
         }
     }
 
     /// Converts a time by a member's clock to this node's clock.
-    pub(crate) fn own_time(&self, peer: &PeerId, time: Timestamp) -> Timestamp {
+    pub(crate) fn to_own_clock(&self, peer: &PeerId, time: Timestamp) -> Timestamp {
         Timestamp::from_bits(time.bits().wrapping_sub(self.all.get(peer).map_or(0, |member| member.skew)))
     }
 
@@ -127,15 +127,15 @@ impl Members {
             // A member that receives nothing asks about all others. That is no sign of an overloaded room, so
             // its questions count only once.
             let asker = answered.and_then(|suspicion| suspicion.asker);
-            let is_repeated = asker.is_some() && asker == self.suspicions.needless_asker;
+            let is_repeated = asker.is_some() && asker == self.suspicions.last_false_accuser;
             if is_asked {
-                self.suspicions.needless_asker = asker;
+                self.suspicions.last_false_accuser = asker;
             }
             // A newcomer just after a failure is most likely the member that was removed.
-            let is_back = !member.answers()
-                && self.suspicions.last_removal.is_some_and(|time| member.joined < time + DEAD_LINK);
+            let is_back = !member.answers_questions()
+                && self.suspicions.last_removal.is_some_and(|time| member.joined_at < time + DEAD_LINK);
             if is_asked && !is_repeated || is_back {
-                self.suspicions.needless = self.suspicions.needless.saturating_add(1);
+                self.suspicions.false_suspicions = self.suspicions.false_suspicions.saturating_add(1);
             }
             // While late answers keep arriving in an overloaded room, other members' answers may still
             // follow.
@@ -145,7 +145,7 @@ impl Members {
                     suspicion.deadline = suspicion.deadline.max(deadline);
                 }
             }
-            member.announced = time.unwrap_or_default();
+            member.last_announcement = time.unwrap_or_default();
             member.pulse = pulse;
         }
     }
@@ -175,7 +175,7 @@ impl Members {
 
     /// Handles a member's question about this node. The asker may be unable to receive, so it is pinged if it
     /// is a neighbour with a pulse.
-    pub(crate) fn on_missed_by(&mut self, asker: &PeerId) {
+    pub(crate) fn on_suspected_by(&mut self, asker: &PeerId) {
         if self.is_neighbour(asker) && self.has_pulse(asker) && !self.suspicions.to_ping.contains(asker) {
             self.suspicions.to_ping.push(*asker);
         }
@@ -190,12 +190,12 @@ impl Members {
 
     /// Returns the number of suspicions that have proved false since the last call.
     pub(crate) fn take_false_suspicions(&mut self) -> u8 {
-        std::mem::take(&mut self.suspicions.needless)
+        std::mem::take(&mut self.suspicions.false_suspicions)
     }
 
     /// Returns the minimum time between two answers of this node to questions about it.
     pub(crate) fn answer_pause(&self) -> Duration {
-        self.suspicions.patience.map_or(limits::MISSING_ANSWER, |own| own.ping().min(limits::MISSING_ANSWER))
+        self.suspicions.patience.map_or(limits::MISSING_ANSWER_INTERVAL, |own| own.ping().min(limits::MISSING_ANSWER_INTERVAL))
     }
 
     /// Sets the minimum `--offline-after` for members with a pulse. An increase also extends running
@@ -226,15 +226,16 @@ impl Members {
         suspicions.was_cut_off |=
             self.neighbours == 0 && suspicions.last_removal.is_some_and(|time| now < time + DEAD_LINK);
         suspicions.all.retain(|suspicion| suspicion.peer != *lost);
-        // Scales the delay of the question by a random factor from 1 to 3.
+        // Scales the delay of the question by a random factor from 1 to 3. The first member to ask then makes
+        // the first question of the others unnecessary.
         let fiftieths = fastrand::u32(50..150);
-        let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
-        for (peer, member) in self.all.iter().filter(|(_, member)| count <= most && !member.neighbour) {
+        let max_members = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
+        for (peer, member) in self.all.iter().filter(|(_, member)| count <= max_members && !member.is_neighbour) {
             let ask_at = now + member.pulse.map_or(MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
             let is_lost = peer == lost;
-            let is_few = count <= limits::FEW_MEMBERS;
-            if is_lost && is_few || member.answers() && (is_lost || is_few) {
-                suspicions.add(peer, member, if member.answers() { ask_at } else { now }, member.answers());
+            let is_small_room = count <= limits::FEW_MEMBERS;
+            if is_lost && is_small_room || member.answers_questions() && (is_lost || is_small_room) {
+                suspicions.add(peer, member, if member.answers_questions() { ask_at } else { now }, member.answers_questions());
             }
         }
     }
@@ -245,10 +246,10 @@ impl Members {
     pub(crate) fn on_asked(&mut self, peer: &PeerId, question: Option<(PeerId, Timestamp)>, now: Instant) {
         let (asker, time) = question.unzip();
         // A neighbour's announcement may never have reached this node, although the asker has received it.
-        if let Some(member) = self.all.get_mut(peer).filter(|member| !member.answers() && !member.is_older) {
+        if let Some(member) = self.all.get_mut(peer).filter(|member| !member.answers_questions() && !member.is_older_version) {
             member.pulse = self.suspicions.patience;
         }
-        let is_open = |member: &&Member| member.answers() && time.is_none_or(|time| member.announced < time);
+        let is_open = |member: &&Member| member.answers_questions() && time.is_none_or(|time| member.last_announcement < time);
         let Some(member) = self.all.get(peer).filter(is_open) else { return };
         let answer_timeout = member.answer_timeout(self.suspicions.patience);
         let Some(suspicion) = self.suspicions.add(peer, member, now, false) else { return };
@@ -257,7 +258,7 @@ impl Members {
             suspicion.asker = asker;
             suspicion.deadline = now + answer_timeout;
             suspicion.ask_at = time.is_none().then_some(now + answer_timeout / 2);
-            if member.neighbour {
+            if member.is_neighbour {
                 self.suspicions.to_ping.push(*peer);
             }
         } else if time.is_none() {
@@ -266,7 +267,7 @@ impl Members {
     }
 
     /// Returns when the next question or deadline is due.
-    pub(crate) fn next_doubt(&self) -> Option<Instant> {
+    pub(crate) fn next_suspicion_timeout(&self) -> Option<Instant> {
         self.suspicions
             .all
             .iter()
@@ -278,7 +279,7 @@ impl Members {
 
     /// Returns the members to ask the room about now. They are returned again after a delay, until they are
     /// passed to [`Self::on_asked`].
-    pub(crate) fn take_missing(&mut self, now: Instant) -> Vec<PeerId> {
+    pub(crate) fn take_due_questions(&mut self, now: Instant) -> Vec<PeerId> {
         let all = &self.all;
         let suspicions = &mut self.suspicions.all;
         let mut peers = Vec::new();
@@ -300,7 +301,7 @@ impl Members {
         peers
     }
 
-    /// Returns a member whose time to answer is over. Call it after [`Self::take_missing`].
+    /// Returns a member whose time to answer is over. Call it after [`Self::take_due_questions`].
     pub(crate) fn next_gone(&mut self, now: Instant) -> Option<PeerId> {
         let suspicions = &mut self.suspicions;
         let at = suspicions.all.iter().position(|suspicion| suspicion.deadline <= now)?;
@@ -337,7 +338,7 @@ impl Suspicions {
             let ask_at = asks.then_some(since);
             self.all.push(Suspicion {
                 peer: *peer,
-                announced: member.announced,
+                last_announcement: member.last_announcement,
                 deadline,
                 ask_at,
                 is_asked: false,

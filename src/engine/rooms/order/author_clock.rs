@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 use crate::base::model::Timestamp;
 
 /// Delay above which a live message counts as late, judged by the estimate of its author's clock.
-const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
+const LATE_THRESHOLD: Duration = Duration::from_secs(8);
 
 /// How long an author's live messages may be late before the estimate of its clock is reset: the author's
-/// link is slow, or its clock was set back. The sum with [`AUTHOR_CLOCK_DELAY`] is below `MQTT_STALE`.
-const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
+/// link is slow, or its clock was set back. The sum with [`LATE_THRESHOLD`] is below `MQTT_STALE`.
+const RESET_AFTER_LATE_FOR: Duration = Duration::from_secs(3);
 
 /// Allowed drift of an author's clock: it may lose one second in this many since the author's last message.
-const AUTHOR_CLOCK_DECAY: u32 = 128;
+const DRIFT_DIVISOR: u32 = 128;
 
 /// The estimate of one author's clock.
 #[derive(Default)]
@@ -34,28 +34,28 @@ pub(super) struct AuthorClock {
 impl AuthorClock {
     /// Returns the author's estimated time, or `None` if no message of the author has come by gossip.
     pub(super) fn read(&self, now: Instant) -> Option<Timestamp> {
-        self.reading.map(|(time, taken)| time.ahead(now - taken))
+        self.reading.map(|(time, estimated_at)| time.ahead(now - estimated_at))
     }
 
     /// Updates the estimate with the timestamp of a message that has come by gossip.
     pub(super) fn on_live(&mut self, time: Timestamp, now: Instant) {
-        let (before, taken) = self.reading.unwrap_or((time, now));
-        let expected = before.ahead(now - taken);
+        let (before, estimated_at) = self.reading.unwrap_or((time, now));
+        let expected = before.ahead(now - estimated_at);
         // The message with the least delay gives the best estimate, until the clock has drifted.
-        let mut reading = expected.back((now - taken) / AUTHOR_CLOCK_DECAY).max(time);
-        let is_late = reading > time.ahead(AUTHOR_CLOCK_DELAY);
+        let mut reading = expected.back((now - estimated_at) / DRIFT_DIVISOR).max(time);
+        let is_late = reading > time.ahead(LATE_THRESHOLD);
         if is_late {
             self.late_since.get_or_insert(now);
         }
-        let is_doubted =
-            !self.is_exact || self.late_since.is_some_and(|since| since + AUTHOR_CLOCK_DOUBT <= now);
-        if is_doubted {
+        let should_reset =
+            !self.is_exact || self.late_since.is_some_and(|since| since + RESET_AFTER_LATE_FOR <= now);
+        if should_reset {
             reading = time;
         }
         let has_counter = time != Timestamp::from_ms(time.ms());
         if has_counter {
             reading = reading.min(expected);
-        } else if is_doubted || !is_late {
+        } else if should_reset || !is_late {
             self.is_exact = true;
             self.late_since = None;
         }

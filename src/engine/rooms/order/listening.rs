@@ -4,7 +4,7 @@
 //! A *line* is one message, and a *run* is the sequence of lines that an author has numbered from 0 since a
 //! start. A line is *heard* if it was written while this node listened, so that its absence is a loss. A
 //! *reader* is a client that follows the room, and its *cursor* records how far it has read. `Steady` is this
-//! node's monotonic time, and the fields `said` tell in that time when a line was written.
+//! node's monotonic time, and a line's `said` tells in that time when it was written.
 
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Maximum number of readers per room whose cursors decide which earlier messages are worth waiting for.
-const ORDER_READERS: usize = 4;
+const MAX_TRACKED_READERS: usize = 4;
 
 /// The times since which this node and its readers expect a room's lines.
 pub(crate) struct Listening {
@@ -28,15 +28,15 @@ pub(crate) struct Listening {
     /// Lines from before this time are fetched only as history, or if their absence would be a loss.
     pub(crate) horizon: Steady,
     /// Up to this time, the node may have had lines of runs that its ledger of arrived lines has forgotten.
-    pub(crate) forgotten: Steady,
+    pub(crate) forgotten_until: Steady,
     /// This node's own ID. Its earlier runs had ended before it joined the room.
     pub(crate) local: Option<PeerId>,
     /// When this node joined the room since its latest start.
-    joined: Steady,
+    joined_at: Steady,
     /// Where the latest readers began or resumed. A reader may have listened for longer than this node.
     readers: Vec<StartPoint>,
     /// When this node first had all the messages that its neighbours had.
-    caught_up: Option<Instant>,
+    caught_up_at: Option<Instant>,
 }
 
 impl Listening {
@@ -44,22 +44,22 @@ impl Listening {
         Listening {
             start,
             horizon: start,
-            forgotten: Steady::MIN,
+            forgotten_until: Steady::MIN,
             local: None,
-            joined: start,
+            joined_at: start,
             readers: Vec::new(),
-            caught_up: None,
+            caught_up_at: None,
         }
     }
 
     pub(crate) fn on_caught_up(&mut self, now: Instant) {
-        self.caught_up = Some(now);
+        self.caught_up_at = Some(now);
     }
 
     /// Whether by `time` this node had caught up, and the online members had announced their line numbers. If
     /// a run later turns out to be longer, its further lines may have been written while this node listened.
     pub(super) fn had_caught_up(&self, time: Instant) -> bool {
-        self.caught_up.is_some_and(|caught_up| caught_up + limits::ORDER_SETTLE <= time)
+        self.caught_up_at.is_some_and(|caught_up_at| caught_up_at + limits::ORDER_SETTLE <= time)
     }
 
     /// Whether an author's run that may have lasted `until` this time can have lines from while this node
@@ -71,12 +71,12 @@ impl Listening {
     /// Limits `until`, the latest possible end of an author's former run. If the author is this node, the run
     /// ended before the node joined the room.
     pub(super) fn latest_end(&self, author: &PeerId, until: Steady) -> Steady {
-        if self.local == Some(*author) { until.min(self.joined - 1) } else { until }
+        if self.local == Some(*author) { until.min(self.joined_at - 1) } else { until }
     }
 
     /// Adds a reader that wants lines from the past. At the limit, the oldest reader is forgotten.
     pub(crate) fn add_reader(&mut self, start_point: StartPoint) {
-        if self.readers.len() >= ORDER_READERS {
+        if self.readers.len() >= MAX_TRACKED_READERS {
             self.readers.remove(0);
         }
         self.readers.push(start_point);
@@ -85,22 +85,22 @@ impl Listening {
     /// Returns the number from which on a run's lines were written while this node listened, if there is one.
     /// `first` is the run's first line, and `run` is the ledger's record of the run. `follows_heard` says
     /// that this node has heard an earlier run of the same author.
-    pub(super) fn heard_from(&self, first: &LineInfo, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
-        let passed = run.filter(|run| run.next > 0);
-        let is_new = follows_heard || first.said.at >= self.start && first.said.at > self.forgotten;
-        (is_new || passed.is_some_and(|run| run.said >= self.start)).then_some(run.map_or(0, |run| run.next))
+    pub(super) fn first_heard_number(&self, first: &LineInfo, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
+        let partly_appended = run.filter(|run| run.next > 0);
+        let is_new = follows_heard || first.said.at >= self.start && first.said.at > self.forgotten_until;
+        (is_new || partly_appended.is_some_and(|run| run.last_written_at >= self.start)).then_some(run.map_or(0, |run| run.next))
     }
 
     /// Returns the number at which a run continues, if this node has caught up and has appended a part of the
     /// run. Any further lines were out of reach until now, so their author may have queued them while this
     /// node listened.
-    pub(super) fn tail_from(&self, run: &Run) -> Option<u32> {
-        (self.caught_up.is_some() && run.next > 0).then_some(run.next)
+    pub(super) fn continuation_number(&self, run: &Run) -> Option<u32> {
+        (self.caught_up_at.is_some() && run.next > 0).then_some(run.next)
     }
 
     /// Returns the lowest line number of a run that a reader would miss, or `u32::MAX` if there is none.
-    pub(super) fn unread_from(&self, first: &LineInfo) -> u32 {
-        if first.said.at <= self.forgotten {
+    pub(super) fn first_unread_number(&self, first: &LineInfo) -> u32 {
+        if first.said.at <= self.forgotten_until {
             return u32::MAX;
         }
         self.readers.iter().filter_map(|reader| reader.first_unread(first)).fold(u32::MAX, u32::min)

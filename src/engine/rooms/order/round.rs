@@ -12,11 +12,11 @@ use libp2p::PeerId;
 use crate::engine::rooms::limits;
 
 /// Maximum number of neighbours that are asked for missing messages in one round.
-const ORDER_ASKED: usize = 4;
+const MAX_ASKED_NEIGHBOURS: usize = 4;
 
 /// How long a round waits for a neighbour that does not answer. After an outage, the neighbour is busy with
 /// its own recovery, and refuses exchanges.
-const ORDER_SILENCE: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The peers that this node can ask for missing messages.
 pub(crate) struct Neighbours {
@@ -32,7 +32,7 @@ pub(crate) struct Neighbours {
 pub(super) struct Round {
     pub(super) began: Instant,
     /// When an exchange last succeeded.
-    pub(super) active: Instant,
+    pub(super) last_success: Instant,
     /// Whether messages are still spreading, so that the next round may bring more.
     pub(super) is_spreading: bool,
     /// Whether a neighbour has answered while it was still fetching messages itself.
@@ -54,7 +54,7 @@ pub(super) struct RoundState {
     /// Whether no connected neighbour's answer is pending, or the round has timed out.
     pub(super) has_ended: bool,
     /// Whether the round has lasted long enough to release posts before which nothing is known to be missing.
-    pub(super) ends_beginnings: bool,
+    pub(super) may_release_first_posts: bool,
     /// Whether every listed member and every neighbour has answered, and none of them without its disk.
     pub(super) has_all_answers: bool,
 }
@@ -66,7 +66,7 @@ impl Neighbours {
         let (before, behind) = self.peers.split_at(fastrand::usize(..=self.peers.len()));
         let mut chosen = Vec::new();
         for peer in authors.iter().chain(behind).chain(before) {
-            if chosen.len() < ORDER_ASKED && self.peers.contains(peer) && !chosen.contains(peer) {
+            if chosen.len() < MAX_ASKED_NEIGHBOURS && self.peers.contains(peer) && !chosen.contains(peer) {
                 chosen.push(*peer);
             }
         }
@@ -78,7 +78,7 @@ impl Round {
     pub(super) fn new(pending: Vec<PeerId>, now: Instant) -> Self {
         Round {
             began: now,
-            active: now,
+            last_success: now,
             is_spreading: false,
             has_early_answer: false,
             neighbour_awaits_author: false,
@@ -89,19 +89,19 @@ impl Round {
         }
     }
 
-    /// Stops waiting for a neighbour. `is_answer` says whether it has given a complete answer.
-    pub(super) fn on_answer(&mut self, peer: &PeerId, is_answer: bool) {
-        if self.pending.contains(peer) && is_answer {
+    /// Stops waiting for a neighbour. `is_complete` says whether it has given a complete answer.
+    pub(super) fn on_answer(&mut self, peer: &PeerId, is_complete: bool) {
+        if self.pending.contains(peer) && is_complete {
             self.answered.push(*peer);
         }
         self.pending.retain(|other| other != peer);
     }
 
     pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> RoundState {
-        let is_silent_for = |time| !neighbours.is_exchanging && now >= self.active + time;
+        let is_silent_for = |time| !neighbours.is_exchanging && now >= self.last_success + time;
         let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
-            || is_silent_for(ORDER_SILENCE)
-            || now >= self.began + limits::ORDER_PATIENCE_MOST;
+            || is_silent_for(ANSWER_TIMEOUT)
+            || now >= self.began + limits::ORDER_MAX_WAIT;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
         let has_all_answers = neighbours
             .holders
@@ -109,7 +109,7 @@ impl Round {
             .is_some_and(|all| all.iter().chain(&neighbours.peers).all(|peer| self.has_answer_of(peer)));
         RoundState {
             has_ended,
-            ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
+            may_release_first_posts: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
             has_all_answers: has_all_answers && !self.has_partial_answer,
         }
     }

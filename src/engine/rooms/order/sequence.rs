@@ -48,13 +48,13 @@ pub(super) const ORDER_ITEM_BYTES: usize = 448;
 /// How long a new reader's node may take to reach an author, with a relay and a hole punch. If the author's
 /// first line arrives later, and no neighbour has the line before it, the reader is notified of a possible
 /// loss.
-const ORDER_JOINING: Duration = Duration::from_secs(20);
+const CONNECT_ALLOWANCE: Duration = Duration::from_secs(20);
 
 /// The ordering state of one author.
 pub(super) struct Sequence {
     pub(super) author: PeerId,
     /// The timestamp of the author's latest live post, and when that post arrived.
-    pub(super) live: Option<(Timestamp, Steady)>,
+    pub(super) last_live_post: Option<(Timestamp, Steady)>,
     /// The estimate of the author's clock.
     pub(super) clock: AuthorClock,
     /// The lines of the author's latest run that have arrived, whether appended or not.
@@ -99,7 +99,7 @@ pub(super) struct Held {
     /// Whether the lines missing before the post were written while this node listened.
     is_heard: bool,
     /// Whether this node or a reader would miss the lines before the post.
-    is_missed: bool,
+    would_be_missed: bool,
     /// If the post's run began before this node listened: until when the *unseen* lines before the post may
     /// have been written. See [`Appended::unseen_until`].
     unseen_until: Option<Steady>,
@@ -149,7 +149,7 @@ impl SharedState<'_> {
 impl Held {
     /// Whether lines are missing before the post that this node or a reader would miss.
     pub(super) fn is_gap(&self) -> bool {
-        self.missing() > 0 && self.is_missed
+        self.missing() > 0 && self.would_be_missed
     }
 
     /// Returns the sort key of a held post: by run, then by number. A post without lines sorts before the
@@ -175,7 +175,7 @@ impl Sequence {
     pub(super) fn new(author: PeerId, now: Instant) -> Self {
         Sequence {
             author,
-            live: None,
+            last_live_post: None,
             clock: AuthorClock::default(),
             arrived: Spans::default(),
             is_series: false,
@@ -205,7 +205,7 @@ impl Sequence {
         shared: &SharedState<'_>,
     ) -> Option<Appended> {
         if post.origin == Origin::Gossip {
-            self.live = Some((post.time, post.said.at));
+            self.last_live_post = Some((post.time, post.said.at));
         }
         if post.message.is_some() && post.place.run != 0 {
             if post.is_live() || post.place.run > self.arrived.run() {
@@ -238,7 +238,7 @@ impl Sequence {
             held_since: shared.now,
             expected,
             is_heard: false,
-            is_missed: false,
+            would_be_missed: false,
             unseen_until: None,
             awaits_unseen: false,
         };
@@ -273,16 +273,16 @@ impl Sequence {
         }
     }
 
-    /// Releases the first held post, if it follows the previous one or `is_over` ends its wait. Returns
+    /// Releases the first held post, if it follows the previous one or `ends_wait` ends its wait. Returns
     /// whether a post was released.
     pub(super) fn release(
         &mut self,
-        is_over: &dyn Fn(&Sequence, &Held) -> bool,
+        ends_wait: &dyn Fn(&Sequence, &Held) -> bool,
         shared: &mut SharedState<'_>,
     ) -> bool {
         self.update_first(shared);
         let is_released =
-            self.held.front().is_some_and(|held| self.is_ready(held, shared) || is_over(self, held));
+            self.held.front().is_some_and(|held| self.is_ready(held, shared) || ends_wait(self, held));
         if !is_released {
             return false;
         }
@@ -342,8 +342,8 @@ impl Sequence {
     /// Whether lines are missing before the first held post. The end of a crashed run can be a hole too,
     /// since any neighbour may have its last lines.
     pub(super) fn is_hole(&self, first: &Held) -> bool {
-        first.missing() > 0 && (self.next.is_some() || first.is_missed)
-            || first.post.is_cut && first.is_missed
+        first.missing() > 0 && (self.next.is_some() || first.would_be_missed)
+            || first.post.is_cut && first.would_be_missed
             || first.awaits_unseen
     }
 
@@ -370,7 +370,7 @@ impl Sequence {
     }
 
     /// Whether this node has heard the author in `run`, or in an earlier run.
-    pub(super) fn hears(&self, run: u64, ledger: &Ledger) -> bool {
+    pub(super) fn has_heard_up_to(&self, run: u64, ledger: &Ledger) -> bool {
         self.is_heard && self.next.is_some_and(|next| next.run == run || self.precedes(next.run, run, ledger))
     }
 
@@ -416,11 +416,11 @@ impl Sequence {
         // was cut off.
         let may_have_continued = post.lines == 0
             && self.unseen_until(post, ledger).is_some_and(|until| listening.overlaps(&post.author, until));
-        let is_heard = listening.heard_from(&first, run, self.hears(place.run, ledger)).is_some()
+        let is_heard = listening.first_heard_number(&first, run, self.has_heard_up_to(place.run, ledger)).is_some()
             || expected.is_some() && (may_have_continued || listening.had_caught_up(*arrived));
         let end = if post.is_cut { u32::MAX } else { post.place.number };
-        let is_missed = is_heard || listening.unread_from(&first) < end;
-        let is_unseen = expected.is_none() && !is_heard && end > 0 && first.said.at > listening.forgotten;
+        let would_be_missed = is_heard || listening.first_unread_number(&first) < end;
+        let is_unseen = expected.is_none() && !is_heard && end > 0 && first.said.at > listening.forgotten_until;
         let unseen_until = if is_unseen { self.unseen_until(post, ledger) } else { None };
         let awaits_unseen = post.lines == 0 && unseen_until >= Some(listening.start);
         let unseen_until = unseen_until.map(|until| listening.latest_end(&post.author, until));
@@ -429,27 +429,27 @@ impl Sequence {
             held.awaits_unseen = awaits_unseen;
             held.expected = expected;
             held.is_heard = is_heard;
-            held.is_missed = is_missed;
+            held.would_be_missed = would_be_missed;
         }
     }
 
     /// Returns the latest time at which the lines before a post can have been written.
-    fn said_by(&self, post: &Post, ledger: &Ledger) -> Steady {
+    fn latest_write_time(&self, post: &Post, ledger: &Ledger) -> Steady {
         // A goodbye from an author's list of ended runs is dated like the first line of its run.
         let is_ending = post.is_goodbye && post.is_earlier();
-        let ended_by = if is_ending { ledger.run_order.ended_by((self.key(), post.place.run)) } else { None };
-        post.said.at.max(ended_by.unwrap_or(Steady::MIN))
+        let successor_began = if is_ending { ledger.run_order.successor_began((self.key(), post.place.run)) } else { None };
+        post.said.at.max(successor_began.unwrap_or(Steady::MIN))
     }
 
     /// Returns until when the unknown lines before a post may have been written, or `None` without evidence.
     fn unseen_until(&self, post: &Post, ledger: &Ledger) -> Option<Steady> {
         match post.pause {
             Some(pause) => Some(post.said.at - pause),
-            None if !post.is_live() => Some(self.said_by(post, ledger)),
+            None if !post.is_live() => Some(self.latest_write_time(post, ledger)),
             // No neighbour had the previous line. A node that connects promptly has merely joined in the
             // middle of a stream, so the time allowed for connecting is subtracted.
             None if post.lines > 0 && features::HISTORY.is_built => {
-                Some(post.said.at - millis(ORDER_JOINING))
+                Some(post.said.at - millis(CONNECT_ALLOWANCE))
             }
             None => None,
         }
@@ -483,7 +483,7 @@ impl Sequence {
         // first.
         let lacks_tail = first.expected.is_some() && !is_next;
         match self.next {
-            _ if is_ending && is_settled && !first.is_missed && !first.awaits_unseen && !lacks_tail => true,
+            _ if is_ending && is_settled && !first.would_be_missed && !first.awaits_unseen && !lacks_tail => true,
             // After a crash, neighbours may have lines that the author has forgotten.
             _ if first.post.is_cut => false,
             _ if first.expected.is_some() || self.is_from_earlier_run(first, shared.ledger) => is_next,
@@ -525,7 +525,7 @@ impl Sequence {
             self.latest = post.time;
             self.has_ended = post.is_goodbye;
         }
-        let said_by = self.said_by(&post, shared.ledger);
+        let said_by = self.latest_write_time(&post, shared.ledger);
         Some(Appended {
             post,
             gap,

@@ -62,7 +62,7 @@ impl Trigger<'_> {
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;
                 sequence.was_waiting_at(round.began)
-                    && (state.has_ended && is_answered || state.ends_beginnings && !is_hole)
+                    && (state.has_ended && is_answered || state.may_release_first_posts && !is_hole)
             }
         }
     }
@@ -70,7 +70,7 @@ impl Trigger<'_> {
     /// Whether to give up lines that a reader would miss. Their author's answer alone is not enough, since
     /// another member may keep more history than the author does.
     fn gives_up(self, sequence: &Sequence, now: Instant) -> bool {
-        let has_waited_longest = now >= sequence.waits_since + limits::ORDER_PATIENCE_MOST;
+        let has_waited_longest = now >= sequence.waits_since + limits::ORDER_MAX_WAIT;
         match self {
             Trigger::Alone => has_waited_longest,
             Trigger::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
@@ -84,8 +84,8 @@ impl Trigger<'_> {
                 } else {
                     // The first answers of a long round are out of date by its end. So the lines are given up
                     // only by a round that began when they had already been missing for `ORDER_PATIENCE`.
-                    let seen = round.began.checked_sub(limits::ORDER_PATIENCE);
-                    seen.is_some_and(|seen| sequence.waits_since <= seen && sequence.knew_hole_at(seen))
+                    let missing_since = round.began.checked_sub(limits::ORDER_PATIENCE);
+                    missing_since.is_some_and(|missing_since| sequence.waits_since <= missing_since && sequence.knew_hole_at(missing_since))
                 }
             }
             _ => false,

@@ -32,7 +32,7 @@ use crate::{
 const FIRST_LINE: &[u8] = b"warren outbox 1\n";
 
 /// The tag of the field that lists removed lines.
-const GONE: u64 = 10;
+const REMOVED_IDS_TAG: u64 = 10;
 
 /// Tracks what the file will contain once all pending writes have completed.
 #[derive(Default)]
@@ -62,37 +62,37 @@ impl Contents {
     /// Returns the bytes to append, or `None` if the whole file has to be written, as when half of it would
     /// be outdated.
     pub(super) fn encode_changes(&mut self, trays: &mut [RoomQueue], key: &Keypair) -> Option<Vec<u8>> {
-        let (mut bytes, changed) = seal_changed(trays, key);
-        let mut gone = std::mem::take(&mut self.ids);
+        let (mut bytes, changed_count) = seal_changed(trays, key);
+        let mut removed_ids = std::mem::take(&mut self.ids);
         let mut new = 0;
-        let mut needed = 0;
+        let mut live_bytes = 0;
         for line in trays.iter().flat_map(|tray| &tray.lines) {
-            let was_in_file = gone.remove(&line.id);
+            let was_in_file = removed_ids.remove(&line.id);
             if !was_in_file {
                 new += 1;
             }
-            needed += line.record.len();
+            live_bytes += line.record.len();
             self.ids.insert(line.id);
         }
-        self.has_outdated |= changed > new || !gone.is_empty();
-        if !gone.is_empty() {
+        self.has_outdated |= changed_count > new || !removed_ids.is_empty();
+        if !removed_ids.is_empty() {
             let mut ids = Vec::new();
             let mut record = Vec::new();
-            for id in gone.iter() {
+            for id in removed_ids.iter() {
                 write_varint(&mut ids, *id);
             }
-            write_bytes(&mut record, GONE, &ids);
+            write_bytes(&mut record, REMOVED_IDS_TAG, &ids);
             push(&mut bytes, &seal(record, key)?);
         }
         let is_known = self.bytes > 0;
         self.bytes += bytes.len();
-        (is_known && self.bytes <= 2 * needed).then_some(bytes)
+        (is_known && self.bytes <= 2 * live_bytes).then_some(bytes)
     }
 
     /// Decodes the file. Returns the readable lines, and whether the file was intact.
     pub(super) fn decode(&mut self, bytes: &[u8], key: &Keypair) -> (Vec<(Destination, Line)>, bool) {
         let mut rest = bytes.get(FIRST_LINE.len()..).unwrap_or_default();
-        let mut is_whole = bytes.starts_with(FIRST_LINE);
+        let mut is_intact = bytes.starts_with(FIRST_LINE);
         let mut lines = Vec::new();
         while !rest.is_empty() {
             let Some(record) = varint(&mut rest).and_then(|length| take(&mut rest, length.try_into().ok()?))
@@ -101,11 +101,11 @@ impl Contents {
             };
             let before = lines.len();
             if apply(record, key, &mut lines).is_none() {
-                is_whole = false;
+                is_intact = false;
             }
             self.has_outdated |= lines.len() <= before;
         }
-        (lines, is_whole)
+        (lines, is_intact)
     }
 }
 
@@ -134,16 +134,16 @@ fn push(bytes: &mut Vec<u8>, record: &[u8]) {
 /// Applies one record to `lines`: it adds or replaces a line, or removes some. Returns `None` if the record
 /// is damaged.
 fn apply(record: &[u8], key: &Keypair, lines: &mut Vec<(Destination, Line)>) -> Option<()> {
-    let opened = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };
-    let mut gone = Fields(&opened).bytes(GONE);
-    if gone.is_empty() {
-        let new = decode_line(record, &opened)?;
+    let plaintext = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };
+    let mut removed_ids = Fields(&plaintext).bytes(REMOVED_IDS_TAG);
+    if removed_ids.is_empty() {
+        let new = decode_line(record, &plaintext)?;
         match lines.iter_mut().find(|(_, line)| line.id == new.1.id) {
             Some(earlier) => *earlier = new,
             None => lines.push(new),
         }
     }
-    while let Some(id) = varint(&mut gone) {
+    while let Some(id) = varint(&mut removed_ids) {
         lines.retain(|(_, line)| line.id != id);
     }
     Some(())
@@ -154,7 +154,7 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
     let [reply, corrects] =
         [line.reply, line.corrects].map(|other| other.map(|other| other.encode()).unwrap_or_default());
     let message = line.message.as_ref().map_or(&[][..], |id| id);
-    let corrected = if line.envelope.is_empty() { &line.corrected[..] } else { &[] };
+    let corrected_envelope = if line.envelope.is_empty() { &line.corrected_envelope[..] } else { &[] };
     let mut numbers = Vec::new();
     let mut record = Vec::new();
     write_varints(&mut numbers, &[line.id, line.time_ms, to.is_private.into(), is_action.into()]);
@@ -169,7 +169,7 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
         message,
         &reply,
         &corrects,
-        corrected,
+        corrected_envelope,
     ];
     for (tag, field) in (1..).zip(fields) {
         write_bytes(&mut record, tag, field);
@@ -186,9 +186,9 @@ fn seal(record: Vec<u8>, key: &Keypair) -> Option<Vec<u8>> {
     }
 }
 
-/// Decodes a line from `opened`, the plaintext of `record`.
-fn decode_line(record: &[u8], opened: &[u8]) -> Option<(Destination, Line)> {
-    let field = |tag| Fields(opened).bytes(tag);
+/// Decodes a line from `plaintext`, the plaintext of `record`.
+fn decode_line(record: &[u8], plaintext: &[u8]) -> Option<(Destination, Line)> {
+    let field = |tag| Fields(plaintext).bytes(tag);
     let [id, time_ms, is_private, kind] = varints(&mut field(1))?;
     let content = match kind {
         0 => Content::Text(parse(field(4))?),
@@ -205,7 +205,7 @@ fn decode_line(record: &[u8], opened: &[u8]) -> Option<(Destination, Line)> {
             message: field(6).try_into().ok(),
             reply: LineRef::decode(field(7)),
             corrects: LineRef::decode(field(8)),
-            corrected: field(9).into(),
+            corrected_envelope: field(9).into(),
             record: record.into(),
             ..Line::new(None, time_ms, content)
         },
@@ -248,9 +248,9 @@ mod tests {
                 total += bytes.len();
                 file.extend(bytes);
                 if at == 2 {
-                    let (read, is_whole) = Contents::default().decode(&file, key);
+                    let (read, is_intact) = Contents::default().decode(&file, key);
                     assert!(
-                        is_whole
+                        is_intact
                             && read
                                 .iter()
                                 .map(|(_, line)| &line.record)

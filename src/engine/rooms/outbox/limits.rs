@@ -14,13 +14,13 @@ pub(crate) const RETRY: Duration = Duration::from_secs(2);
 
 /// Delay from sending a line to asking for its receipt. Gossip usually arrives first, so one question is
 /// enough.
-pub(crate) const FIRST_QUESTION: Duration = Duration::from_millis(300);
+pub(crate) const FIRST_QUESTION_DELAY: Duration = Duration::from_millis(300);
 
 /// How often the interval between questions doubles while no receipt arrives. It reaches five minutes.
-pub(crate) const DOUBLINGS: u32 = 10;
+pub(crate) const QUESTION_BACKOFF_DOUBLINGS: u32 = 10;
 
 /// Number of questions without a receipt after which the user is notified, which is about 9 s after the line.
-pub(crate) const QUIET_QUESTIONS: u32 = 5;
+pub(crate) const QUESTIONS_BEFORE_WARNING: u32 = 5;
 
 /// Rate limit for questions. Each is an *exchange*, in which two nodes compare their histories. Half of the
 /// exchanges that a neighbour allows are left for fetching missed messages.
@@ -28,4 +28,4 @@ pub(crate) const QUESTIONS: Rate = Rate { burst: 16, interval: HISTORY_PACE_PER_
 
 /// Number of exchanges after which a neighbour evidently does not accept an envelope. Normally one exchange
 /// delivers the envelope, and the next brings the receipt.
-pub(crate) const MISSES: u32 = 3;
+pub(crate) const EXCHANGES_WITHOUT_RECEIPT: u32 = 3;

@@ -31,7 +31,7 @@ use crate::{
 
 /// The tag of the envelope in a frame's plaintext. A frame that also has an admission (a newcomer's proof
 /// that it was invited) is sent whole.
-const ENVELOPE: u64 = 1;
+const ENVELOPE_TAG: u64 = 1;
 
 impl Abridger for Epoch {
     fn proof(&self, prover: &PeerId, verifier: &PeerId) -> Option<Proof> {
@@ -41,7 +41,7 @@ impl Abridger for Epoch {
     fn split(&self, data: &[u8]) -> Option<Parts> {
         let frame = Frame::read(data).ok()?;
         let mut rest = [&[frame.is_kept().into(), 0], frame.salt(), frame.signature()].concat();
-        let parts = Envelopes.split(Fields(&self.open(frame).ok()?).bytes(ENVELOPE))?;
+        let parts = Envelopes.split(Fields(&self.open(frame).ok()?).bytes(ENVELOPE_TAG))?;
         let zeros = padding_of(&parts)?;
         rest[1] = zeros as u8;
         rest.resize(rest.len() + zeros, 0);
@@ -57,7 +57,7 @@ impl Abridger for Epoch {
         let parts = Parts { names: parts.names.clone(), counters: parts.counters.clone(), rest };
         let time = time_of(&parts)?;
         let mut message = Vec::new();
-        write_bytes(&mut message, ENVELOPE, &Envelopes.join(&parts)?);
+        write_bytes(&mut message, ENVELOPE_TAG, &Envelopes.join(&parts)?);
         let sealed = self.encrypt(time, salt, &message).ok()?;
         Some(
             UnsignedFrame { time, salt, sealed: &sealed, keep: keep != 0 }

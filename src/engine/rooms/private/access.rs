@@ -68,7 +68,7 @@ pub struct Access {
     /// for ever.
     ticket: Option<Ticket>,
     /// A further invitation, which may open a later notice.
-    pub(super) spare: Option<Ticket>,
+    pub(super) spare_ticket: Option<Ticket>,
     /// Which ephemeral invitations have expired.
     pub(super) expiries: Expiries,
     keys: Keys,
@@ -113,7 +113,7 @@ struct MemberKeys {
     names: FlatMap<PeerId, RosterName>,
     /// The recovery code's X25519 key, as verified under the current owners' key, or empty. It is kept when a
     /// notice lacks that key, as one by an owner with 0.3 does.
-    code_seal: Vec<u8>,
+    verified_code_key: Vec<u8>,
 }
 
 /// The plaintext of a frame.
@@ -205,13 +205,13 @@ impl Access {
     /// Opens a room from an encoded notice, with the `ticket` of this node's invitation if it has one. The
     /// caller must check that the right owner has signed the notice.
     pub fn open(data: &[u8], own: &Identity, ticket: Option<Ticket>) -> Result<Self, Denied> {
-        let mut access = Access::enter(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)?;
+        let mut access = Access::open_verified(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)?;
         access.review();
         Ok(access)
     }
 
     /// Like [`Self::open`], for a notice whose signature is already verified. `data` is its encoding.
-    fn enter(
+    fn open_verified(
         notice: &Notice,
         data: Arc<[u8]>,
         own: &Identity,
@@ -235,7 +235,7 @@ impl Access {
         let state = notice.state(&epoch).ok_or(Denied::Forged)?;
         let parties = [Some(&member), invited.as_ref()];
         let owner = parties.into_iter().flatten().find_map(|party| state.owner_secret(&party.seal));
-        let owner = owner.filter(|owner| is_key(owner, &notice.owner)).map(Zeroizing::new);
+        let owner = owner.filter(|owner| is_secret_of(owner, &notice.owner)).map(Zeroizing::new);
         let mut newcomers = FlatMap::default();
         let mut admission = None;
         let listed = state.present(&own.peer);
@@ -260,7 +260,7 @@ impl Access {
             merged: None,
             hold: None,
             names: FlatMap::default(),
-            code_seal: Vec::new(),
+            verified_code_key: Vec::new(),
         };
         Ok(Access::new(id, notice, data, ticket, Keys::Member(Box::new(keys))))
     }
@@ -273,7 +273,7 @@ impl Access {
             revision: notice.revision(),
             notice: data,
             ticket,
-            spare: None,
+            spare_ticket: None,
             expiries: Expiries::default(),
             keys,
         }
@@ -341,7 +341,7 @@ impl Access {
         if ticket.is_keeper() && !self.is_keeper() {
             return;
         }
-        self.spare = Some(ticket);
+        self.spare_ticket = Some(ticket);
         if let Some(notice) = Notice::read(&self.notice)
             && let Ok(new) = self.open_next(&notice, &self.notice, own)
         {
@@ -351,10 +351,10 @@ impl Access {
 
     /// Opens a notice of this room with the best invitation that this node has.
     fn open_next(&self, notice: &Notice, data: &Arc<[u8]>, own: &Identity) -> Result<Access, Denied> {
-        let enter = |ticket| Access::enter(notice, data.clone(), own, ticket);
-        let usual = enter(self.ticket);
-        let Some(spare) = self.spare else { return usual };
-        match (usual, enter(Some(spare))) {
+        let open_verified = |ticket| Access::open_verified(notice, data.clone(), own, ticket);
+        let usual = open_verified(self.ticket);
+        let Some(spare_ticket) = self.spare_ticket else { return usual };
+        match (usual, open_verified(Some(spare_ticket))) {
             // The spare invitation makes this node an owner, or turns a keeper into a member.
             (Ok(usual), Ok(better)) if better.is_owner() && !usual.is_owner() || usual.is_keeper() => {
                 Ok(better)
@@ -364,7 +364,7 @@ impl Access {
             (Ok(usual), Ok(better)) if usual.is_ephemeral() && better.own_expiry() > usual.own_expiry() => {
                 Ok(better)
             }
-            (Ok(usual), _) => Ok(Access { spare: Some(spare), ..usual }),
+            (Ok(usual), _) => Ok(Access { spare_ticket: Some(spare_ticket), ..usual }),
             (Err(_), better) => better,
         }
     }
@@ -380,17 +380,17 @@ impl Access {
         let heads = self.lineage.heads();
         let is_successor = notice.owner != self.owner;
         // In a dispute between several owners' keys, this node stays with the key that it has.
-        let is_followed = heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
-        if notice.room() != Some(self.id) || !is_followed {
+        let is_signer_accepted = heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
+        if notice.room() != Some(self.id) || !is_signer_accepted {
             return Err(Denied::Forged);
         }
         if !is_successor && notice.revision() <= self.revision {
             return Ok(Update::Nothing);
         }
         let new = self.open_next(&notice, &data.into(), own)?;
-        let is_same = new.topic() == self.topic();
+        let has_same_topic = new.topic() == self.topic();
         self.replace(new);
-        Ok(if is_same { Update::State } else { Update::Key })
+        Ok(if has_same_topic { Update::State } else { Update::Key })
     }
 
     /// Replaces this state by that of a newer notice, but keeps the newcomers, keys and forks that it may
@@ -400,7 +400,7 @@ impl Access {
         match (&mut new.keys, &mut self.keys) {
             (Keys::Member(new), Keys::Member(old)) => {
                 if has_same_owner {
-                    new.code_seal = std::mem::take(&mut old.code_seal);
+                    new.verified_code_key = std::mem::take(&mut old.verified_code_key);
                 }
                 for (peer, newcomer) in std::mem::take(&mut old.newcomers).iter() {
                     let mut invitations = new.state.open_invitations();
@@ -474,11 +474,11 @@ impl Access {
     /// Verifies and decrypts a frame of the current or an earlier epoch.
     pub fn read(&self, frame: Frame, source: Source) -> Result<Opened, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
-        let is_present = keys.ring.present().is_key_of(&frame);
-        if is_present && source == Source::FormerTopic || !is_present && source == Source::Topic {
+        let is_current_epoch = keys.ring.present().is_claimed_by(&frame);
+        if is_current_epoch && source == Source::FormerTopic || !is_current_epoch && source == Source::Topic {
             return Err(FrameError::Unknown);
         }
-        let epoch = keys.ring.iter().find(|epoch| epoch.is_key_of(&frame)).ok_or(FrameError::Unknown)?;
+        let epoch = keys.ring.iter().find(|epoch| epoch.is_claimed_by(&frame)).ok_or(FrameError::Unknown)?;
         let frame = if source == Source::Memory { frame } else { epoch.verify(frame)? };
         let time = frame.time();
         let plaintext = epoch.open(frame)?;
@@ -524,7 +524,7 @@ impl Access {
     /// Returns a *pass*: the proofs with which this node and a peer show each other that they may have the
     /// room's messages.
     pub fn pass(&self, own: &PeerId, peer: &PeerId) -> Pass {
-        self.pass_by(public_key(self.topic()), own, peer)
+        self.pass_accepting(public_key(self.topic()), own, peer)
     }
 
     /// Returns the [pass](Self::pass) for the room's history and large values.
@@ -537,12 +537,12 @@ impl Access {
         if is_known || !self.expiries.has_any_expired() {
             self.pass(own, peer)
         } else {
-            self.pass_by(None, own, peer)
+            self.pass_accepting(None, own, peer)
         }
     }
 
     /// Builds a pass that accepts the proofs of keepers, and those by `room_key`.
-    fn pass_by(&self, room_key: Option<PublicKey>, own: &PeerId, peer: &PeerId) -> Pass {
+    fn pass_accepting(&self, room_key: Option<PublicKey>, own: &PeerId, peer: &PeerId) -> Pass {
         let to_peer = self.pass_message(own, peer);
         let from_peer = self.pass_message(peer, own);
         let proof = match &self.keys {
@@ -567,7 +567,7 @@ fn next(time: Timestamp) -> Timestamp {
 }
 
 /// Whether a secret belongs to a public key.
-fn is_key(secret: &keys::KeyBytes, expected: &[u8]) -> bool {
+fn is_secret_of(secret: &keys::KeyBytes, expected: &[u8]) -> bool {
     signer(*secret).and_then(|key| public(&key)).is_ok_and(|key| key == expected)
 }
 

@@ -59,12 +59,12 @@ impl Admission {
         state: &'a State,
     ) -> Option<&'a InvitationEntry> {
         let signed = Self::signed(room, &self.seal, peer);
-        let is_it = |invited: &&InvitationEntry| {
+        let is_proven_invitation = |invited: &&InvitationEntry| {
             invited.number() == self.invitation
                 && !invited.is(Role::Keeper)
                 && is_signed(&invited.sign, &signed, &self.signature)
         };
-        let invited = state.invitations.iter().find(is_it)?;
+        let invited = state.invitations.iter().find(is_proven_invitation)?;
         is_sealable(&self.seal).then_some(invited)
     }
 

@@ -53,7 +53,7 @@ impl Epoch {
     }
 
     /// Whether a frame claims to belong to this epoch.
-    pub(super) fn is_key_of(&self, frame: &Frame) -> bool {
+    pub(super) fn is_claimed_by(&self, frame: &Frame) -> bool {
         frame.epoch() == self.key_id
     }
 

@@ -17,7 +17,7 @@ use crate::base::model::{
 
 /// The status of each open ephemeral invitation of one room.
 #[derive(Default)]
-pub(super) struct Expiries(Vec<Tracked>);
+pub(super) struct Expiries(Vec<TrackedInvitation>);
 
 /// One reading of this node's clocks.
 #[derive(Clone, Copy)]
@@ -57,7 +57,7 @@ pub(super) struct StoredExpiry {
 }
 
 /// The state of one ephemeral invitation.
-struct Tracked {
+struct TrackedInvitation {
     /// The number that identifies the invitation.
     invitation: u32,
     /// The invitation's end, in seconds since 1970.
@@ -84,13 +84,13 @@ impl Expiries {
     pub(super) fn decode(stored: &[StoredExpiry]) -> Self {
         let restore = |stored: &StoredExpiry| {
             let status = if stored.is_final { Status::Ended } else { Status::Suspended };
-            Tracked::new(stored.invitation, stored.expires, status)
+            TrackedInvitation::new(stored.invitation, stored.expires, status)
         };
         Expiries(stored.iter().map(restore).collect())
     }
 
     pub(super) fn encode(&self) -> Vec<StoredExpiry> {
-        let store = |tracked: &Tracked| StoredExpiry {
+        let store = |tracked: &TrackedInvitation| StoredExpiry {
             invitation: tracked.invitation,
             expires: tracked.expires,
             is_final: tracked.status == Status::Ended,
@@ -121,7 +121,7 @@ impl Expiries {
             let known = self.0.iter().position(|tracked| tracked.invitation == invited.number());
             let index = known.unwrap_or(self.0.len());
             if known.is_none() {
-                self.0.push(Tracked::new(invited.number(), invited.expires, Status::Valid));
+                self.0.push(TrackedInvitation::new(invited.number(), invited.expires, Status::Valid));
             }
             let tracked = &mut self.0[index];
             let before = tracked.status;
@@ -134,16 +134,16 @@ impl Expiries {
     }
 }
 
-impl Tracked {
+impl TrackedInvitation {
     fn new(invitation: u32, expires: u32, status: Status) -> Self {
-        Tracked { invitation, expires, status, lifetime_end: None, confirmed_end: None, expected_end: None }
+        TrackedInvitation { invitation, expires, status, lifetime_end: None, confirmed_end: None, expected_end: None }
     }
 
     /// Updates the status from a reading of the clocks.
     fn update(&mut self, invited: &InvitationEntry, clock: ClockReading) {
         if invited.expires > self.expires {
             // An owner has signed a later end.
-            *self = Tracked::new(self.invitation, invited.expires, Status::Valid);
+            *self = TrackedInvitation::new(self.invitation, invited.expires, Status::Valid);
         }
         self.expires = invited.expires;
         if self.status == Status::Ended || self.expires == 0 {

@@ -36,9 +36,9 @@ impl Derivation {
         Derivation(Hkdf::new(Some(purpose), secret))
     }
 
-    /// Derives a secret. `what` names its use, and `of` is further context.
-    pub(crate) fn secret(&self, what: &[u8], of: &[u8]) -> Result<Zeroizing<KeyBytes>, FrameError> {
-        self.bytes(&[what, of])
+    /// Derives a secret. `label` names its use, and `context` is further context.
+    pub(crate) fn secret(&self, label: &[u8], context: &[u8]) -> Result<Zeroizing<KeyBytes>, FrameError> {
+        self.bytes(&[label, context])
     }
 
     pub(super) fn bytes<const BYTES: usize>(
@@ -51,8 +51,8 @@ impl Derivation {
     }
 
     /// Derives a key that encrypts only one message, so its [`nonce`] can be constant.
-    pub(crate) fn cipher(&self, what: &[u8], of: &[u8]) -> Result<LessSafeKey, FrameError> {
-        cipher(&*self.secret(what, of)?)
+    pub(crate) fn cipher(&self, label: &[u8], context: &[u8]) -> Result<LessSafeKey, FrameError> {
+        cipher(&*self.secret(label, context)?)
     }
 
     /// Derives the Ed25519 key pair.

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A value for the issue date of a secret, which marks the secret as that of a recovery code.
-const BY_CODE: u32 = 1;
+const RECOVERY_CODE_MARKER: u32 = 1;
 
 /// A private room that this node knows.
 pub(super) struct KnownRoom {
@@ -47,7 +47,7 @@ pub(super) struct KnownRoom {
     pub(super) sightings: Sightings,
     /// The invitation with which the user has chosen a side in a dispute over the recovery code. It is kept
     /// until a notice from that side arrives.
-    pub(super) choice: Option<Secret>,
+    pub(super) chosen_invitation: Option<Secret>,
 }
 
 /// The wait for further answers after the first proof of a key.
@@ -74,7 +74,7 @@ pub(super) struct ClosedRoom {
     /// The file's record of a room that this identity cannot open. Another identity may be able to, so the
     /// record is written back unchanged until the user leaves the room or accepts a new invitation under its
     /// name.
-    pub(super) unread: Option<Box<StoredRoom>>,
+    pub(super) unreadable_record: Option<Box<StoredRoom>>,
     /// The room as this node could last read it. A merge or a recovery may admit the node again.
     pub(super) former: Option<Box<Access>>,
     /// The notice that has shut this node out. It is passed on, since the owner that issued it may have lost
@@ -84,17 +84,17 @@ pub(super) struct ClosedRoom {
 
 impl ClosedRoom {
     pub(super) fn new(secret: Secret, refused: Revision) -> Self {
-        ClosedRoom { secret, refused, unread: None, former: None, notice: None }
+        ClosedRoom { secret, refused, unreadable_record: None, former: None, notice: None }
     }
 
     /// Creates the state of a room that a recovery code is to open.
-    pub(super) fn of_code(room: RoomId, code: &CodeKeys) -> Self {
-        ClosedRoom::new(Secret::new(Role::Member, BY_CODE, room, code.reader, &code.key), Revision::default())
+    pub(super) fn from_recovery_code(room: RoomId, code: &CodeKeys) -> Self {
+        ClosedRoom::new(Secret::new(Role::Member, RECOVERY_CODE_MARKER, room, code.reader, &code.key), Revision::default())
     }
 
     /// Whether the secret is that of a recovery code, rather than of an invitation.
-    pub(super) fn is_of_code(&self) -> bool {
-        self.secret.issued == BY_CODE
+    pub(super) fn has_recovery_secret(&self) -> bool {
+        self.secret.issued == RECOVERY_CODE_MARKER
     }
 
     /// Creates the state of a stored room of which this node can use nothing but the name.
@@ -103,7 +103,7 @@ impl ClosedRoom {
         ClosedRoom {
             secret,
             refused: Revision { time: 1, ..Revision::default() },
-            unread: Some(Box::new(stored)),
+            unreadable_record: Some(Box::new(stored)),
             former: None,
             notice: None,
         }
@@ -129,7 +129,7 @@ impl ClosedRoom {
         // A listed member does not keep its invitation, so a removed member has no issue date.
         let why = match self.secret.issued {
             0 => format!("this node is not a member of the private room '{name}' any more"),
-            BY_CODE => {
+            RECOVERY_CODE_MARKER => {
                 return format!(
                     "the recovery code does not open '{name}'; give the latest code, or use it on the machine of a member"
                 );
@@ -153,7 +153,7 @@ impl KnownRoom {
             is_confirmed: false,
             proven: None,
             sightings: Sightings::default(),
-            choice: None,
+            chosen_invitation: None,
         }
     }
 
@@ -194,7 +194,7 @@ impl KnownRoom {
             && lineage.is_code_disputed()
             && !lineage.common_keys().any(|key| secret.is_of(key))
         {
-            self.choice = Some(secret.clone());
+            self.chosen_invitation = Some(secret.clone());
         }
     }
 
@@ -210,7 +210,7 @@ impl KnownRoom {
         match &self.status {
             RoomStatus::Open(access) => !was_joined && !access.is_owner(),
             // Another identity may own the room.
-            RoomStatus::Closed(closed) => !was_joined || closed.unread.is_none(),
+            RoomStatus::Closed(closed) => !was_joined || closed.unreadable_record.is_none(),
         }
     }
 

@@ -125,7 +125,7 @@ impl Lineage {
     /// Returns the X25519 key that the links claim for the current code. Notices are encrypted only to a
     /// [`Self::verified_seal`].
     pub(super) fn claimed_seal(&self) -> Option<&[u8]> {
-        Some(&self.self_signed_seal().or(self.code())?.seal)
+        Some(&self.self_signed_seal_link().or(self.code())?.seal)
     }
 
     /// Returns the X25519 key of the current code, if the code or the owners' key `head` has signed it. A
@@ -134,7 +134,7 @@ impl Lineage {
     pub(super) fn verified_seal(&self, head: &[u8], in_notices: &[&[u8]]) -> Option<&[u8]> {
         let code = self.code()?;
         let seal = self.claimed_seal()?;
-        let is_signed = self.self_signed_seal().is_some() || code.from == head || in_notices.contains(&seal);
+        let is_signed = self.self_signed_seal_link().is_some() || code.from == head || in_notices.contains(&seal);
         (is_signed && !self.has_foreign_code()).then_some(seal)
     }
 
@@ -142,7 +142,7 @@ impl Lineage {
     /// store such links.
     pub(super) fn has_foreign_code(&self) -> bool {
         let is_foreign = |first: &Link| self.recovery_before(&first.from).is_none();
-        self.self_signed_seal().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
+        self.self_signed_seal_link().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
     }
 
     /// Returns the first key to which the current code is bound. `reader` is the seed that the code yields
@@ -223,7 +223,7 @@ impl Lineage {
         }
         let [head] = self.heads()[..] else { return };
         if offered.endorsement != self.endorsement
-            && is_signed(head, &self.endorsed(room), &offered.endorsement)
+            && is_signed(head, &self.endorsed_bytes(room), &offered.endorsement)
         {
             self.endorsement.clone_from(&offered.endorsement);
         }
@@ -233,21 +233,21 @@ impl Lineage {
     /// and no code of this lineage is replaced. The endorsement does not cover the code's X25519 key, so the
     /// caller has to check that key.
     pub(super) fn adopt(&mut self, room: &RoomId, head: &[u8], offered: &Lineage) {
-        let is_endorsed = |lineage: &Lineage| is_signed(head, &lineage.endorsed(room), &offered.endorsement);
+        let is_endorsed = |lineage: &Lineage| is_signed(head, &lineage.endorsed_bytes(room), &offered.endorsement);
         let has_first_code = self.code().is_none() && offered.code().is_some();
         if !has_first_code && offered.root == self.root || self.heads() != [head] || !is_endorsed(offered) {
             return;
         }
         let root = offered.root.clone();
         let endorsement = offered.endorsement.clone();
-        let mut whole = Lineage { root, links: Vec::new(), endorsement, ..self.clone() };
+        let mut combined = Lineage { root, links: Vec::new(), endorsement, ..self.clone() };
         for link in offered.links.iter().chain(&self.links) {
-            whole.add(room, link, true);
+            combined.add(room, link, true);
         }
-        let keeps_all = whole.recovery_before(&self.root).is_some()
-            && (has_first_code || whole.of_kind(CODE).eq(self.of_kind(CODE)));
-        if keeps_all && is_endorsed(&whole) && whole.heads().contains(&head) {
-            *self = whole;
+        let keeps_all = combined.recovery_before(&self.root).is_some()
+            && (has_first_code || combined.of_kind(CODE).eq(self.of_kind(CODE)));
+        if keeps_all && is_endorsed(&combined) && combined.heads().contains(&head) {
+            *self = combined;
             if has_first_code {
                 self.settle();
             }
@@ -257,13 +257,13 @@ impl Lineage {
     /// Adopts the codes of a peer's lineage, whoever has signed the first one, if they lead to a `code` that
     /// the user has typed and that has made a recovery. That recovery overrules all keys before it.
     pub(super) fn add_typed_code(&mut self, room: &RoomId, code: &[u8], offered: &Lineage) {
-        let mut whole = self.clone();
+        let mut combined = self.clone();
         for link in &offered.links {
-            whole.add(room, link, true);
+            combined.add(room, link, true);
         }
-        if whole.recoveries().any(|link| link.from == code) {
-            whole.absorb(room, offered);
-            *self = whole;
+        if combined.recoveries().any(|link| link.from == code) {
+            combined.absorb(room, offered);
+            *self = combined;
         }
     }
 
@@ -298,7 +298,7 @@ impl Lineage {
     /// Signs the lineage with its head. A peer that knows only the head can then trust the earlier keys, too.
     pub(super) fn endorse(&mut self, room: &RoomId, head: &Keypair) {
         if !self.links.is_empty() {
-            self.endorsement = head.sign(&self.endorsed(room)).unwrap_or_default();
+            self.endorsement = head.sign(&self.endorsed_bytes(room)).unwrap_or_default();
         }
     }
 
@@ -317,8 +317,8 @@ impl Lineage {
             return;
         }
         if self.is_rival(link) {
-            let is_news = self.rival.is_none() || !self.is_code_disputed() && self.may_dispute(&link.from);
-            if is_news && link.is_signed(room) {
+            let replaces_rival = self.rival.is_none() || !self.is_code_disputed() && self.may_dispute(&link.from);
+            if replaces_rival && link.is_signed(room) {
                 self.rival = Some(link.clone());
             }
             return;
@@ -333,8 +333,8 @@ impl Lineage {
             return;
         }
         self.links.push(link.clone());
-        let most = if link.kind == SUCCESSION { limits::SUCCESSIONS } else { limits::RECOVERIES };
-        if self.of_kind(link.kind).count() > most {
+        let max_links = if link.kind == SUCCESSION { limits::SUCCESSIONS } else { limits::RECOVERIES };
+        if self.of_kind(link.kind).count() > max_links {
             // Drop the latest link that a recovery has overruled. If there is none, drop the new link.
             let live = self.live_keys();
             let is_overruled = |other: &Link| {
@@ -359,7 +359,7 @@ impl Lineage {
 
     /// Returns the latest recovery in which the current code has signed its own X25519 key. Recoveries by 0.4
     /// lack that key.
-    fn self_signed_seal(&self) -> Option<&Link> {
+    fn self_signed_seal_link(&self) -> Option<&Link> {
         let code = &self.code()?.to;
         let signed = self.of_kind(RECOVERY).filter(|link| link.from == *code && !link.seal.is_empty());
         signed.max_by_key(|link| link.number)
@@ -398,7 +398,7 @@ impl Lineage {
     }
 
     /// Returns the bytes that an endorsement signs.
-    fn endorsed(&self, room: &RoomId) -> Vec<u8> {
+    fn endorsed_bytes(&self, room: &RoomId) -> Vec<u8> {
         let code = self.code().map_or(&[][..], |code| &code.to);
         [b"warren-lineage:", &room[..], &self.recovery_number().to_be_bytes(), &self.root, code].concat()
     }

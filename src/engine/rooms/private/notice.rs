@@ -52,7 +52,7 @@ use crate::{
 const DOMAIN: &[u8] = b"warren-notice:";
 
 /// Dummy boxes are added until their number is a multiple of this, to obscure the number of members.
-const BOXES: usize = 8;
+const BOX_COUNT_MULTIPLE: usize = 8;
 
 /// A notice whose signature was checked.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -122,7 +122,7 @@ pub(super) struct Member {
     pub(super) name: String,
     /// When an owner gave that name.
     #[prost(fixed64, tag = "8")]
-    pub(super) named: u64,
+    pub(super) named_at: u64,
     /// The number of the latest recovery that has pardoned the member, which means undone its removal.
     #[prost(uint32, tag = "9")]
     pub(super) pardoned: u32,
@@ -250,7 +250,7 @@ impl Draft<'_> {
             ),
         ]
         .concat();
-        while !all.len().is_multiple_of(BOXES) {
+        while !all.len().is_multiple_of(BOX_COUNT_MULTIPLE) {
             all.push(random()?);
         }
         // The boxes begin with pseudorandom tags, so sorting puts them in a random order.
@@ -295,7 +295,7 @@ impl State {
     }
 
     /// Returns all members that are not removed.
-    pub(super) fn all_present(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn current_members(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| !member.is_removed)
     }
 
@@ -306,8 +306,8 @@ impl State {
 
     /// Returns the members that lack the name that their invitation gives, each with that name. An owner with
     /// 0.2 or 0.3 has listed them.
-    pub(super) fn unnamed(&self) -> impl Iterator<Item = (&Member, &String)> {
-        self.all_present().filter(|member| member.name.is_empty()).filter_map(|member| {
+    pub(super) fn members_lacking_names(&self) -> impl Iterator<Item = (&Member, &String)> {
+        self.current_members().filter(|member| member.name.is_empty()).filter_map(|member| {
             let invited = self.invitations.iter().find(|invited| invited.number() == member.via)?;
             (!invited.name.is_empty()).then_some((member, &invited.name))
         })
@@ -325,7 +325,7 @@ impl State {
     /// Returns the X25519 keys of all readers: members, open invitations except keepers', and the recovery
     /// code.
     pub(super) fn readers(&self) -> impl Iterator<Item = &Vec<u8>> {
-        let members = self.all_present().map(|member| &member.seal);
+        let members = self.current_members().map(|member| &member.seal);
         let invited = self.open_invitations().filter(|invited| !invited.is(Role::Keeper));
         members
             .chain(invited.map(|invited| &invited.seal))
@@ -339,7 +339,7 @@ impl State {
 
     /// Returns the X25519 keys of the owners, and of the open invitations for owners.
     fn owners(&self) -> impl Iterator<Item = &Vec<u8>> {
-        let members = self.all_present().filter(|member| member.is_owner);
+        let members = self.current_members().filter(|member| member.is_owner);
         let invited = self.open_invitations().filter(|invited| invited.is(Role::Owner));
         members.map(|member| &member.seal).chain(invited.map(|invited| &invited.seal))
     }

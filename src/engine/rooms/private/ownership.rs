@@ -41,7 +41,7 @@ pub(crate) enum OwnershipChange {
 impl Ownership {
     /// Takes a snapshot. `signer` is the owners' key that has signed `state`.
     pub(super) fn new(state: &State, lineage: &Lineage, signer: &[u8]) -> Self {
-        let owners = state.all_present().filter(|member| member.is_owner);
+        let owners = state.current_members().filter(|member| member.is_owner);
         Ownership {
             owners: owners.filter_map(|owner| owner.peer_id()).collect(),
             recovery: lineage.last_recovery(signer).map(|link| link.to.clone()),

@@ -296,9 +296,9 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
-        let same = self.rooms.find_mut(&secret.room);
+        let same_room = self.rooms.find_mut(&secret.room);
         let is_expired = secret.expires() != 0 && secret.expires() <= seconds(time);
-        if let Some((name, known)) = same {
+        if let Some((name, known)) = same_room {
             let name = name.clone();
             // The invitation may decide a dispute over the room's recovery code.
             known.choose(secret);
@@ -473,10 +473,10 @@ impl PrivateRooms {
         self.exchanges.take_held(peer);
     }
 
-    /// Queues a question about a room for each peer except `but`, members first.
-    fn ask_all(&mut self, name: &Room, but: Option<&PeerId>) {
+    /// Queues a question about a room for each peer except `except`, members first.
+    fn ask_all(&mut self, name: &Room, except: Option<&PeerId>) {
         let Some(known) = self.rooms.get(name).filter(|known| known.is_joined) else { return };
-        self.questions.ask_all(name, but, |peer| known.lists(peer));
+        self.questions.ask_all(name, except, |peer| known.lists(peer));
     }
 
     /// Waits for the next event, which the caller passes to `Self::on_stream`.
@@ -569,13 +569,13 @@ impl PrivateRooms {
 
     /// Repeats the failed questions, and the questions about rooms whose key is not confirmed.
     fn ask_again(&mut self, now: Instant) {
-        let open = self.rooms.names_of(&|known| known.is_joined && !known.is_confirmed);
+        let unconfirmed = self.rooms.names_of(&|known| known.is_joined && !known.is_confirmed);
         self.questions.repeat_failed();
-        if !open.is_empty() {
+        if !unconfirmed.is_empty() {
             self.pause = RETRY.after(self.pause);
             self.retry = Some(now + self.pause);
         }
-        for name in &open {
+        for name in &unconfirmed {
             self.ask_all(name, None);
         }
     }
@@ -601,7 +601,7 @@ impl PrivateRooms {
         let is_due = |known: &KnownRoom| {
             known.is_joined
                 && known.access().is_some_and(|access| {
-                    (known.is_confirmed || access.has_forks() || access.has_guests(&self.own.peer))
+                    (known.is_confirmed || access.has_forks() || access.has_other_newcomers(&self.own.peer))
                         && is_untidy(access)
                 })
         };

@@ -133,7 +133,7 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
             }
         }
         match &known.status {
-            RoomStatus::Closed(ClosedRoom { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
+            RoomStatus::Closed(ClosedRoom { unreadable_record: Some(unread), .. }) => room = StoredRoom::clone(unread),
             RoomStatus::Closed(closed) => {
                 room.epoch = closed.refused.epoch;
                 room.time = closed.refused.time;

@@ -370,7 +370,7 @@ impl Bridge<'_> {
 
     /// Schedules a commit of a room's ledger, with a delay so that the changes of many leaves share it.
     fn store_soon(&mut self, room: &Room) {
-        self.shared.log.commit_ledger(room, self.shared.clocks.now() + limits::CROSSINGS_SAVE);
+        self.shared.log.commit_ledger(room, self.shared.clocks.now() + limits::BRIDGE_COMMIT_DELAY);
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) struct Confirmations {
     /// stays or reads has their lines.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
-    /// The lagging neighbours, at most [`limits::LAGGING`] for each joined room.
+    /// The lagging neighbours, at most [`limits::LAGGING_NEIGHBOURS`] for each joined room.
     lagging: Vec<Lagging>,
 }
 
@@ -112,7 +112,7 @@ impl Confirmations {
                 self.take_lagging(room, &peer).filter(|before| !matches!(before.state, State::Passed { .. }));
             let from = open.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.from);
             let mut of_room = (0..self.lagging.len()).filter(|at| self.lagging[*at].room == *room);
-            if let Some(oldest) = of_room.nth_back(limits::LAGGING - 1) {
+            if let Some(oldest) = of_room.nth_back(limits::LAGGING_NEIGHBOURS - 1) {
                 self.lagging.remove(oldest);
             }
             let room = room.clone();

@@ -223,7 +223,7 @@ impl Intake {
         if shared.echoes.on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
             && let Some(announcer) = shared.membership.announcer(room)
         {
-            announcer.hurry(shared.clocks.now(), limits::MISSING_ANSWER);
+            announcer.hurry(shared.clocks.now(), limits::MISSING_ANSWER_INTERVAL);
         }
         match freshness {
             Freshness::Fresh => {

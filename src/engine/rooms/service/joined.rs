@@ -137,7 +137,7 @@ impl JoinedRooms {
 
     /// Returns when members may expire, a missing member needs attention, or a former topic has to be left.
     pub(super) fn next_timeout(&self) -> Instant {
-        let times = |state: &JoinedRoom| [state.subscription.next_timeout(), state.members().next_doubt()];
+        let times = |state: &JoinedRoom| [state.subscription.next_timeout(), state.members().next_suspicion_timeout()];
         self.values().flat_map(times).flatten().fold(self.expire_due, Instant::min)
     }
 }

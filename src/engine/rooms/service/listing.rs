@@ -81,7 +81,7 @@ pub(super) fn on_listing_page(
 /// a value has an empty payload.
 pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Vec<Vec<u8>> {
     let payload = |subject: &u64| {
-        let entry = shared.log.history().last(room, *subject)?;
+        let entry = shared.log.history().retained_value(room, *subject)?;
         let post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         Some(post.message?.content.data()?.bytes.clone())
     };

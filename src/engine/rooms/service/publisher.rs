@@ -312,7 +312,7 @@ impl Publisher {
             && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
             // Readers with warren 0.2 lose the lines that they cannot accept at once. While such a member is
             // there, each line gets its own signature, whose check keeps that member's node slow enough.
-            && !target.state.members().has_older(target.now);
+            && !target.state.members().has_older_version(target.now);
         if is_batched
             && let Some((content, count)) =
                 Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES)

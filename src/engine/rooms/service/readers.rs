@@ -200,7 +200,7 @@ impl Readers {
             .filter_map(|room| shared.log.logged(room))
             .filter(|state| !state.has_caught_up);
         let ends = behind
-            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_PATIENCE_MOST].map(|time| state.joined + time));
+            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_MAX_WAIT].map(|time| state.joined + time));
         self.pauses.values().copied().chain(ends.filter(|end| *end > shared.clocks.now())).min()
     }
 

@@ -123,7 +123,7 @@ impl Recovery {
             let turn = if shared.membership.local() > peer { Duration::ZERO } else { HISTORY_SECOND };
             let mut sweep = Sweep::ALL;
             let turn = if is_spare { turn + HISTORY_SPARE } else { turn };
-            sweep.asked = is_spare.then_some(now);
+            sweep.requested_at = is_spare.then_some(now);
             shared.exchanges.sweep(room, peer, now + turn + delay(), sweep);
         }
     }
@@ -354,12 +354,12 @@ impl Recovery {
         let members = shared.membership.members(room)?;
         window.is_fetching = shared.exchanges.schedule.is_fetching(room);
         window.awaits_neighbour = state.order.awaits_neighbour(&|author| members.is_neighbour(author));
-        window.is_disk_away = shared.log.is_away() || shared.log.has_failed();
+        window.has_disk_failed = shared.log.is_away() || shared.log.has_failed();
         window.progress = state.order.progress(peer);
         Some(Offer {
             topic: shared.membership.privacy().topic(room)?,
             since,
-            own: Remembered::naming(window, has_last),
+            own: Remembered::with_window_only(window, has_last),
             pass,
         })
     }
@@ -415,7 +415,7 @@ impl Recovery {
             // These sweeps are spaced out, so that frequent new messages do not keep the members comparing
             // all the time.
             let next = self.next_sweeps.get_or_insert(room.clone(), now);
-            let at = if is_spreading { now + limits::SPREADING } else { now }.max(*next);
+            let at = if is_spreading { now + limits::GOSSIP_SPREAD_TIME } else { now }.max(*next);
             *next = at.max(now + HISTORY_FIRST);
             let mut sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
             sweep.is_optional = is_spreading;
@@ -465,7 +465,7 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
         .membership
         .private()
         .get(room)
-        .filter(|access| !access.has_unlisted())
+        .filter(|access| !access.has_unlisted_holders())
         .map(|access| access.listed());
     if let Some(holders) = &mut holders {
         holders.retain(|peer| *peer != shared.membership.local());
@@ -486,7 +486,7 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
     let has_receiver =
         || shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
     state.order.is_settled() && !schedule.has_work(room) && has_receiver()
-        || shared.clocks.now() >= state.joined + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room)
+        || shared.clocks.now() >= state.joined + limits::ORDER_MAX_WAIT && !schedule.is_fetching(room)
 }
 
 /// Schedules exchanges with the neighbours that the ordering stage wants to ask for missing lines.
@@ -537,7 +537,7 @@ fn update_order(order: &mut Order, received: &Received, is_last: bool, now: Inst
         if ended.window.awaits_neighbour {
             order.on_neighbour_awaits_author();
         }
-        if ended.window.is_disk_away {
+        if ended.window.has_disk_failed {
             order.on_disk_away();
         }
         order.on_answer(&ended.peer, ended.began, is_complete, now);

@@ -163,7 +163,7 @@ impl RoomLog {
         let is_holding = state.order.bytes() > 0;
 
         self.append_ready(room, clocks);
-        let max_bytes = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
+        let max_bytes = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_BUDGET_DIVISOR);
         let max_bytes = if self.is_low_on_memory { max_bytes / 2 } else { max_bytes };
         // All rooms share one budget for held posts. Above the budget, the room that holds most has to
         // release some.
@@ -219,7 +219,7 @@ impl RoomLog {
             state.order.note_runs(post, &goodbyes);
         }
         for goodbye in goodbyes {
-            if self.rooms.get(room).is_some_and(|state| state.order.is_news(&goodbye)) {
+            if self.rooms.get(room).is_some_and(|state| state.order.is_goodbye_pending(&goodbye)) {
                 self.push(room, goodbye, false, clocks);
             }
         }
@@ -475,7 +475,7 @@ impl RoomLog {
                 let needed = &mut history.entries(room, Timestamp::default()).map(Entry::run);
                 let forgotten = order.ledger.prune(needed, archive.is_some());
                 if archive.is_none() {
-                    order.listening.forgotten = order.listening.forgotten.max(forgotten);
+                    order.listening.forgotten_until = order.listening.forgotten_until.max(forgotten);
                 }
             }
             runs += order.ledger.len().saturating_sub(RUNS);

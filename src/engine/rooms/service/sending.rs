@@ -217,7 +217,7 @@ impl Sending {
     /// Records that all lines of a client's command are sent, so that a chained command may follow.
     fn extend_chain(&mut self, client: u32) {
         self.publisher.chains.insert(0, client);
-        self.publisher.chains.truncate(limits::CHAINS);
+        self.publisher.chains.truncate(limits::CHAINED_CLIENTS);
     }
 
     /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other
@@ -244,7 +244,7 @@ impl Sending {
         }
         if batch.lines.is_empty() {
             // The batch is finished. If it had a line of the outbox that was not sent, that line waits again.
-            self.outbox.with(|outbox| outbox.take_back(shared.clocks.now()));
+            self.outbox.with(|outbox| outbox.cancel_current(shared.clocks.now()));
             let Batch { room, answer, ids, refusal, is_brief, .. } = *batch;
             let is_empty = ids.is_empty();
             let sent = Ok(Answer::SentLines { room, ids, refusal, is_brief });
@@ -361,7 +361,7 @@ impl Sending {
     /// Whether an envelope still waits for the outbox to store it. The wait is bounded, so that a disk that
     /// hangs does not stop the chat.
     fn awaits_outbox(&mut self, outgoing: &Outgoing, shared: &Shared) -> bool {
-        self.outbox.get_mut().is_some_and(|outbox| !outbox.has_stored(&outgoing.sealed.data))
+        self.outbox.get_mut().is_some_and(|outbox| !outbox.ensure_stored(&outgoing.sealed.data))
             && shared.clocks.now() < outgoing.give_up
     }
 

@@ -92,9 +92,9 @@ impl Skew {
 
     fn run(self, run: &mut Run) {
         run.began = self.time(run.began);
-        run.said = self.time(run.said);
-        if let Some(heard) = &mut run.heard {
-            heard.said_by = self.time(heard.said_by);
+        run.last_written_at = self.time(run.last_written_at);
+        if let Some(heard) = &mut run.since_join {
+            heard.written_until = self.time(heard.written_until);
         }
         if let Some(unseen) = &mut run.unseen {
             unseen.until = self.time(unseen.until);

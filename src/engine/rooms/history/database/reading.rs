@@ -84,8 +84,8 @@ impl View<'_, '_> {
                 let floors = self.books.tally(room).floors.clone();
                 Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
             }
-            Query::Lines { wants, after, most } => self.lines(room, wants, *after, *most),
-            Query::Window { window, most, is_rest } => self.window(room, window, *most, *is_rest, cutoffs),
+            Query::Lines { wants, after, max_bytes } => self.lines(room, wants, *after, *max_bytes),
+            Query::Window { window, max_bytes, only_unnumbered } => self.window(room, window, *max_bytes, *only_unnumbered, cutoffs),
         }
     }
 

@@ -250,7 +250,7 @@ fn restore_run(
     identify: Option<Identify<'_>>,
 ) -> Result<()> {
     let stored = work.view().run(room, entry.run())?;
-    if entry.place.run == 0 || stored.as_ref().is_some_and(|run| run.had.missing(entry.span()) == 0) {
+    if entry.place.run == 0 || stored.as_ref().is_some_and(|run| run.received_lines.missing(entry.span()) == 0) {
         return Ok(());
     }
     let new = || Some(Run::new(identify?(entry.data.as_ref()?)?.1, entry.place.run, entry.said.at));

@@ -22,7 +22,7 @@ use crate::{
     engine::rooms::history::{
         limits::{QUERY_RUNS, RUNS},
         query::Found,
-        runs::{End, Heard, Run, RunId, UnseenStart},
+        runs::{End, PartSinceJoin, Run, RunId, UnseenStart},
     },
 };
 
@@ -68,7 +68,7 @@ struct Record {
     #[prost(uint32, optional, tag = "13")]
     exact_from: Option<u32>,
     #[prost(message, optional, tag = "14")]
-    heard: Option<Heard>,
+    heard: Option<PartSinceJoin>,
     #[prost(message, optional, tag = "15")]
     unseen: Option<UnseenStart>,
 }
@@ -145,11 +145,11 @@ impl Work<'_> {
         }
         let author = new.id().0 as i64;
         let run = new.id().1 as i64;
-        let period = period_of(new.said);
+        let period = period_of(new.last_written_at);
         let values =
-            rusqlite::params![room, author, run, signed(new.changed), new.said, period, seal(&record)];
+            rusqlite::params![room, author, run, signed(new.last_change), new.last_written_at, period, seal(&record)];
         // SQLite writes the index of each column that is set, even to the same value.
-        let text = if stored.is_some_and(|stored| period_of(stored.said) == period) {
+        let text = if stored.is_some_and(|stored| period_of(stored.last_written_at) == period) {
             "UPDATE runs SET changed = ?4, said = ?5, record = ?7 WHERE room = ?1 AND author = ?2 AND run = ?3"
         } else {
             "INSERT INTO runs VALUES(?1, ?2, ?3, ?4, ?5, ?6, NULL, ?7) \
@@ -220,16 +220,16 @@ fn encode(run: &Run) -> Record {
     let Run {
         author,
         ref nick,
-        ref had,
+        received_lines: ref had,
         bytes: [chat_bytes, other_bytes],
         began,
-        said,
-        changed,
+        last_written_at: said,
+        last_change: changed,
         next,
         time,
         end_offset,
         end,
-        heard,
+        since_join: heard,
         unseen,
     } = *run;
     Record {
@@ -257,21 +257,21 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         nick: record.nick.parse().ok(),
         bytes: [record.chat_bytes, record.other_bytes],
         began,
-        changed,
+        last_change: changed,
         next,
         time: Timestamp::from_bits(record.time),
         end_offset,
         end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
-        heard: record.heard,
+        since_join: record.heard,
         unseen: record.unseen,
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)
     };
     for &[number, lines] in record.had.as_chunks().0 {
-        decoded.had.cover(Span { first: SequenceNumber { run, number }, lines }, next);
+        decoded.received_lines.cover(Span { first: SequenceNumber { run, number }, lines }, next);
     }
     match record.exact_from {
-        Some(number) => decoded.had.mark_inexact_below(number),
-        None => decoded.had.mark_inexact_if_full(),
+        Some(number) => decoded.received_lines.mark_inexact_below(number),
+        None => decoded.received_lines.mark_inexact_if_full(),
     }
     Some(decoded)
 }

@@ -94,6 +94,6 @@ impl View<'_, '_> {
             entries.extend(self.message(room, key.seq, left >= 0)?);
         }
         entries.reverse();
-        Ok(Found { entries, next: next.map(time_of), is_thinned: thinned < until, ..Found::default() })
+        Ok(Found { entries, next: next.map(time_of), has_omissions: thinned < until, ..Found::default() })
     }
 }

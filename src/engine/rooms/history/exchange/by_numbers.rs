@@ -73,7 +73,7 @@ pub(super) async fn compare(
     let runs =
         if offers { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
     let offered = swap(stream, runs.bytes).await?;
-    let end = numbers::decode_end(&mut &offered[..]);
+    let end = numbers::decode_runs_header(&mut &offered[..]);
     let wanted = swap(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
     let most = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
     let lines = link.get(room, peer, Need::Lines(wanted, most(is_initiator))).await?;

@@ -15,9 +15,9 @@ pub(crate) fn part(input: &[u8]) -> bool {
     let ledger = Ledger::restore(Counts::default(), input, Vec::new());
     assert_eq!(ledger.writes(Counts::default()).count(), 1);
     let (request, runs) = (numbers::decode_request(input, &ledger, 0), numbers::decode_runs(input, 0));
-    let wants = numbers::wants(&runs, 1000, &|_| Interest { had: None, needed: 5, since: 0 });
+    let wants = numbers::wants(&runs, 1000, &|_| Interest { received_lines: None, needed_from_number: 5, since: 0 });
     for want in &wants {
-        let mut offered = runs.iter().filter(|run| run.id == want.run).flat_map(|run| run.had.iter());
+        let mut offered = runs.iter().filter(|run| run.id == want.run).flat_map(|run| run.received_lines.iter());
         assert!(
             offered
                 .any(|span| span.numbers().start <= want.numbers.start

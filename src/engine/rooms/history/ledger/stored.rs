@@ -87,7 +87,7 @@ impl Ledger {
         }
         // An imported history has no state. The node has been in the room at least since the latest imported
         // message.
-        let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
+        let latest = ledger.runs().map(|run| (run.last_written_at, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let joined =
             state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
 
@@ -125,9 +125,9 @@ impl Ledger {
     pub(crate) fn append(&mut self, later: &Ledger) {
         let Counts { length, changes } = self.counts;
         for mut run in later.runs().cloned() {
-            run.changed += changes;
+            run.last_change += changes;
             run.end_offset += length;
-            if let Some(heard) = &mut run.heard {
+            if let Some(heard) = &mut run.since_join {
                 heard.offset += length;
             }
             if let Some(unseen) = &mut run.unseen {
@@ -164,10 +164,10 @@ impl Ledger {
     /// Marks every run as changed, so that it is written again, and neighbours compare it again.
     pub(crate) fn renew_runs(&mut self) {
         let mut runs: Vec<_> = self.runs.values_mut().collect();
-        runs.sort_unstable_by_key(|run| run.changed);
+        runs.sort_unstable_by_key(|run| run.last_change);
         for run in runs {
             self.counts.changes += 1;
-            run.changed = self.counts.changes;
+            run.last_change = self.counts.changes;
         }
     }
 
@@ -199,7 +199,7 @@ impl Ledger {
         let runs = self
             .runs
             .values()
-            .filter(move |run| run.changed > since.changes || run.end_offset >= since.length);
+            .filter(move |run| run.last_change > since.changes || run.end_offset >= since.length);
         runs.cloned()
             .map(|mut run| {
                 // The nicknames in a private room are not written to the disk here.

@@ -13,7 +13,7 @@ fn said(run: u64) -> Steady {
 /// Records a run of which one message has arrived and was appended.
 fn add_run(ledger: &mut Ledger, author: PeerId, run: u64, number: u32) {
     let mut record = Run::new(author, run, said(run));
-    record.had.insert(Span { first: SequenceNumber { run, number }, lines: 1 });
+    record.received_lines.insert(Span { first: SequenceNumber { run, number }, lines: 1 });
     record.end_offset = ledger.take_offsets(1) + 1;
     ledger.merge(record);
 }
@@ -38,7 +38,7 @@ fn the_messages_of_forgotten_runs_are_below_the_floor_even_if_a_neighbour_got_th
         let id = (author_of(&author), run);
         match ledger.get(id) {
             Some(_) => assert_eq!(ledger.floor(id, 0), Steady::MIN, "run {run}"),
-            None => assert!(ledger.floor(id, 0) >= said(run) + millis(SPREADING), "run {run}"),
+            None => assert!(ledger.floor(id, 0) >= said(run) + millis(GOSSIP_SPREAD_TIME), "run {run}"),
         }
     }
     assert_eq!(ledger.floor((author_of(&author), MANY + 1), 0), Steady::MIN, "a new run");

@@ -17,14 +17,14 @@ use crate::{
 };
 
 /// Maximum number of entries and bytes in a page.
-const PAGE: (usize, usize) = (limits::QUERY_ENTRIES, limits::QUERY_BYTES);
+const PAGE_LIMITS: (usize, usize) = (limits::QUERY_ENTRIES, limits::QUERY_BYTES);
 
 impl History {
     /// Like [`Query::Page`], but for retained values.
     pub(crate) fn retained_page(&self, room: &Room, before: (u64, Timestamp, MessageId)) -> Found {
         self.retained
             .get(room)
-            .map(|log| take(&mut log.before(before, false), Steady::MIN, PAGE))
+            .map(|log| collect_page(&mut log.before(before, false), Steady::MIN, PAGE_LIMITS))
             .unwrap_or_default()
     }
 
@@ -40,20 +40,20 @@ impl History {
                 let mut entries = log.offsets.range(first..).filter_map(|(offset, time)| {
                     log.at_offset(*offset, *time).filter(|entry| offset + u64::from(entry.lines) > *from)
                 });
-                take(&mut entries, since, PAGE)
+                collect_page(&mut entries, since, PAGE_LIMITS)
             }
-            Query::Page { before, is_chat } => take(&mut log.before(*before, *is_chat), since, PAGE),
-            Query::Lines { wants, after, most } => {
+            Query::Page { before, is_chat } => collect_page(&mut log.before(*before, *is_chat), since, PAGE_LIMITS),
+            Query::Lines { wants, after, max_bytes } => {
                 let earliest = wants.iter().map(|want| Timestamp::from_bits(want.run.1)).min();
                 let mut entries = log
                     .since(earliest.unwrap_or(Timestamp::END))
                     .filter(|entry| entry.time > *after && entry.data.is_some() && is_wanted(wants, entry));
-                take(&mut entries, since, (limits::HISTORY_WINDOW, *most))
+                collect_page(&mut entries, since, (limits::HISTORY_WINDOW, *max_bytes))
             }
-            Query::Window { window, most, is_rest } => {
+            Query::Window { window, max_bytes, only_unnumbered } => {
                 let from = window.from.max(window.terms.map_or(window.from, |terms| terms.since));
-                let mut entries = log.since(from).filter(|entry| entry.place.run == 0 || !is_rest);
-                take(&mut entries, since, (limits::HISTORY_WINDOW, *most))
+                let mut entries = log.since(from).filter(|entry| entry.place.run == 0 || !only_unnumbered);
+                collect_page(&mut entries, since, (limits::HISTORY_WINDOW, *max_bytes))
             }
             Query::Changed { .. } | Query::Runs(_) => Found::default(),
         }
@@ -63,8 +63,8 @@ impl History {
 impl Log {
     /// Returns the entry with this offset and timestamp.
     pub(super) fn at_offset(&self, offset: u64, time: Timestamp) -> Option<&Entry> {
-        let mut of_time = self.since(time).take_while(|entry| entry.time == time);
-        of_time.find(|entry| entry.offset.is_some_and(|(other, _)| other == offset))
+        let mut same_time = self.since(time).take_while(|entry| entry.time == time);
+        same_time.find(|entry| entry.offset.is_some_and(|(other, _)| other == offset))
     }
 
     /// Returns the entries whose [`Entry::page_key`] is below `before`, the latest first. They are limited to
@@ -92,17 +92,17 @@ fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
     let run = entry.run();
     let numbers = entry.span().numbers();
     let later = &wants[wants.partition_point(|want| (want.run, want.numbers.end) <= (run, numbers.start))..];
-    let mut touched = later.iter().take_while(|want| want.run == run && want.numbers.start < numbers.end);
-    touched.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.is_chat))
+    let mut overlapping = later.iter().take_while(|want| want.run == run && want.numbers.start < numbers.end);
+    overlapping.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.is_chat))
 }
 
-/// Collects the first entries that arrived at or after `since`, up to `count` entries and `most` bytes.
-fn take(entries: &mut dyn Iterator<Item = &Entry>, since: Steady, (count, most): (usize, usize)) -> Found {
+/// Collects the first entries that arrived at or after `since`, up to `max_entries` entries and `max_bytes` bytes.
+fn collect_page(entries: &mut dyn Iterator<Item = &Entry>, since: Steady, (max_entries, max_bytes): (usize, usize)) -> Found {
     let mut found = Found::default();
     let mut bytes = 0;
     for entry in entries.filter(|entry| entry.arrived >= since) {
         bytes += entry.size();
-        if found.entries.len() >= count || bytes > most && !found.entries.is_empty() {
+        if found.entries.len() >= max_entries || bytes > max_bytes && !found.entries.is_empty() {
             found.next = Some(entry.time);
             break;
         }

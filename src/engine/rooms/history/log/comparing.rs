@@ -6,7 +6,7 @@
 //! An *exchange* is one stream on which the two compare their histories. A *budget* is the number of bytes of
 //! messages that a member can keep. Each side states it in its *terms*, which warren 0.2 does not send. A
 //! *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. The code also calls it a *last* value. A *share* is one author's part of a log, and a
+//! `kitchen/temp`. Some public names call it a *last* value. A *share* is one author's part of a log, and a
 //! *cutoff* is the timestamp up to which its messages do not fit into the budget.
 
 use super::{Entry, History, Log, shares::Measure, size};
@@ -31,30 +31,31 @@ pub struct Remembered {
     /// Bytes of the budget that the whole room takes. A peer with a smaller budget would not compare the same
     /// messages.
     pub(crate) cost: usize,
-    /// Whether a peer with 0.2, which has no windows, would compare the same messages.
-    pub(crate) is_whole: bool,
+    /// Whether a peer with warren 0.2 would select the same messages. Such a peer has no windows and compares
+    /// all its messages at once, so this is false if a limit has left anything out.
+    pub(crate) matches_v0_2: bool,
 }
 
 impl History {
     /// Returns the messages to compare with a member that runs 0.2.
-    pub fn remembered(&self, room: &Room, since: Timestamp, has_last: bool) -> Remembered {
-        self.window(room, Window { from: since, ..Window::decode(&[], since) }, usize::MAX, has_last)
+    pub fn remembered(&self, room: &Room, since: Timestamp, with_retained: bool) -> Remembered {
+        self.window(room, Window { from: since, ..Window::decode(&[], since) }, usize::MAX, with_retained)
     }
 
     /// Returns the messages of a window. The window is shortened if they are too many, or have more than
-    /// `most` bytes.
-    pub(crate) fn window(&self, room: &Room, window: Window, most: usize, has_last: bool) -> Remembered {
-        self.window_of(room, self.logs.get(room).unwrap_or(&Log::default()), (window, most), has_last)
+    /// `max_bytes` bytes.
+    pub(crate) fn window(&self, room: &Room, window: Window, max_bytes: usize, with_retained: bool) -> Remembered {
+        self.select_window(room, self.logs.get(room).unwrap_or(&Log::default()), (window, max_bytes), with_retained)
     }
 
     /// Like [`Self::window`], but takes the messages from the result of a query.
-    pub(crate) fn window_with(
+    pub(crate) fn window_from_query(
         &self,
         room: &Room,
         found: Found,
         mut window: Window,
-        most: usize,
-        has_last: bool,
+        max_bytes: usize,
+        with_retained: bool,
     ) -> Remembered {
         if let Some(next) = found.next
             && window.terms.is_some()
@@ -62,26 +63,27 @@ impl History {
             window.until =
                 window.until.min(next.max(Timestamp::from_bits(window.from.bits().saturating_add(1))));
         }
-        // This log has no shares, so the budget, which the query has applied, is not applied again.
+        // The query has applied the budget already. This temporary log records no shares, so `select_window`
+        // finds no cutoffs in it, and does not apply the budget again.
         let log = Log { entries: found.entries.into(), ..Log::default() };
-        let remembered = self.window_of(room, &log, (window, most), has_last);
+        let selection = self.select_window(room, &log, (window, max_bytes), with_retained);
         Remembered {
-            is_whole: remembered.is_whole && found.next.is_none() && !found.is_thinned,
-            ..remembered
+            matches_v0_2: selection.matches_v0_2 && found.next.is_none() && !found.has_omissions,
+            ..selection
         }
     }
 
-    /// Selects the messages of a window from `log`, and with `has_last` also the room's retained values.
-    fn window_of(
+    /// Selects the messages of a window from `log`, and with `with_retained` also the room's retained values.
+    fn select_window(
         &self,
         room: &Room,
         log: &Log,
-        (mut window, most): (Window, usize),
-        has_last: bool,
+        (mut window, max_bytes): (Window, usize),
+        with_retained: bool,
     ) -> Remembered {
         let empty = Log::default();
-        let last = if has_last { self.retained.get(room).unwrap_or(&empty) } else { &empty };
-        let (cutoffs, most_last, last_from, since) = match window.terms {
+        let retained_log = if with_retained { self.retained.get(room).unwrap_or(&empty) } else { &empty };
+        let (cutoffs, max_retained, retained_from, since) = match window.terms {
             None => {
                 let cutoffs = log.cutoffs(Measure::Count, limits::HISTORY_ENTRIES);
                 (cutoffs, limits::RETAINED_SUBJECTS, Timestamp::default(), window.from)
@@ -92,59 +94,60 @@ impl History {
                 (log.cutoffs(measure, terms.budget), usize::MAX, window.from, window.from.max(terms.since))
             }
         };
-        let last_cutoffs = last.cutoffs(Measure::Count, most_last);
-        let mut of_log = log.since(since);
-        let mut of_last = last.since(last_from);
-        let mut is_whole = of_last.len() == last.entries.len() && of_last.len() <= limits::RETAINED_SUBJECTS;
-        // A vector that grows by doubling would leave holes of this size in the heap.
-        let fitting = match window.terms {
+        let retained_cutoffs = retained_log.cutoffs(Measure::Count, max_retained);
+        let mut messages_left = log.since(since);
+        let mut retained_left = retained_log.since(retained_from);
+        let mut matches_v0_2 = retained_left.len() == retained_log.entries.len() && retained_left.len() <= limits::RETAINED_SUBJECTS;
+        // The vector gets its full capacity at once. If it grew by doubling, each freed buffer would leave a
+        // large hole in the heap.
+        let max_entries = match window.terms {
             None => limits::HISTORY_ENTRIES,
-            Some(_) => limits::HISTORY_WINDOW.min(most / limits::HISTORY_ENTRY_BYTES),
+            Some(_) => limits::HISTORY_WINDOW.min(max_bytes / limits::HISTORY_ENTRY_BYTES),
         };
-        let expected = of_log.len().saturating_sub(log.since(window.until).len()).min(fitting);
+        let expected = messages_left.len().saturating_sub(log.since(window.until).len()).min(max_entries);
         let mut messages = Vec::<Entry>::with_capacity(expected);
         let mut retained = Vec::new();
         let mut count = 0;
         window.bytes = 0;
         // Merges the messages and the retained values by timestamp, until the window is full.
         loop {
-            let [message, value] = [&of_log, &of_last].map(|rest| rest.clone().next().map(Entry::sort_key));
-            let is_last = message.is_none() || (value.is_some() && value < message);
-            let next = if is_last { of_last.next() } else { of_log.next() };
+            let [message, value] = [&messages_left, &retained_left].map(|rest| rest.clone().next().map(Entry::sort_key));
+            let is_retained = message.is_none() || (value.is_some() && value < message);
+            let next = if is_retained { retained_left.next() } else { messages_left.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
-            let cutoff = if is_last {
-                last_cutoffs.of(entry.author)
+            let cutoff = if is_retained {
+                retained_cutoffs.of(entry.author)
             } else {
                 cutoffs.of(entry.author).min(window.needed)
             };
             if entry.time <= cutoff {
-                is_whole = false;
+                matches_v0_2 = false;
                 continue;
             }
             if messages.last().is_none_or(|message| message.id != entry.id) {
-                let is_full = count >= limits::HISTORY_WINDOW || window.bytes + size(entry) > most;
+                let is_full = count >= limits::HISTORY_WINDOW || window.bytes + size(entry) > max_bytes;
                 if is_full && window.terms.is_some() {
                     // The window ends before this timestamp, so that messages with equal timestamps stay
                     // together. It covers at least one timestamp, though.
                     window.until = entry.time.max(Timestamp::from_bits(window.from.bits() + 1));
-                    is_whole = false;
+                    matches_v0_2 = false;
                     break;
                 }
                 count += 1;
                 window.bytes += size(entry);
             }
-            let list = if is_last { &mut retained } else { &mut messages };
+            let list = if is_retained { &mut retained } else { &mut messages };
             list.push(entry.clone());
         }
-        let evicted = last.encode_evicted();
-        let mut remembered =
-            Remembered { messages, retained, evicted, has_last, window, cost: log.cost(), is_whole };
-        remembered.end_at(window.until);
-        remembered
+        let evicted = retained_log.encode_evicted();
+        let mut selection =
+            Remembered { messages, retained, evicted, has_last: with_retained, window, cost: log.cost(), matches_v0_2 };
+        selection.end_at(window.until);
+        selection
     }
 
-    /// Returns how many bytes of a room's messages this node would keep. A full room reports a little less,
-    /// to leave out what it is about to evict.
+    /// Returns how many bytes of a room's messages this node would keep. A room that has evicted messages
+    /// reports less, by twice what one eviction frees, to leave out what it is about to evict.
     pub(crate) fn budget(&self, room: &Room) -> usize {
         let others = self.logs.iter().filter(|(other, _)| *other != room).map(|(_, log)| log.cost());
         let all = self.message_bytes();
@@ -169,20 +172,20 @@ impl Log {
 }
 
 impl Remembered {
-    /// Creates a value that only names a window. The exchange reads the entries later.
-    pub(crate) fn naming(window: Window, has_last: bool) -> Self {
-        Remembered { window, has_last, ..Remembered::default() }
+    /// Creates a selection that has a window but no entries yet. The exchange reads the entries later.
+    pub(crate) fn with_window_only(window: Window, with_retained: bool) -> Self {
+        Remembered { window, has_last: with_retained, ..Remembered::default() }
     }
 
     /// Returns the sorted entries that both members compare, if the other one keeps messages since `time`.
     ///
-    /// `has_last`: both want retained values. Those are included whatever their age, since a member that
+    /// `with_retained`: both want retained values. Those are included whatever their age, since a member that
     /// returns after a month needs them.
-    pub fn since(self, time: Timestamp, has_last: bool) -> Vec<Entry> {
+    pub fn since(self, time: Timestamp, with_retained: bool) -> Vec<Entry> {
         let Remembered { mut messages, mut retained, .. } = self;
         messages.drain(..messages.partition_point(|entry| entry.time < time));
-        retained.retain(|last| {
-            has_last && messages.binary_search_by_key(&last.sort_key(), Entry::sort_key).is_err()
+        retained.retain(|value| {
+            with_retained && messages.binary_search_by_key(&value.sort_key(), Entry::sort_key).is_err()
         });
         if !retained.is_empty() {
             messages.append(&mut retained);
@@ -193,7 +196,7 @@ impl Remembered {
 
     /// Leaves out the retained values that the other side has evicted. `evicted` is the other side's
     /// [`Self::evicted`].
-    pub(crate) fn leave_out(&mut self, evicted: &[u8]) {
+    pub(crate) fn leave_out_evicted(&mut self, evicted: &[u8]) {
         let (evicted, _) = evicted.as_chunks::<16>();
         self.retained.retain(|entry| {
             let own = (u128::from(entry.author) << 64 | u128::from(entry.time.bits())).to_be_bytes();
@@ -205,13 +208,13 @@ impl Remembered {
 
     /// Leaves out the retained values that the peer gets as numbered lines, in their order: the values that
     /// it has just been sent, and the numbered values that have arrived since the exchange `began`.
-    pub(crate) fn leave_out_sent(&mut self, sent: &[MessageId], began: Steady) {
+    pub(crate) fn leave_out_sent(&mut self, sent_ids: &[MessageId], began: Steady) {
         self.retained
-            .retain(|entry| !sent.contains(&entry.id) && (entry.arrived < began || entry.place.run == 0));
+            .retain(|entry| !sent_ids.contains(&entry.id) && (entry.arrived < began || entry.place.run == 0));
     }
 
     /// Leaves out the entries from `time` on, without shortening the window.
-    pub(crate) fn leave_out_after(&mut self, time: Timestamp) {
+    pub(crate) fn leave_out_from(&mut self, time: Timestamp) {
         let until = self.window.until;
         self.end_at(time);
         self.window.until = until;

@@ -27,12 +27,12 @@ use crate::{
 impl History {
     /// Returns the retained values of a room.
     pub fn retained(&self, room: &Room) -> Iter<'_, Entry> {
-        self.retained_behind(room, &Bookmark::default())
+        self.retained_after(room, &Bookmark::default())
     }
 
     /// Returns the retained values of a room that follow a bookmark, which is the timestamp and ID of the
     /// last value that a reader has got.
-    pub(crate) fn retained_behind(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
+    pub(crate) fn retained_after(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
         self.retained.get(room).map(|log| log.behind(bookmark)).unwrap_or_default()
     }
 
@@ -47,26 +47,26 @@ impl History {
     }
 
     /// Returns the retained value of a subject, or its deletion.
-    pub(crate) fn last(&self, room: &Room, subject: u64) -> Option<&Entry> {
+    pub(crate) fn retained_value(&self, room: &Room, subject: u64) -> Option<&Entry> {
         let log = self.retained.get(room)?;
         log.entries.get(log.find_subject(subject, *log.subjects.get(&subject)?)?)
     }
 
     /// Returns the version that the next value of a subject has to exceed.
     pub(crate) fn version(&self, room: &Room, subject: u64) -> Version {
-        self.last(room, subject).map(|last| last.version.unless_void(self.now)).unwrap_or_default()
+        self.retained_value(room, subject).map(|current| current.version.unless_void(self.now)).unwrap_or_default()
     }
 
     /// Returns how the value with this ID ranks against the subject's current retained value.
     pub(crate) fn standing(&self, room: &Room, subject: u64, id: &MessageId) -> Standing {
-        let next = u64::from(self.laps) << 32 | u64::from(self.serial);
-        let Some(last) = self.last(room, subject) else {
-            return Standing { rank: 2 * next, winner_offset: None };
+        let next_serial = u64::from(self.laps) << 32 | u64::from(self.serial);
+        let Some(current) = self.retained_value(room, subject) else {
+            return Standing { rank: 2 * next_serial, winner_offset: None };
         };
-        let serial = next - u64::from(self.serial.wrapping_sub(last.serial));
+        let serial = next_serial - u64::from(self.serial.wrapping_sub(current.serial));
         // Readers never get a winner without data.
-        let has_lost = last.id != *id && last.data.is_some();
-        let winner_offset = if has_lost { last.offset.map(|(offset, _)| offset) } else { None };
+        let has_lost = current.id != *id && current.data.is_some();
+        let winner_offset = if has_lost { current.offset.map(|(offset, _)| offset) } else { None };
         Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset }
     }
 
@@ -78,8 +78,8 @@ impl History {
         let time = entry.time;
         entry.serial = self.serial;
         entry.first_serial = self.serial;
-        let held = log.subjects.get(&subject).and_then(|time| log.find_subject(subject, *time));
-        if let Some(at) = held {
+        let current_index = log.subjects.get(&subject).and_then(|time| log.find_subject(subject, *time));
+        if let Some(at) = current_index {
             if !rivals::replaces(&mut entry, &mut log.entries[at], self.now) {
                 return false;
             }
@@ -92,8 +92,8 @@ impl History {
         let floor = log.floor(entry.author);
         let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
             && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
-        // `is_named`: the message states its version, as those of warren 0.2 and 0.3 do not.
-        let is_new = entry.version.is_named() && (held.is_some() || has_gone_back);
+        // Messages of warren 0.2 and 0.3 state no version, so for them only the floor decides.
+        let is_new = entry.version.is_stated() && (current_index.is_some() || has_gone_back);
         let is_kept = if is_new || time > floor { log.insert(entry) } else { false };
         if !is_kept {
             if log.subjects.remove(&subject).is_some() {
@@ -109,10 +109,10 @@ impl History {
         while self.retained_cost() > self.keep.retained_bytes()
             && let Some((room, largest)) = self.retained.iter_mut().max_by_key(|(_, log)| log.cost())
         {
-            let most = largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED);
-            largest.evict(Measure::Deletions, most);
+            let max_bytes = largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED);
+            largest.evict(Measure::Deletions, max_bytes);
             let before = largest.entries.len();
-            largest.evict(Measure::Bytes, most);
+            largest.evict(Measure::Bytes, max_bytes);
             self.evicted += before - largest.entries.len();
             largest.prune_subjects(room, &mut self.released);
         }
@@ -121,9 +121,9 @@ impl History {
 
     /// Expires the retained values of the rooms that this node has not joined.
     pub(super) fn expire_retained(&mut self, since: Timestamp, is_joined: &dyn Fn(&Room) -> bool) {
-        let has_room = self.retained_cost() < self.keep.retained_bytes() / 2;
+        let has_space = self.retained_cost() < self.keep.retained_bytes() / 2;
         self.retained.retain(|room, log| {
-            if has_room {
+            if has_space {
                 // There is space again, so evicted values may come back.
                 for share in log.authors.values_mut() {
                     share.removed = Timestamp::default();
@@ -142,8 +142,8 @@ impl Log {
     /// Returns the index of a subject's value, which has the timestamp `time`.
     fn find_subject(&self, subject: u64, time: Timestamp) -> Option<usize> {
         let from = self.count_before(time);
-        let mut of_time = self.entries.range(from..).take_while(|entry| entry.time == time);
-        Some(from + of_time.position(|entry| entry.subject == subject)?)
+        let mut same_time = self.entries.range(from..).take_while(|entry| entry.time == time);
+        Some(from + same_time.position(|entry| entry.subject == subject)?)
     }
 
     /// Forgets the subjects whose value has been removed, and adds them to `released`.

@@ -14,7 +14,7 @@ impl History {
     pub(crate) fn replace(&mut self, room: &Room, mut entry: Entry) {
         let Some(log) = self.logs.get_mut(room) else { return };
         let mut current = None::<(usize, &Entry)>;
-        let mut count = 0;
+        let mut version_count = 0;
         for (at, other) in (log.count_before(entry.time)..).zip(log.since(entry.time)) {
             if other.time != entry.time {
                 break;
@@ -23,7 +23,7 @@ impl History {
                 if current.is_none_or(|(_, best)| other.replaces(best)) {
                     current = Some((at, other));
                 }
-                count += 1;
+                version_count += 1;
             }
         }
         let Some((at, current)) = current else { return };
@@ -32,11 +32,11 @@ impl History {
         if entry.replaces(current) {
             entry.offset = log.entries[at].offset.take();
             log.drop_data(at);
-            if count >= limits::VERSIONS {
+            if version_count >= limits::VERSIONS {
                 let id = log.entries[at].id;
                 log.remove_if(&mut |other, _| other.id == id);
             }
-        } else if current.replaces(&entry) && count < limits::VERSIONS {
+        } else if current.replaces(&entry) && version_count < limits::VERSIONS {
             entry.data = None;
         } else {
             return;

@@ -49,7 +49,7 @@ struct Cutoff {
 
 impl Measure {
     /// Returns how much of a budget is taken by so many messages, with so many bytes of data.
-    fn of(self, entries: usize, bytes: usize) -> usize {
+    fn cost_of(self, entries: usize, bytes: usize) -> usize {
         if self == Measure::Count { entries } else { entries * limits::HISTORY_ENTRY_BYTES + bytes }
     }
 
@@ -69,39 +69,39 @@ impl Cutoffs {
 impl Log {
     /// Returns the bytes of the budget that the log takes.
     pub(super) fn cost(&self) -> usize {
-        Measure::Bytes.of(self.entries.len(), self.bytes)
+        Measure::Bytes.cost_of(self.entries.len(), self.bytes)
     }
 
-    /// Determines which messages have to be left out so that the rest takes at most `most`.
-    pub(super) fn cutoffs(&self, measure: Measure, most: usize) -> Cutoffs {
+    /// Determines which messages have to be left out so that the rest takes at most `budget`.
+    pub(super) fn cutoffs(&self, measure: Measure, budget: usize) -> Cutoffs {
         let mut authors = FlatMap::default();
-        let mut total = measure.of(self.entries.len(), self.bytes);
-        if total <= most {
+        let mut total = measure.cost_of(self.entries.len(), self.bytes);
+        if total <= budget {
             return Cutoffs { authors, measure };
         }
         for (author, share) in &self.authors {
             authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept +=
-                measure.of(share.entries, share.bytes);
+                measure.cost_of(share.entries, share.bytes);
         }
         // A binary search for the largest size to which the shares can be capped so that all fit.
-        let mut level = 0;
+        let mut share_cap = 0;
         if measure != Measure::Deletions {
-            for bit in (0..=most.max(1).ilog2()).rev() {
-                let tried = level | 1 << bit;
-                if authors.values().map(|cutoff| tried.min(cutoff.kept)).sum::<usize>() <= most {
-                    level = tried;
+            for bit in (0..=budget.max(1).ilog2()).rev() {
+                let tried = share_cap | 1 << bit;
+                if authors.values().map(|cutoff| tried.min(cutoff.kept)).sum::<usize>() <= budget {
+                    share_cap = tried;
                 }
             }
         }
         for entry in &self.entries {
-            if total <= most {
+            if total <= budget {
                 break;
             }
             if let Some(cutoff) = authors.get_mut(&measure.share_of(entry.author))
-                && cutoff.kept > level
+                && cutoff.kept > share_cap
                 && (measure != Measure::Deletions || entry.author & 0b11 == Class::Deletion as Author)
             {
-                let cost = measure.of(1, size(entry));
+                let cost = measure.cost_of(1, size(entry));
                 cutoff.kept -= cost;
                 cutoff.time = entry.time;
                 total -= cost;
@@ -110,13 +110,13 @@ impl Log {
         Cutoffs { authors, measure }
     }
 
-    /// Evicts messages until the rest takes at most `most` bytes. They are not accepted again.
+    /// Evicts messages until the rest takes at most `budget` bytes. They are not accepted again.
     ///
     /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered line is
     /// therefore spared if it was written after its author's highest timestamp had arrived. Another call may
     /// then be needed.
-    pub(super) fn evict(&mut self, measure: Measure, most: usize) {
-        let mut cutoffs = self.cutoffs(measure, most).authors;
+    pub(super) fn evict(&mut self, measure: Measure, budget: usize) {
+        let mut cutoffs = self.cutoffs(measure, budget).authors;
         let mut evicted = self.evicted;
         for entry in &self.entries {
             if let Some(cutoff) = cutoffs.get_mut(&entry.author) {
@@ -131,7 +131,7 @@ impl Log {
             };
             let is_spared = has_lines && entry.place.run != 0 && entry.said.at > highest_arrived;
             let is_removed =
-                !is_spared && (entry.time <= cutoff || measure.of(share.entries, share.bytes) > kept);
+                !is_spared && (entry.time <= cutoff || measure.cost_of(share.entries, share.bytes) > kept);
             if is_removed {
                 share.removed = share.removed.max(cutoff);
                 evicted = evicted.max(cutoff);

@@ -140,7 +140,7 @@ fn swept_with(history: &History, terms: Option<Terms>, evicted: Option<&[u8]>) -
         let window =
             Window { from, until: Timestamp::END, needed: Timestamp::END, terms, ..Window::default() };
         let mut remembered = history.window(&room(), window, usize::MAX, evicted.is_some());
-        remembered.leave_out(evicted.unwrap_or_default());
+        remembered.leave_out_evicted(evicted.unwrap_or_default());
         (from, windows) = (remembered.window.until, windows + 1);
         ids.extend(remembered.since(Timestamp::default(), true).iter().map(|entry| entry.id));
     }

@@ -46,7 +46,7 @@ fn write(history: &mut History, time: Timestamp) -> Entry {
 
 fn winner<'a>(history: &mut History, values: impl IntoIterator<Item = &'a Entry>) -> MessageId {
     values.into_iter().for_each(|value| _ = history.retain(&room(), value.clone()));
-    history.last(&room(), 1).expect("a value").id
+    history.retained_value(&room(), 1).expect("a value").id
 }
 
 #[track_caller]
@@ -80,7 +80,7 @@ fn members_agree_and_a_value_beats_all_that_its_writer_had_seen() {
             values.push((value, *seen));
         }
         let expected = winner(&mut member(at(0)), values.iter().map(|(value, _)| value));
-        let mut held: Vec<_> = members.iter().filter_map(|(one, _)| one.last(&room(), 1).cloned()).collect();
+        let mut held: Vec<_> = members.iter().filter_map(|(one, _)| one.retained_value(&room(), 1).cloned()).collect();
         for (history, _) in &mut members {
             fastrand::shuffle(&mut held);
             assert!(winner(history, &held) == expected, "seed {seed}");

@@ -35,9 +35,9 @@ fn a_run_that_goes_on_passes_one_whose_only_post_was_long_under_way() {
     let (mut order, ada) = (RunOrder::default(), PeerId::random());
     order.note(&post(ada, 2, 100, true));
     order.note(&post(ada, 1, 120, true));
-    assert!(order.take_change());
+    assert!(order.take_has_changed());
     order.note(&Post { run_age: 50_000, ..post(ada, 2, 150, true) });
-    assert_eq!((sorted(&order, ada, [1, 2]), order.take_change()), ([1, 2], true));
+    assert_eq!((sorted(&order, ada, [1, 2]), order.take_has_changed()), ([1, 2], true));
 }
 
 #[test]
@@ -58,9 +58,9 @@ fn right_clocks_cost_no_sorting_and_no_storage_and_the_list_stays_bounded() {
     let mut order = RunOrder::default();
     for author in (0..40).map(|_| PeerId::random()) {
         (1..50).for_each(|run| order.note(&post(author, run, 10 * run.cast_signed(), true)));
-        assert!(order.of(author_of(&author)).len() <= ORDERED_RUNS);
+        assert!(order.indices_of(author_of(&author)).len() <= ORDERED_RUNS);
     }
-    assert!(order.runs.len() < limits::RUNS && !order.take_change());
+    assert!(order.runs.len() < limits::RUNS && !order.take_has_changed());
     let stored: Vec<_> = order.runs.iter().map(|known| ((known.author, known.run), known.began)).collect();
     assert_eq!(order.encode(&stored), [0; 0]);
     let ada = PeerId::random();

@@ -26,28 +26,28 @@ use crate::{
 
 /// The burst of exchanges that a network may begin beyond its usual share, out of a second pool of the same
 /// size as the first.
-const HISTORY_RESERVE: u32 = 12;
+const RESERVE_BURST: u32 = 12;
 
-/// Interval at which [`HISTORY_RESERVE`] refills by one exchange. It is so long that the networks of all
+/// Interval at which [`RESERVE_BURST`] refills by one exchange. It is so long that the networks of all
 /// connections together cannot drain the second pool.
-const HISTORY_PACE_RESERVE: Duration = limits::HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
+const RESERVE_INTERVAL: Duration = limits::HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
 
 /// Maximum number of peers whose next exchange is exempt from the limits of networks, because it continues
 /// after a full window.
-const HISTORY_SWEEPS: usize = 16;
+const MAX_EXEMPT_SWEEPS: usize = 16;
 
 /// The rate of exchanges that one peer may begin.
-const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
+const PEER_RATE: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
 
 /// The rate of exchanges that the peers of one network may begin.
-const OWNER: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
+const NETWORK_RATE: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
 /// The rate of exchanges that all peers together may begin.
-const ALL: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
+const TOTAL_RATE: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
 
-/// A network's rate in the reserve pool. More than five networks that keep asking take each token of [`ALL`]
+/// A network's rate in the reserve pool. More than five networks that keep asking take each token of [`TOTAL_RATE`]
 /// as it comes, since their own buckets refill faster. This rate is so slow that the reserve is left to
 /// networks that have not asked for a long time.
-const RESERVE: Rate = Rate { burst: HISTORY_RESERVE, interval: HISTORY_PACE_RESERVE };
+const RESERVE_RATE: Rate = Rate { burst: RESERVE_BURST, interval: RESERVE_INTERVAL };
 
 /// The state of all rate limits.
 #[derive(Default)]
@@ -57,43 +57,43 @@ pub(super) struct SyncRates {
     /// The pool for networks that get no token from `usual`.
     reserve: Pool,
     /// The peers that are in the middle of a sweep, the most recently served one last.
-    sweeps: Vec<Served>,
+    sweeps: Vec<OngoingSweep>,
 }
 
-/// Tokens that refill at the rate [`ALL`], and that networks share.
+/// Tokens that refill at the rate [`TOTAL_RATE`], and that networks share.
 #[derive(Default)]
 struct Pool {
-    owners: FlatMap<Prefix, Bucket>,
+    networks: FlatMap<Prefix, Bucket>,
     all: Option<Bucket>,
 }
 
 /// A peer that was served a full window, and is expected to ask for the next one. Such a series of windows, a
 /// *sweep*, counts only once against the limits of networks. Otherwise a newcomer would get only one window
 /// per [`limits::HISTORY_PACE_PER_OWNER`] while the node is flooded with requests.
-struct Served {
+struct OngoingSweep {
     peer: PeerId,
     /// The end of the window.
     until: Timestamp,
     /// Whether the peer has begun its next exchange.
-    is_back: bool,
+    has_used_exemption: bool,
 }
 
 impl SyncRates {
     /// Returns whether a peer may begin an exchange, and takes the tokens for it.
     pub(super) fn admit(&mut self, caller: Caller, now: Instant) -> bool {
-        if !PEER.admit_key(&mut self.peers, CONNECTIONS as usize, caller.peer, now) {
+        if !PEER_RATE.admit_key(&mut self.peers, CONNECTIONS as usize, caller.peer, now) {
             return false;
         }
         let served = self.sweeps.iter_mut().find(|served| served.peer == caller.peer);
         if let Some(served) = served
-            && !served.is_back
+            && !served.has_used_exemption
         {
-            served.is_back = true;
+            served.has_used_exemption = true;
             return true;
         }
         // Peers in this machine's own networks are exempt.
-        let Some(owner) = caller.origin.map(Prefix::of_owner) else { return true };
-        self.usual.take(owner, &OWNER, now) || self.reserve.take(owner, &RESERVE, now)
+        let Some(network) = caller.origin.map(Prefix::of_owner) else { return true };
+        self.usual.take(network, &NETWORK_RATE, now) || self.reserve.take(network, &RESERVE_RATE, now)
     }
 
     /// Records that a peer is served this window. A sweep may only move forwards, so its exemption ends with
@@ -103,25 +103,25 @@ impl SyncRates {
             self.sweeps.iter().position(|served| served.peer == peer).map(|at| self.sweeps.remove(at));
         let is_full = window.until < Timestamp::END && window.bytes >= limits::HISTORY_PUSH_BYTES;
         if is_full && before.is_none_or(|before| before.until <= window.from) {
-            if self.sweeps.len() >= HISTORY_SWEEPS {
+            if self.sweeps.len() >= MAX_EXEMPT_SWEEPS {
                 self.sweeps.remove(0);
             }
-            self.sweeps.push(Served { peer, until: window.until, is_back: false });
+            self.sweeps.push(OngoingSweep { peer, until: window.until, has_used_exemption: false });
         }
     }
 }
 
 impl Pool {
     /// Takes a token for a network whose own rate is `rate`. Returns `false` if it gets none.
-    fn take(&mut self, owner: Prefix, rate: &Rate, now: Instant) -> bool {
-        let of_owner = self.owners.get(&owner).copied();
-        if !rate_limit::has_share((rate, of_owner), (&ALL, self.all), now) {
+    fn take(&mut self, network: Prefix, rate: &Rate, now: Instant) -> bool {
+        let network_bucket = self.networks.get(&network).copied();
+        if !rate_limit::has_share((rate, network_bucket), (&TOTAL_RATE, self.all), now) {
             return false;
         }
-        let Some(used) = rate.take(of_owner, now) else { return false };
-        let Some(all) = ALL.take(self.all, now) else { return false };
+        let Some(used) = rate.take(network_bucket, now) else { return false };
+        let Some(all) = TOTAL_RATE.take(self.all, now) else { return false };
         self.all = Some(all);
-        rate_limit::store(&mut self.owners, CONNECTIONS as usize, owner, used);
+        rate_limit::store(&mut self.networks, CONNECTIONS as usize, network, used);
         true
     }
 }
@@ -144,7 +144,7 @@ mod tests {
             served += hostile.iter().filter(|caller| rates.admit(**caller, now)).count();
             if second % 300 == 299 {
                 let newcomer = caller(100 + (second / 300) as u8);
-                assert!((0..HISTORY_RESERVE).all(|_| rates.admit(newcomer, now)), "at {second} s");
+                assert!((0..RESERVE_BURST).all(|_| rates.admit(newcomer, now)), "at {second} s");
             }
         }
         assert!(served < 2400, "{served} exchanges of hostile peers");

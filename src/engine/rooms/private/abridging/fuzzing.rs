@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use libp2p::identity::Keypair;
 
-use super::{ENVELOPE, Envelopes, Epoch};
+use super::{ENVELOPE_TAG, Envelopes, Epoch};
 use crate::{
     base::{
         model::{Content, Data, Timestamp, cursor::SequenceNumber},
@@ -67,7 +67,7 @@ pub(super) fn signed(author: &Keypair, number: u32, body: &Body) -> Vec<u8> {
 /// The RPC that carries an envelope in the private room.
 pub(super) fn framed(number: u32, envelope: &[u8]) -> Vec<u8> {
     let mut message = Vec::new();
-    write_bytes(&mut message, ENVELOPE, envelope);
+    write_bytes(&mut message, ENVELOPE_TAG, envelope);
     published(EPOCH.topic().as_str(), &EPOCH.seal(time(number), true, &message).unwrap_or_default())
 }
 

@@ -91,31 +91,31 @@ impl Access {
         let state = keys.roster().clone();
         let lineage = self.lineage.clone();
         // The changes must be dated after all earlier ones, even if this node's clock is slow. Newcomers are
-        // listed first, at the time `listed`, and all other changes follow.
+        // listed first, at the time `listing_time`, and all other changes follow.
         let latest = state
             .members
             .iter()
-            .flat_map(|member| [member.changed, member.named])
+            .flat_map(|member| [member.changed, member.named_at])
             .filter(|time| *time < FAR_FUTURE)
             .max();
-        let listed = self.after_revision(now).max(next(Timestamp::from_bits(latest.unwrap_or(0))));
+        let listing_time = self.after_revision(now).max(next(Timestamp::from_bits(latest.unwrap_or(0))));
         let mut amendment =
-            Amendment { access: self, keys, own, state, lineage, successor: None, now, time: next(listed) };
-        for (member, name) in keys.roster().unnamed() {
+            Amendment { access: self, keys, own, state, lineage, successor: None, now, time: next(listing_time) };
+        for (member, name) in keys.roster().members_lacking_names() {
             if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), name.parse()) {
                 amendment.name_guest(&peer, member.via, &name, nick_of(&peer));
             }
         }
-        amendment.close_used();
+        amendment.close_used_invitations();
         for (peer, newcomer) in keys.awaiting_listing() {
-            amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
+            amendment.list_newcomer(peer, Member { changed: listing_time.bits(), ..newcomer.clone() }, nick_of(peer));
         }
         // A guest that is no owner is not among its own newcomers. It issues a notice only to recover the
         // room.
         if let Some(proof) = &keys.admission
             && keys.owner.is_none()
         {
-            amendment.list(&own.peer, proof.member(&own.peer, false, listed.bits()), nick_of(&own.peer));
+            amendment.list_newcomer(&own.peer, proof.member(&own.peer, false, listing_time.bits()), nick_of(&own.peer));
         }
         Ok(amendment)
     }
@@ -255,14 +255,14 @@ impl Amendment<'_> {
         let id = peer.to_base58();
         let nick = nick.as_ref().map(Nick::as_str).filter(|nick| !name.is_of(nick));
         let devices = [name.device(), nick, id.get(id.len().saturating_sub(PEER_ID_END)..)];
-        let others = || self.state.all_present().filter(|other| other.peer != bytes);
+        let others = || self.state.current_members().filter(|other| other.peer != bytes);
         let free = devices.into_iter().flatten().find_map(|device| {
             let name: RosterName = format!("{}/{device}", name.person()).parse().ok()?;
             others().all(|other| !name.looks_like(&other.name)).then_some(name)
         });
         if let (Some(name), Some(member)) = (free, self.state.entry_mut(&bytes)) {
             member.name = name.to_string();
-            member.named = self.time.bits();
+            member.named_at = self.time.bits();
         }
     }
 
@@ -271,11 +271,11 @@ impl Amendment<'_> {
     pub(crate) fn rename(&mut self, peer: &PeerId, name: &RosterName, nick: Option<Nick>) -> bool {
         let bytes = peer.to_bytes();
         let is_taken = |other: &Member| other.peer != bytes && name.looks_like(&other.name);
-        if self.state.present(peer).is_none() || self.state.all_present().any(is_taken) {
+        if self.state.present(peer).is_none() || self.state.current_members().any(is_taken) {
             return false;
         }
         self.name(peer, name, nick);
-        self.state.present(peer).is_some_and(|member| member.named == self.time.bits())
+        self.state.present(peer).is_some_and(|member| member.named_at == self.time.bits())
     }
 
     /// Gives the room its first recovery code, or replaces the `present` one.
@@ -319,10 +319,10 @@ impl Amendment<'_> {
     }
 
     /// Returns the roster as it is after [`Self::recover`].
-    pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Roster {
+    pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, sightings: &Sightings) -> Roster {
         let recovery_key =
             self.lineage.claimed_seal().map(|key| RecoveryKey { key: key.into(), is_verified: true });
-        Roster { recovery_key, ..self.access.roster_of(room, &self.state, &Default::default(), seen) }
+        Roster { recovery_key, ..self.access.roster_of(room, &self.state, &Default::default(), sightings) }
     }
 
     /// Signs the notice, with a succession if an owner is removed or a dispute between heads ends. Returns
@@ -363,7 +363,7 @@ impl Amendment<'_> {
         let reset = |time: &mut u64| *time = if *time < FAR_FUTURE { *time } else { 0 };
         for member in &mut self.state.members {
             reset(&mut member.changed);
-            reset(&mut member.named);
+            reset(&mut member.named_at);
             member.pardoned = member.pardoned.min(self.lineage.recovery_number());
         }
         reset(&mut self.state.forgotten);
@@ -383,7 +383,7 @@ impl Amendment<'_> {
         state.expire(seconds(now), time.bits());
         state.forget(now.back(limits::REMOVED_AGE).bits());
         if lineage.code().is_some() {
-            state.code = lineage.verified_seal(&access.owner, &[&keys.code_seal]).unwrap_or_default().into();
+            state.code = lineage.verified_seal(&access.owner, &[&keys.verified_code_key]).unwrap_or_default().into();
         }
         if successor.is_none()
             && keys.forks.is_empty()
@@ -393,27 +393,27 @@ impl Amendment<'_> {
             return Ok(None);
         }
         // A peer that has lost its access still knows the current key.
-        let needs_key = successor.is_some()
+        let needs_new_key = successor.is_some()
             || !keys.state.retains_readers_in(&state)
             || !keys.roster().retains_readers_in(&state);
-        let secret = Zeroizing::new(if needs_key { random()? } else { *keys.ring.present().secret() });
-        if needs_key {
+        let secret = Zeroizing::new(if needs_new_key { random()? } else { *keys.ring.present().secret() });
+        if needs_new_key {
             state.past.insert(0, keys.ring.present().secret().to_vec());
         }
         state.past.truncate(limits::PRIVATE_EPOCHS);
         // Each owners' key counts epochs from 0, so that nobody can use up the numbers of its successor.
         let epoch = if successor.is_some() { 0 } else { access.revision.epoch };
-        let epoch = epoch.checked_add(needs_key.into()).ok_or(FrameError::Key)?;
+        let epoch = epoch.checked_add(needs_new_key.into()).ok_or(FrameError::Key)?;
         lineage.endorse(&access.id, &signer(**owner)?);
         // If the room has a code that this node's lineage lacks, the lineage is incomplete and is left out.
-        let knows_past = lineage.code().is_some() || keys.state.code.is_empty();
+        let is_lineage_complete = lineage.code().is_some() || keys.state.code.is_empty();
         let settled = lineage.settled;
         let lineage = lineage.shared().encode_to_vec();
         let issue = |lineage: &[u8]| {
             let state = State { lineage: lineage.into(), ..state.clone() };
             Draft { room: &access.id, epoch, time, secret: &secret, owner, state }.issue()
         };
-        let mut notice = issue(if knows_past { &lineage } else { &[] })?;
+        let mut notice = issue(if is_lineage_complete { &lineage } else { &[] })?;
         // A thief that fills both the roster and the lineage must not prevent its removal.
         if notice.len() > limits::NOTICE_BYTES {
             notice = issue(&[])?;
@@ -422,27 +422,27 @@ impl Amendment<'_> {
     }
 
     /// Lists a newcomer as a member, under the name that its invitation gives.
-    fn list(&mut self, peer: &PeerId, newcomer: Member, nick: Option<Nick>) {
+    fn list_newcomer(&mut self, peer: &PeerId, newcomer: Member, nick: Option<Nick>) {
         let via = newcomer.via;
         let Some(invited) = self.state.open_invitations().find(|invited| invited.number() == via) else {
             return;
         };
         let given = invited.name.parse::<RosterName>();
-        let Member { name, named, pardoned, .. } = self.state.member(peer).cloned().unwrap_or_default();
-        self.state.set_member(Member { name, named, pardoned, ..newcomer });
+        let Member { name, named_at, pardoned, .. } = self.state.member(peer).cloned().unwrap_or_default();
+        self.state.set_member(Member { name, named_at, pardoned, ..newcomer });
         if let Ok(name) = given {
             self.name_guest(peer, via, &name, nick);
         }
-        self.close_used();
+        self.close_used_invitations();
     }
 
     /// Closes the single-use invitations that have admitted a device. Owners that were disconnected from each
     /// other, or that run an older version, may have listed several devices for one invitation. The first
     /// device stays, and so do owners, since only a user may start a succession.
-    fn close_used(&mut self) {
+    fn close_used_invitations(&mut self) {
         let single = self.state.invitations.iter().filter(|invited| invited.is_once);
         for via in single.map(InvitationEntry::number).collect::<Vec<_>>() {
-            let guests = self.state.all_present().filter(|member| member.via == via);
+            let guests = self.state.current_members().filter(|member| member.via == via);
             let Some(first) = guests.min_by_key(|member| member.changed).map(|member| member.peer.clone())
             else {
                 continue;

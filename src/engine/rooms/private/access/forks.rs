@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 use libp2p::PeerId;
 use zeroize::Zeroizing;
 
-use super::{Access, Denied, Keys, MemberKeys, Update, is_key};
+use super::{Access, Denied, Keys, MemberKeys, Update, is_secret_of};
 use crate::{
     base::{flat::FlatMap, hash::sha256, model::Timestamp},
     engine::rooms::private::{
@@ -108,30 +108,30 @@ impl Access {
     /// [`Denied::NotInvited`]: this node is no longer a member.
     pub(in crate::engine::rooms::private) fn receive(
         &mut self,
-        news: NoticeBundle<'_>,
+        bundle: NoticeBundle<'_>,
         own: &Identity,
     ) -> Result<Update, Denied> {
         let digest = self.digest();
-        let offered = Lineage::read(news.lineage);
+        let offered = Lineage::read(bundle.lineage);
         self.lineage.absorb(&self.id, &offered);
-        self.lineage.settled = self.lineage.settled.max(news.settled);
-        let updated = self.update(news.notice, own);
-        self.adopt_past(&offered);
+        self.lineage.settled = self.lineage.settled.max(bundle.settled);
+        let updated = self.update(bundle.notice, own);
+        self.adopt_root_and_code(&offered);
         if self.digest() != digest {
             self.review();
         }
         if updated == Err(Denied::NotInvited) && self.lineage.heads().len() == 1 {
             return updated;
         }
-        let is_from_member = news.from.is_none_or(|peer| self.lists(peer));
+        let is_from_member = bundle.from.is_none_or(|peer| self.lists(peer));
         if updated.is_err()
-            && let Some(rival) = self.open_fork(news.notice, None, own)
+            && let Some(rival) = self.open_fork(bundle.notice, None, own)
             && self.lineage.heads().contains(&&*rival.signer)
-            && (is_from_member || self.is_harmless(&rival.state))
+            && (is_from_member || self.is_harmless_rival(&rival.state))
         {
             self.add_fork(rival);
         }
-        self.take_forks(news.forks, is_from_member, own);
+        self.take_forks(bundle.forks, is_from_member, own);
         Ok(match updated.unwrap_or(Update::Nothing) {
             Update::Nothing if self.digest() != digest => Update::State,
             update => update,
@@ -144,7 +144,7 @@ impl Access {
     /// A notice contains the lineage, where no peer can change or drop a link. The code comes from the
     /// lineage that a peer has `offered` only if an older version has written the notice, or this node is a
     /// keeper.
-    pub(in crate::engine::rooms::private) fn adopt_past(&mut self, offered: &Lineage) -> bool {
+    pub(in crate::engine::rooms::private) fn adopt_root_and_code(&mut self, offered: &Lineage) -> bool {
         let (signed, seal) = match self.member() {
             Some(keys) => (Lineage::read(&keys.state.lineage), &keys.state.code[..]),
             None => Default::default(),
@@ -233,12 +233,12 @@ impl Access {
             merged.merge_keys(keys.ring.present().secret(), &fork.state, &*fork.secret);
             is_rival || !merged.is_equivalent(&before)
         });
-        let seal = self.lineage.verified_seal(&self.owner, &[&keys.state.code, &keys.code_seal]);
-        keys.code_seal = seal.unwrap_or_default().into();
+        let seal = self.lineage.verified_seal(&self.owner, &[&keys.state.code, &keys.verified_code_key]);
+        keys.verified_code_key = seal.unwrap_or_default().into();
         keys.hold = match heads[..] {
             _ if self.lineage.is_code_disputed() => Some(Hold::CodeDispute),
             [head] if head == self.owner => {
-                merged.members.iter().any(|member| is_exposed(member, &keys.state)).then_some(Hold::Removal)
+                merged.members.iter().any(|member| can_still_read(member, &keys.state)).then_some(Hold::Removal)
             }
             [_] => Some(Hold::Succession),
             _ => Some(Hold::Dispute),
@@ -261,7 +261,7 @@ impl Access {
     /// Whether a merge with a rival would leave the roster as it is, and add no earlier key. Such a rival may
     /// come from a removed owner, whose node has merged the removal of another owner before it heard of its
     /// own.
-    pub(super) fn is_harmless(&self, rival: &State) -> bool {
+    pub(super) fn is_harmless_rival(&self, rival: &State) -> bool {
         let Some(keys) = self.member() else { return false };
         let mut merged = keys.roster().clone();
         merged.merge_removals(rival, self.lineage.recovery_number());
@@ -295,7 +295,7 @@ impl Access {
             secret.or_else(|| notice.open(BoxContent::Epoch, &party.seal)).or_else(by_ticket)?,
         );
         let state = notice.state(&Epoch::new(&secret).ok()?)?;
-        let owner = state.owner_secret(&party.seal).filter(|owner| is_key(owner, &notice.owner));
+        let owner = state.owner_secret(&party.seal).filter(|owner| is_secret_of(owner, &notice.owner));
         Some(Fork {
             notice: data.into(),
             signer: notice.owner,
@@ -336,7 +336,7 @@ impl MemberKeys {
             .members
             .iter()
             .map(|member| (member, &member.name))
-            .chain(roster.unnamed())
+            .chain(roster.members_lacking_names())
             .chain(newcomers)
         {
             if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), name.parse()) {
@@ -348,7 +348,7 @@ impl MemberKeys {
 
     /// Whether the notice lacks the room's code, since its writer did not know the code or runs 0.3.
     pub(super) fn lacks_code(&self, lineage: &Lineage) -> bool {
-        let is_unsealed = self.state.code.is_empty() && !self.code_seal.is_empty();
+        let is_unsealed = self.state.code.is_empty() && !self.verified_code_key.is_empty();
         let is_unlisted =
             || !self.state.lineage.is_empty() && Lineage::read(&self.state.lineage).code().is_none();
         lineage.code().is_some() && (is_unsealed || is_unlisted())
@@ -361,7 +361,7 @@ impl MemberKeys {
 }
 
 /// Whether a member is removed, but can still open the notice that has `state`.
-fn is_exposed(member: &Member, state: &State) -> bool {
+fn can_still_read(member: &Member, state: &State) -> bool {
     member.is_removed
         && (state.entry(&member.peer).is_some_and(|listed| !listed.is_removed)
             || state.open_invitations().any(|invited| invited.number() == member.via))

@@ -23,7 +23,7 @@ use crate::{
 
 /// Number of newcomers from which on a further one evicts an ephemeral newcomer. Each takes about 300 bytes.
 /// An evicted newcomer proves its invitation again with its next message.
-const NEWCOMERS: usize = 2 * limits::PRIVATE_MEMBERS;
+const MAX_NEWCOMERS: usize = 2 * limits::PRIVATE_MEMBERS;
 
 impl Access {
     /// Whether a peer may send messages now, because it is listed or was invited. A valid `admission` also
@@ -35,11 +35,11 @@ impl Access {
         let is_newcomer = keys.newcomers.contains_key(peer);
         let is_admitted = listed.is_some() || is_newcomer;
         // An ephemeral member may have moved to another invitation.
-        let is_news = |admission: &&Admission| {
+        let is_new_admission = |admission: &&Admission| {
             !is_owner && !is_newcomer
                 || keys.ephemeral(peer).is_some_and(|known| known.via != admission.invitation)
         };
-        let Some(admission) = admission.filter(is_news) else { return is_admitted };
+        let Some(admission) = admission.filter(is_new_admission) else { return is_admitted };
         let is_full = listed.is_none() && keys.is_full();
         let is_open = |invited: &&InvitationEntry| {
             let has_expired = self.expiries.has_expired(invited.number());
@@ -55,7 +55,7 @@ impl Access {
                 // this notice says of the peer, and no later than the next notice.
                 let changed = self.revision.time.saturating_add(1);
                 let newcomer = admission.member(peer, invited.is(Role::Owner), changed);
-                if keys.newcomers.len() >= NEWCOMERS {
+                if keys.newcomers.len() >= MAX_NEWCOMERS {
                     let other = keys.newcomers.keys().copied().find(|other| keys.ephemeral(other).is_some());
                     keys.newcomers.retain(|peer, _| Some(*peer) != other);
                 }
@@ -148,7 +148,7 @@ impl Access {
     /// Returns how many members the state lists as present, and how many as removed.
     pub(crate) fn entries(&self) -> (usize, usize) {
         let Some(MemberKeys { state, .. }) = self.member() else { return (0, 0) };
-        let present = state.all_present().count();
+        let present = state.current_members().count();
         (present, state.members.len() - present)
     }
 
@@ -188,13 +188,13 @@ impl Access {
             keys.awaiting_listing().next().is_some()
                 || keys.roster().open_invitations().any(|invited| invited.has_expired(time))
                 || !keys.forks.is_empty()
-                || keys.roster().unnamed().next().is_some()
+                || keys.roster().members_lacking_names().next().is_some()
                 || keys.lacks_code(&self.lineage)
         })
     }
 
     /// Whether any peer other than this node waits to be listed.
-    pub(crate) fn has_guests(&self, own: &PeerId) -> bool {
+    pub(crate) fn has_other_newcomers(&self, own: &PeerId) -> bool {
         self.member().is_some_and(|keys| keys.awaiting_listing().any(|(peer, _)| peer != own))
     }
 
@@ -210,7 +210,7 @@ impl Access {
 
     /// Returns the entries of the listed members that are not removed. A keeper knows none.
     fn listed_entries(&self) -> impl Iterator<Item = &Member> {
-        self.member().into_iter().flat_map(|keys| keys.roster().all_present())
+        self.member().into_iter().flat_map(|keys| keys.roster().current_members())
     }
 
     /// Whether a peer is listed.
@@ -239,7 +239,7 @@ impl Access {
     }
 
     /// Whether nodes that are not listed may have the room's messages: keepers, or ephemeral members.
-    pub(crate) fn has_unlisted(&self) -> bool {
+    pub(crate) fn has_unlisted_holders(&self) -> bool {
         self.has_keeper()
             || self
                 .member()
@@ -282,13 +282,13 @@ impl Access {
     /// if `peer` is neither listed nor a newcomer.
     pub fn companions(&self, peer: &PeerId) -> Option<Vec<PeerId>> {
         let keys = self.member()?;
-        let all: Vec<&Member> = keys.roster().all_present().chain(keys.newcomers.values()).collect();
+        let all: Vec<&Member> = keys.roster().current_members().chain(keys.newcomers.values()).collect();
         let bytes = peer.to_bytes();
         let via = all.iter().find(|member| member.peer == bytes)?.via;
-        let came = all.iter().filter(|member| {
+        let same_invitation = all.iter().filter(|member| {
             member.via == via && via != 0 && keys.ephemeral(peer).is_none() && member.peer != bytes
         });
-        Some(came.filter_map(|member| member.peer_id()).collect())
+        Some(same_invitation.filter_map(|member| member.peer_id()).collect())
     }
 }
 
@@ -315,6 +315,6 @@ impl MemberKeys {
     /// only so that no merge brings them back.
     fn is_full(&self) -> bool {
         let unlisted = self.awaiting_listing().filter(|(peer, _)| self.state.present(peer).is_none());
-        self.state.all_present().count() + unlisted.count() >= limits::PRIVATE_MEMBERS
+        self.state.current_members().count() + unlisted.count() >= limits::PRIVATE_MEMBERS
     }
 }

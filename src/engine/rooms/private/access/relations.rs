@@ -56,7 +56,7 @@ impl Access {
         all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
         let own_key = party.seal_key();
         let own_id = own.peer.to_bytes();
-        let mut others: Vec<_> = member.roster().all_present().filter(|other| other.peer != own_id).collect();
+        let mut others: Vec<_> = member.roster().current_members().filter(|other| other.peer != own_id).collect();
         if others.len() >= limits::BOARD_MEMBERS
             && member.hold.is_none()
             && let Ok(secret) =

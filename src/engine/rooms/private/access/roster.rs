@@ -49,9 +49,9 @@ impl Access {
 
     /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a
     /// keeper.
-    pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Option<Roster> {
+    pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, sightings: &Sightings) -> Option<Roster> {
         let keys = self.member()?;
-        let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, seen);
+        let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, sightings);
         for device in &mut roster.devices {
             device.name = self.name_of(&device.peer).cloned();
         }
@@ -64,7 +64,7 @@ impl Access {
         room: &Room,
         state: &State,
         newcomers: &FlatMap<PeerId, Member>,
-        seen: &Sightings,
+        sightings: &Sightings,
     ) -> Roster {
         let mut devices = Vec::new();
         for member in newcomers.values().chain(&state.members) {
@@ -76,12 +76,12 @@ impl Access {
                     name: member.name.parse().ok(),
                     is_removed: member.is_removed,
                     is_ephemeral: newcomers.contains_key(&peer) && state.is_ephemeral(member.via),
-                    ..seen.device(peer, role)
+                    ..sightings.device(peer, role)
                 });
             }
         }
-        let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
-        devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
+        let keepers = self.keepers().flat_map(|invited| sightings.keepers(invited.number()));
+        devices.extend(keepers.map(|peer| sightings.device(peer, Role::Keeper)));
         // An owner lists an expired invitation until it has closed it, so that it can be revoked.
         let is_shown = |invited: &&InvitationEntry| {
             self.is_owner() || self.expiries.has_expired(invited.number()) != Some(true)
@@ -108,7 +108,7 @@ impl Access {
     /// Returns the recovery code's key, as the current notice states it.
     pub(crate) fn recovery_key(&self) -> Option<RecoveryKey> {
         let keys = self.member().filter(|keys| !keys.state.code.is_empty())?;
-        Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.code_seal })
+        Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.verified_code_key })
     }
 
     /// Whether the room has a recovery code whose X25519 key this node cannot verify. Only a recovery with
@@ -116,7 +116,7 @@ impl Access {
     pub(crate) fn doubts_recovery_key(&self) -> bool {
         let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return false };
         let is_doubtful =
-            keys.code_seal.is_empty() || self.recovery_key().is_some_and(|key| !key.is_verified);
+            keys.verified_code_key.is_empty() || self.recovery_key().is_some_and(|key| !key.is_verified);
         self.lineage.code().is_some() && is_doubtful
     }
 
@@ -133,7 +133,7 @@ impl Access {
 
     /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the
     /// invitation's number.
-    pub(in crate::engine::rooms::private) fn keeper_by(
+    pub(in crate::engine::rooms::private) fn keeper_invitation_of(
         &self,
         own: &PeerId,
         peer: &PeerId,

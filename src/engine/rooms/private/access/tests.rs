@@ -130,12 +130,12 @@ fn a_rival_is_harmless_unless_it_lacks_a_member_or_brings_an_unknown_key() {
     let keys = access.member().expect("a member");
     let mut rival = keys.roster().clone();
     rival.past.push(keys.ring.present().secret().to_vec());
-    assert!(access.is_harmless(&rival));
+    assert!(access.is_harmless_rival(&rival));
     let mut with_key = rival.clone();
     with_key.past.push(vec![7; 32]);
-    assert!(!access.is_harmless(&with_key));
+    assert!(!access.is_harmless_rival(&with_key));
     rival.members.retain(|member| member.peer != guest.peer.to_bytes());
-    assert!(!access.is_harmless(&rival));
+    assert!(!access.is_harmless_rival(&rival));
 }
 
 #[test]

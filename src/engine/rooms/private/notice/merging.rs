@@ -45,11 +45,11 @@ impl State {
         };
         // If the fork removes an owner that was pardoned since, that removal and all later ones are the
         // thief's.
-        let theft = removed().filter(is_pardoned_owner).map(|owner| owner.changed).min();
+        let theft_time = removed().filter(is_pardoned_owner).map(|owner| owner.changed).min();
         let forgotten = self.forgotten;
-        for removed in removed().filter(|removed| theft.is_none_or(|theft| removed.changed < theft)) {
+        for removed in removed().filter(|removed| theft_time.is_none_or(|theft_time| removed.changed < theft_time)) {
             match self.entry_mut(&removed.peer) {
-                Some(member) if member.pardoned <= recovery && removed.removes(member) => {
+                Some(member) if member.pardoned <= recovery && removed.overrides_as_removal(member) => {
                     member.remove(removed.changed)
                 }
                 // This member never had the current owners' key.
@@ -59,7 +59,7 @@ impl State {
                 _ => {}
             }
         }
-        if theft.is_none() {
+        if theft_time.is_none() {
             self.merge_invitations(fork);
         }
     }
@@ -122,16 +122,16 @@ impl Member {
 
     /// Whether this entry is a removal that overrides `other`, because `other` is no later return with
     /// another invitation.
-    fn removes(&self, other: &Member) -> bool {
+    fn overrides_as_removal(&self, other: &Member) -> bool {
         self.is_removed && !other.is_removed && (self.via == other.via || self.changed >= other.changed)
     }
 
     /// Merges another entry for the same device into this one.
     fn merge(&mut self, other: &Member) {
-        if other.removes(self) {
+        if other.overrides_as_removal(self) {
             self.remove(other.changed);
             self.is_owner |= other.is_owner;
-        } else if self.removes(other) {
+        } else if self.overrides_as_removal(other) {
             self.is_owner |= other.is_owner;
         } else if !self.is_removed && self.via == other.via {
             // Two owners have listed the member, and its invitation may have closed in between. Keep the
@@ -139,10 +139,10 @@ impl Member {
             self.changed = self.changed.min(other.changed);
         } else if self.changed < other.changed {
             let is_owner = other.is_owner || self.is_owner && self.is_removed == other.is_removed;
-            *self = Member { name: self.name.clone(), named: self.named, is_owner, ..other.clone() };
+            *self = Member { name: self.name.clone(), named_at: self.named_at, is_owner, ..other.clone() };
         }
-        if (self.named, &self.name) < (other.named, &other.name) {
-            self.named = other.named;
+        if (self.named_at, &self.name) < (other.named_at, &other.name) {
+            self.named_at = other.named_at;
             self.name = other.name.clone();
         }
     }

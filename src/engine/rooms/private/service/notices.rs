@@ -210,7 +210,7 @@ impl PrivateRooms {
         let Some(access) = known.access() else { return };
         // The number of the keeper's invitation, 0 for a member, or `None` for a stranger.
         let keeper =
-            if access.knows(peer) { Some(0) } else { access.keeper_by(&self.own.peer, peer, &message.proof) };
+            if access.knows(peer) { Some(0) } else { access.keeper_invitation_of(&self.own.peer, peer, &message.proof) };
         if let Some(keeper) = keeper {
             known.sightings.on_exchange(peer, keeper, message.release(), self.seconds);
             self.file.on_activity();

@@ -84,7 +84,7 @@ impl PrivateRooms {
         }
         self.add_closed(
             name,
-            ClosedRoom::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?),
+            ClosedRoom::from_recovery_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?),
         )
     }
 

@@ -47,7 +47,7 @@ impl KnownRoom {
     /// Ends a dispute over the recovery code if `news` comes from the side whose invitation the user has
     /// accepted. This node then adopts the lineage that a newcomer with that invitation would get.
     fn follow_choice(&mut self, news: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
-        let mut closed = ClosedRoom::new(self.choice.clone()?, Revision::default());
+        let mut closed = ClosedRoom::new(self.chosen_invitation.clone()?, Revision::default());
         let mut lineage = closed.open(news, own).ok()?.lineage;
         let access = self.last_access_mut()?;
         lineage.absorb(access.id(), &access.lineage);
@@ -55,7 +55,7 @@ impl KnownRoom {
             return None;
         }
         access.restore(lineage, &[], own);
-        self.choice = None;
+        self.chosen_invitation = None;
         Some(PrivateEvent::Changed)
     }
 
@@ -116,7 +116,7 @@ impl ClosedRoom {
         // The issue date is 0 after a removal, until the user accepts a new invitation.
         let is_invited = self.secret.issued != 0;
         if let Some(former) = &mut self.former {
-            former.spare = is_invited.then(|| self.secret.ticket());
+            former.spare_ticket = is_invited.then(|| self.secret.ticket());
             news.notice = if notice.is_some() { news.notice } else { &[] };
             match (former.receive(news, own), &notice) {
                 (Ok(Update::State | Update::Key), _) if **former.notice() == *news.notice => {
@@ -155,10 +155,10 @@ impl ClosedRoom {
         let named =
             offered.keys().chain([&notice.owner]).find(|key| self.secret.is_of(key)).ok_or(Denied::Forged)?;
         let (root, ticket) =
-            if self.is_of_code() { self.trust_by_code(&offered)? } else { (named, self.secret.ticket()) };
+            if self.has_recovery_secret() { self.trust_by_code(&offered)? } else { (named, self.secret.ticket()) };
         let mut lineage = Lineage::new(root);
         lineage.absorb(&self.secret.room, &offered);
-        if self.is_of_code() {
+        if self.has_recovery_secret() {
             lineage.add_typed_code(&self.secret.room, named, &offered);
         }
         if !lineage.heads().contains(&&*notice.owner) {
@@ -168,7 +168,7 @@ impl ClosedRoom {
         access.lineage = lineage;
         // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's
         // key. A peer in a dispute may be unable to do so.
-        let is_whole = access.adopt_past(&offered) && access.lineage.keys().any(|key| key == named);
+        let is_whole = access.adopt_root_and_code(&offered) && access.lineage.keys().any(|key| key == named);
         access.review();
         if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
     }

@@ -248,7 +248,7 @@ impl Outbound {
         for scope in &far.scopes {
             let mut present =
                 index.outgoing_values(*scope, offsets.clone()).filter_map(|(offset, subject)| {
-                    let entry = shared.log.history().last(&far.room, subject)?;
+                    let entry = shared.log.history().retained_value(&far.room, subject)?;
                     (offset_of(entry) == Some(offset)).then_some(entry)
                 });
             let Some(first) = present.next() else { continue };
@@ -295,7 +295,7 @@ fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
 fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| data.is_retained) else { return };
-    let last = |subject| shared.log.history().last(room, subject);
+    let last = |subject| shared.log.history().retained_value(room, subject);
     let scope = scope_hash(data.subject.as_str());
     let subject = data.subject.hash();
     index.prune(&|subject| last(subject).map(offset_of));

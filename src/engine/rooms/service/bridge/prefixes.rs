@@ -89,7 +89,7 @@ impl PrefixTracker {
                 prefixes.add(key);
             }
             prefixes.on_searched(found.next.and(found.entries.last()).map(|last| last.offsets().end));
-            shared.log.commit_ledger(room, shared.clocks.now() + limits::CROSSINGS_SAVE);
+            shared.log.commit_ledger(room, shared.clocks.now() + limits::BRIDGE_COMMIT_DELAY);
         }
         self.track(room, shared)
     }

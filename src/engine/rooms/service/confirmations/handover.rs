@@ -163,14 +163,14 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
     handover.missing = missing;
     if has_progressed || cx.mesh.has_own_unsent() {
         handover.active = now;
-    } else if handover.asked.is_none_or(|asked| now >= asked + limits::CONFIRM_AGAIN) {
+    } else if handover.asked.is_none_or(|asked| now >= asked + limits::CONFIRM_RETRY_INTERVAL) {
         handover.asked = Some(now);
         for peer in &receivers {
             let is_older = !cx.mesh.acknowledges(peer);
             if is_older && !shared.log.history().is_on() {
                 // Without a history this node has no question that the peer understands.
                 handover.add_candidate(*peer, false, now);
-            } else if is_older || now >= handover.active + limits::CONFIRM_AGAIN {
+            } else if is_older || now >= handover.active + limits::CONFIRM_RETRY_INTERVAL {
                 shared.exchanges.sweep(
                     room,
                     *peer,
@@ -181,8 +181,8 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
         }
     }
     // An older receiver shows no progress while it reads what a slow link has buffered.
-    let has_older = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
-    let patience = if has_older { DELIVERY } else { limits::CONFIRM_PATIENCE };
+    let has_older_version = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
+    let patience = if has_older_version { DELIVERY } else { limits::CONFIRM_PATIENCE };
     now < (handover.active + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
 }
 
@@ -202,7 +202,7 @@ impl Handover {
     fn add_candidate(&mut self, peer: PeerId, is_visitor: bool, now: Instant) {
         match self.candidates.iter_mut().find(|candidate| candidate.peer == peer) {
             Some(known) => known.is_visitor |= is_visitor,
-            None => self.candidates.push(Candidate { peer, due: now + limits::CONFIRM_STAY, is_visitor }),
+            None => self.candidates.push(Candidate { peer, due: now + limits::CONFIRM_MIN_CONNECTED, is_visitor }),
         }
     }
 }

@@ -80,7 +80,7 @@ impl Received {
             .map(|data| (time_of(room, &data, shared), (data, reported.next())))
             .collect();
         dated.sort_by_key(|(time, _)| *time);
-        let recent = clocks.time().back(limits::SPREADING);
+        let recent = clocks.time().back(limits::GOSSIP_SPREAD_TIME);
         ended.envelopes.extend(dated.iter_mut().map(|(_, (data, _))| std::mem::take(data)));
         let latest = dated.iter().rfind(|(_, (_, said))| said.is_some() || !ended.has_more_lines());
         Received {

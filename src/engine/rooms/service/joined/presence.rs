@@ -137,12 +137,12 @@ impl Presence {
     pub(crate) fn on_header(&mut self, envelope: &Envelope, header: &Header, time: Timestamp) {
         let author = &envelope.author;
         let is_numbered = header.place.run != 0;
-        self.members.set_older(author, !is_numbered);
+        self.members.set_older_version(author, !is_numbered);
         if matches!(envelope.body, Body::Here(..)) {
             let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
             let shown = header.shown(envelope.time);
             self.members.compare_clock(author, shown, time);
-            let announced = self.members.own_time(author, shown);
+            let announced = self.members.to_own_clock(author, shown);
             self.members.announced(author, is_numbered.then_some(announced), pulse);
         }
     }
@@ -210,8 +210,8 @@ impl Presence {
     /// earliest of the random times would be the same for all members.
     pub(crate) fn announce_in_turn(&mut self, now: Instant) {
         let count = self.members.len() as u32 + 1;
-        if self.announcer.due() > now + limits::LATER_ANSWERS * count {
-            self.announcer.answer(now, limits::LATER_ANSWERS * fastrand::u32(..count));
+        if self.announcer.due() > now + limits::NEWCOMER_ANSWER_SPACING * count {
+            self.announcer.answer(now, limits::NEWCOMER_ANSWER_SPACING * fastrand::u32(..count));
         }
     }
 
@@ -233,7 +233,7 @@ impl Presence {
 
     /// Records that the user is typing. Returns whether the rate limit allows a typing mark.
     pub(crate) fn on_own_typing(&mut self, now: Instant) -> bool {
-        let is_due = self.typing_sent.is_none_or(|last| now >= last + limits::ROOM_TYPING_SENT);
+        let is_due = self.typing_sent.is_none_or(|last| now >= last + limits::TYPING_SEND_INTERVAL);
         if is_due {
             self.typing_sent = Some(now);
         }
@@ -254,12 +254,12 @@ impl Presence {
         time: Timestamp,
         now: Instant,
     ) {
-        let asked = self.members.own_time(mark.author, mark.time);
-        let is_believed = !mark.is_muted && asked.is_near(time, limits::MISSING_AGE);
+        let asked = self.members.to_own_clock(mark.author, mark.time);
+        let is_believed = !mark.is_muted && asked.is_near(time, limits::MISSING_QUESTION_MAX_AGE);
         for peer in mark.missing {
             if peer == local {
                 self.announcer.hurry(now, self.members.answer_pause());
-                self.members.on_missed_by(mark.author);
+                self.members.on_suspected_by(mark.author);
             } else if is_believed {
                 self.members.on_asked(peer, Some((*mark.author, asked)), now);
             }
@@ -269,7 +269,7 @@ impl Presence {
     /// Takes the members that seem to be gone, and for which this node has to ask the room. Returns `None` if
     /// no check is due.
     pub(crate) fn take_missing(&mut self, now: Instant) -> Option<Vec<PeerId>> {
-        (self.members.next_doubt()? <= now).then(|| self.members.take_missing(now))
+        (self.members.next_suspicion_timeout()? <= now).then(|| self.members.take_due_questions(now))
     }
 
     /// Records that this node has asked the room for some members.
@@ -403,7 +403,7 @@ mod tests {
     fn only_a_recent_mark_of_an_unmuted_author_makes_a_silent_member_fail() {
         let now = Instant::now();
         let asked = Timestamp::from_ms(NOON_MS + 1000);
-        let much_later = asked.ahead(2 * limits::MISSING_AGE);
+        let much_later = asked.ahead(2 * limits::MISSING_QUESTION_MAX_AGE);
         for (is_muted, time, fails) in
             [(false, asked, true), (true, asked, false), (false, much_later, false)]
         {
@@ -412,7 +412,7 @@ mod tests {
             let mark = MissingMark { author: &PeerId::random(), time: asked, missing: &[member], is_muted };
             presence.on_missing_mark(&mark, &PeerId::random(), time, now);
             assert_eq!(presence.next_failed(now), None, "the member has time to answer");
-            assert_eq!(presence.next_failed(now + limits::MISSING_WAIT), fails.then_some(member));
+            assert_eq!(presence.next_failed(now + limits::MISSING_ANSWER_TIMEOUT), fails.then_some(member));
         }
     }
 
@@ -424,7 +424,7 @@ mod tests {
         let mut presence = announced(None, now);
         let mark = MissingMark { author: &PeerId::random(), time, missing: &[local], is_muted: true };
         presence.on_missing_mark(&mark, &local, time, now);
-        assert_eq!(presence.announcer().due(), now + limits::MISSING_ANSWER);
+        assert_eq!(presence.announcer().due(), now + limits::MISSING_ANSWER_INTERVAL);
     }
 
     #[test]
@@ -441,7 +441,7 @@ mod tests {
     fn typing_that_is_not_sent_does_not_delay_the_next_mark() {
         let now = Instant::now();
         let mut presence = Presence::new(None, now);
-        let half = limits::ROOM_TYPING_SENT / 2;
+        let half = limits::TYPING_SEND_INTERVAL / 2;
         assert_eq!(
             [0, 1, 2, 3].map(|step| presence.on_own_typing(now + half * step)),
             [true, false, true, false]

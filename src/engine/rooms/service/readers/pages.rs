@@ -38,7 +38,7 @@ use crate::{
                 ledger::Ledger,
                 limits::{HISTORY_FIRST, QUERY_BYTES},
                 query::{Found, Query, Want},
-                runs::{End, Heard, Run},
+                runs::{End, PartSinceJoin, Run},
             },
             limits,
             order::Order,
@@ -186,7 +186,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
                 .start_point()
                 .filter(|start_point| !start_point.is_resumed && from == 0)
                 .and_then(StartPoint::left);
-            let since = since.map_or(Steady::MIN, |since| since - millis(2 * limits::ORDER_PATIENCE_MOST));
+            let since = since.map_or(Steady::MIN, |since| since - millis(2 * limits::ORDER_MAX_WAIT));
             return Next::Query(Query::FromOffset(from), Page { since, ..Page::new(feed, end) });
         }
         found.entries.truncate(count);
@@ -329,9 +329,9 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     feed.skip_to(end, order.ledger.forgotten_end);
     report_unseen_starts(feed, queue, start, order, shared);
     for run in order.ledger.runs() {
-        if let Some(Heard { offset, number, said_by }) = run.heard
+        if let Some(PartSinceJoin { offset, number, written_until }) = run.since_join
             && (start..end).contains(&offset)
-            && feed.has_heard(&run.head(), offset, said_by)
+            && feed.has_heard(&run.head(), offset, written_until)
         {
             feed.on_heard(&run.head(), number, shared.clocks.time());
         }
@@ -339,7 +339,7 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
             let is_heard =
-                run.heard.is_some_and(|heard| feed.has_heard(&head, run.end_offset - 1, heard.said_by));
+                run.since_join.is_some_and(|heard| feed.has_heard(&head, run.end_offset - 1, heard.written_until));
             feed.give_gap(
                 &Post { is_cut: run.end == End::Unknown, ..head },
                 is_heard,
@@ -371,7 +371,7 @@ fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &O
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
     let start_point = feed.start_point()?;
     let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
-        && (start_point.is_resumed || run.said >= order.listening.start);
+        && (start_point.is_resumed || run.last_written_at >= order.listening.start);
     let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
     (is_begun || is_news).then(|| presented_head(&feed.room, run, shared))
 }
@@ -425,7 +425,7 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
             wants.push(Want { run: (author, run), numbers, is_chat: false, since: Steady::MIN });
         }
     }
-    (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
+    (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), max_bytes: QUERY_BYTES })
 }
 
 /// Whether a client's cursor has the capacity to keep an author's new positions while the reader passes some

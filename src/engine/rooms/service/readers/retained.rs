@@ -74,7 +74,7 @@ fn continue_walk(
 ) -> Walk {
     let history = shared.log.history();
     let mut work = 0;
-    for entry in history.retained_behind(room, &walk.begin(history.serial)) {
+    for entry in history.retained_after(room, &walk.begin(history.serial)) {
         walk.bookmark = Some((entry.time, entry.id));
         work += 1;
         if walk.has(entry.serial, history.serial)
@@ -84,13 +84,13 @@ fn continue_walk(
             present(room, &mut post, shared);
             if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
                 data.is_retained = true;
-                work += limits::FEED_DECODED + data.bytes.len() / (FEED_BYTES / limits::FEED_PASSED);
+                work += limits::FEED_DECODE_COST + data.bytes.len() / (FEED_BYTES / limits::FEED_SCANS_PER_TURN);
             }
             if !take(post, entry) {
                 return walk;
             }
         }
-        if work > limits::FEED_PASSED {
+        if work > limits::FEED_SCANS_PER_TURN {
             return walk;
         }
     }

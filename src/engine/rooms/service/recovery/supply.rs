@@ -80,7 +80,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
             if let Some(terms) = &mut window.terms {
                 terms.since = terms.since.max(since);
             }
-            Some(Query::Window { window, most: most.min(limits::HISTORY_SYNC_BYTES), is_rest })
+            Some(Query::Window { window, max_bytes: most.min(limits::HISTORY_SYNC_BYTES), only_unnumbered: is_rest })
         }
         Need::Wants(_) | Need::Window { .. } => None,
     };
@@ -120,14 +120,14 @@ pub(crate) fn supply(
         }
         Need::Window { window, most, has_last, is_rest } => {
             supply.own = match found {
-                Some(found) => history.window_with(&room, found, window, most, has_last),
+                Some(found) => history.window_from_query(&room, found, window, most, has_last),
                 None => history.window(&room, window, most, has_last),
             };
             supply.own.cost = shared.log.reach(&room).bytes;
             if !is_rest {
                 // A peer that compares by time would refuse messages from the far future, and be sent them at
                 // each exchange.
-                supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
+                supply.own.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
             // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
             if has_last || !is_rest {
@@ -147,7 +147,7 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
         let said = Dating { at: run.began, is_exact: true, is_dated: false };
         let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
-        Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
+        Interest { received_lines: order.ledger.get(run.id).map(|run| &run.received_lines), needed_from_number: needed, since }
     });
     // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered
     // twice.
@@ -166,5 +166,5 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
 fn horizon(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let has_history = shared.log.logged(room).is_some_and(|state| state.has_history);
     let age = if has_history { shared.log.age(room, true) } else { Duration::ZERO };
-    order.listening.horizon - millis(age.max(limits::SPREADING))
+    order.listening.horizon - millis(age.max(limits::GOSSIP_SPREAD_TIME))
 }

@@ -64,7 +64,7 @@ impl RoomLog {
             && data.series.len() <= HEADER_BYTES
             && lone.iter().map(|one| one.data.bytes.len() + limits::LONE_VALUE_BYTES).sum::<usize>()
                 < limits::LONE_BYTES
-            && let Some(entry) = self.history.last(room, subject)
+            && let Some(entry) = self.history.retained_value(room, subject)
         {
             let data = Data { series: Vec::new(), ..data.clone() };
             let written = (clocks.now(), entry.said.at);
@@ -88,7 +88,7 @@ impl RoomLog {
         let subject = data.subject.hash();
         let mut lone = self.rooms.get(room).into_iter().flat_map(|state| &state.lone);
         // Readers that have a lone value must not go back to an older value.
-        let is_last = || history.last(room, subject).is_none_or(|last| last.id == id);
+        let is_last = || history.retained_value(room, subject).is_none_or(|last| last.id == id);
         if let Some(own) = lone.find(|own| own.subject == subject && own.id != id && !post.is_own())
             && (self.overrules(room, own, clocks) || post.is_earlier() && !is_last())
         {
@@ -122,7 +122,7 @@ impl RoomLog {
                 || rival.shown_ms() < history.now.back(age).ms()
                 || is_ahead && own.had_no_value && age < limits::LONE_RECENT
         };
-        let Some(rival) = history.last(room, own.subject).filter(|last| last.id != own.id) else {
+        let Some(rival) = history.retained_value(room, own.subject).filter(|last| last.id != own.id) else {
             return false;
         };
         // The writer of a value that gossip delivers may have seen this node's value.

@@ -49,7 +49,7 @@ impl Inputs {
                 content.data().filter(|data| !data.is_retained).and_then(|data| Some(data.large()?.id()));
         }
         self.0.insert(0, input);
-        self.0.truncate(limits::CHAINS);
+        self.0.truncate(limits::CHAINED_CLIENTS);
     }
 
     pub(super) fn of(&self, client: u32) -> Option<Input> {
@@ -63,6 +63,6 @@ impl Input {
         let run = (author, self.line.run);
         let numbers = self.line.number..self.line.after(1).number;
         let wants = vec![Want { run, numbers, is_chat: false, since: Steady::MIN }];
-        Query::Lines { wants, after: Timestamp::default(), most: 0 }
+        Query::Lines { wants, after: Timestamp::default(), max_bytes: 0 }
     }
 }

@@ -191,7 +191,7 @@ impl RoomLog {
         if start_point.is_from_now {
             for run in ledger
                 .runs()
-                .filter(|run| run.end == End::Open && run.next > 0 && run.said >= listening.start)
+                .filter(|run| run.end == End::Open && run.next > 0 && run.last_written_at >= listening.start)
             {
                 start_point.cursor.advance(Position::new(run.id().0, run.time, run.place()), time);
             }

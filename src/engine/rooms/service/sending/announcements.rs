@@ -90,7 +90,7 @@ impl Sending {
                 // The room may have asked for this node, and without an answer would count it as gone for a
                 // long time.
                 Err(SendError::Busy) => {
-                    *shared.membership.announcer(room)? = Announcer::new(now + limits::MISSING_ANSWER)
+                    *shared.membership.announcer(room)? = Announcer::new(now + limits::MISSING_ANSWER_INTERVAL)
                 }
                 Err(_) => shared.membership.announcer(room)?.postpone(now),
             }

@@ -90,7 +90,7 @@ impl Sending {
         if let Some((publisher, target)) = self.target(room, shared) {
             publisher.check(&target, content)?;
         }
-        let has_room = self.outbox.get().is_some_and(|outbox| outbox.has_room(content));
+        let has_room = self.outbox.get().is_some_and(|outbox| outbox.has_space_for(content));
         if has_room { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
     }
 
@@ -160,7 +160,7 @@ impl Sending {
         let Some(outbox) = self.outbox.get_mut() else { return false };
         let trays = outbox.trays.len();
         if self.publisher.batch.take_if(|batch| batch.is_from_outbox && batch.room == *room).is_some() {
-            outbox.take_back(shared.clocks.now());
+            outbox.cancel_current(shared.clocks.now());
         }
         while let Some(at) = outbox.trays.iter().position(|tray| tray.to.room == *room) {
             let mut tray = outbox.trays.remove(at);
@@ -177,9 +177,9 @@ impl Sending {
         let Some(outbox) = self.outbox.get_mut() else { return };
         outbox.trays.retain(|tray| !tray.lines.is_empty());
         let count = outbox.trays.len();
-        if outbox.review_disk(shared.clocks.now()) {
+        if outbox.check_disk_failure(shared.clocks.now()) {
             self.publisher.batch.take_if(|batch| batch.is_from_outbox);
-            outbox.take_back(shared.clocks.now());
+            outbox.cancel_current(shared.clocks.now());
         } else if outbox.current.is_some() && outbox.writing.is_none() {
             self.retry(shared, cx);
         }
@@ -196,10 +196,10 @@ impl Sending {
         if matches!(obstacle, None | Some(ALONE)) {
             self.restore_lines(at, shared, cx);
         }
-        self.tray(at)?.set_contact(obstacle.is_none(), now);
+        self.tray(at)?.set_reachable(obstacle.is_none(), now);
         self.ask_for_receipts(at, cx.mesh, shared);
         let tray = self.outbox.get_mut()?.trays.get_mut(at)?;
-        let reason = obstacle.or((tray.asked >= limits::QUIET_QUESTIONS).then_some(UNCONFIRMED));
+        let reason = obstacle.or((tray.questions_asked >= limits::QUESTIONS_BEFORE_WARNING).then_some(UNCONFIRMED));
         let has_changed = tray.reason != reason;
         tray.reason = reason;
         if has_changed && reason.is_some() {
@@ -226,9 +226,9 @@ impl Sending {
         let event_bus = shared.membership.event_bus();
         // While the disk fails, the unsigned lines in the outbox's file are held back, since a restart would
         // send them a second time.
-        let is_held = outbox.held.is_some();
+        let is_held = outbox.disk_retry_at.is_some();
         let is_due = |line: &Line| line.envelope().is_none() && !(is_held && line.is_in_file());
-        let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
+        let tray = outbox.trays.get_mut(at).filter(|tray| tray.paused_until.is_none())?;
         let room = tray.to.room.clone();
         let first = tray.lines.iter().position(is_due)?;
         // Without a member, a correction still takes effect here, and a program that listens here still gets
@@ -238,12 +238,12 @@ impl Sending {
         let at = if is_wanted {
             first
         } else {
-            tray.lines.iter().position(|line| !line.corrected.is_empty() && is_due(line))?
+            tray.lines.iter().position(|line| !line.corrected_envelope.is_empty() && is_due(line))?
         };
         let line = &tray.lines[at];
         let corrected = line
             .corrects
-            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)));
+            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected_envelope, Source::Memory)));
         let draft = match corrected {
             None => line.reply.map(Draft::Reply),
             Some((of, Ok((read, _)))) => {
@@ -285,7 +285,7 @@ impl Sending {
         let (tray, at) = outbox.current.take().and_then(|id| outbox.find(id))?;
         tray.lines[at].sent =
             Some(Sent { at: shared.clocks.now(), place: sealed.header.place, time: sealed.time, misses: 0 });
-        tray.lines[at].corrected = Vec::new();
+        tray.lines[at].corrected_envelope = Vec::new();
         tray.ask_soon(shared.clocks.now());
         shared.membership.event_bus().emit(Event::Line(Box::new(tray.view(at))));
         Some(())
@@ -295,7 +295,7 @@ impl Sending {
     pub(crate) async fn save_outbox(&mut self, shared: &Shared) {
         let Some(outbox) = self.outbox.get_mut() else { return };
         self.publisher.batch.take_if(|batch| batch.is_from_outbox);
-        outbox.take_back(shared.clocks.now());
+        outbox.cancel_current(shared.clocks.now());
         outbox.flush().await;
         if !outbox.file.is_on_disk() {
             for tray in outbox.trays.drain(..).filter(|tray| tray.reason.is_some()) {

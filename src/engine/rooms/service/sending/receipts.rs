@@ -44,17 +44,17 @@ impl Sending {
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
         let (Outbox { trays, questions, .. }, now) = (self.outbox.get_mut()?, shared.clocks.now());
         let tray = trays.get_mut(at)?;
-        tray.question.take_if(|due| *due <= now)?;
+        tray.next_question_at.take_if(|due| *due <= now)?;
         // The rate limit does not apply while further lines wait for these receipts, or a long paste fills
         // the tray.
-        let is_urgent = tray.pause.is_some() || tray.lines.len() > limits::LINES / 2;
+        let is_urgent = tray.paused_until.is_some() || tray.lines.len() > limits::LINES / 2;
         if !limits::QUESTIONS.admit(questions, now) && !is_urgent {
-            tray.question = Some(now + limits::RETRY);
+            tray.next_question_at = Some(now + limits::RETRY);
             return None;
         }
-        tray.asked += 1;
+        tray.questions_asked += 1;
         // `question` is the time of the next request for receipts. The interval doubles with each request.
-        tray.question = Some(now + limits::FIRST_QUESTION * (1 << tray.asked.min(limits::DOUBLINGS)));
+        tray.next_question_at = Some(now + limits::FIRST_QUESTION_DELAY * (1 << tray.questions_asked.min(limits::QUESTION_BACKOFF_DOUBLINGS)));
         let topic = shared.membership.joined().get(&tray.to.room)?.topic()?;
         let peer = mesh.receivers(topic).nth(fastrand::usize(..mesh.receivers(topic).count().max(1)))?;
         // The exchange covers all timestamps.
@@ -85,7 +85,7 @@ impl Sending {
         let runs = numbers::decode_receipts(runs, own, steady);
         review(outbox, room, shared.membership.event_bus(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
-            let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.had.missing(span) == 0);
+            let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.received_lines.missing(span) == 0);
             if is_listed { Finding::Received } else { Finding::Nothing }
         });
         Some(())
@@ -98,9 +98,9 @@ impl Sending {
         let room = &ended.room;
         // The terms come from the neighbour's greeting, and say which messages it keeps.
         let terms = ended.window.terms;
-        let tray = outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.contact.is_some())?;
+        let tray = outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.reachable_since.is_some())?;
         // The time since which a member has been reachable.
-        let contact = tray.contact?;
+        let contact = tray.reachable_since?;
         let oldest = tray.lines.iter().find_map(|line| line.sent)?;
         if ended.result.is_ok() && oldest.misses == 0 {
             // A neighbour answers at last, and may have just got the lines.
@@ -133,7 +133,7 @@ impl Sending {
             sent.misses += 1;
             if is_covered && ended.by_numbers.is_none() {
                 Finding::Received
-            } else if !is_covered && sent.misses >= limits::MISSES && sent.at <= contact {
+            } else if !is_covered && sent.misses >= limits::EXCHANGES_WITHOUT_RECEIPT && sent.at <= contact {
                 // A line is signed again at most once while a member is online, whatever that member claims.
                 Finding::Lost
             } else {
@@ -169,11 +169,11 @@ fn review(
                 Finding::Lost => drop(finish(tray, at, LineState::Dropped, event_bus)),
             }
             has_changed = true;
-            tray.asked = 0;
+            tray.questions_asked = 0;
         }
         if tray.lines.iter().all(|line| line.sent.is_none()) {
-            tray.question = None;
-            tray.pause = None;
+            tray.next_question_at = None;
+            tray.paused_until = None;
         }
     }
     if has_changed {

@@ -74,7 +74,7 @@ impl Sending {
         if mode.is_kept && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
             let mut line = Line::new(Some(client), shared.clocks.time().ms(), Content::Action(words));
             line.corrects = Some(found.line());
-            line.corrected = found.data.to_vec();
+            line.corrected_envelope = found.data.to_vec();
             return self.keep_line(&found.room, line, answer, shared, cx);
         }
         // The correction is queued, which means that it is accepted without a receiver. So the old text is

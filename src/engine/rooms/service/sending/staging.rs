@@ -235,7 +235,7 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     let mut count = 0;
     for (line, _) in lines.iter().take_while(|(line, _)| !line.is_single()) {
         let max_bytes = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
-        if records.len() + line.value().size() + count * limits::TAKEN_BYTES > max_bytes {
+        if records.len() + line.value().size() + count * limits::PUBLISH_TIME_BYTES > max_bytes {
             break;
         }
         line.value().write(&mut records);

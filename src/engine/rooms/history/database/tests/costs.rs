@@ -7,7 +7,7 @@ fn steps_with(count: u32) -> Vec<(String, i64)> {
     let dir = TestDir::new();
     let flood = (10..count).flat_map(|number| {
         let said = Dating { at: number.into(), ..Dating::default() };
-        let run = Run { changed: number.into(), ..Run::new(peer(number), 1, -DAY) };
+        let run = Run { last_change: number.into(), ..Run::new(peer(number), 1, -DAY) };
         [
             Write::Add(Entry { said, lead: number % 2, ..value(0, line(1, number, 20)) }),
             Write::Run(run.into()),
@@ -17,11 +17,11 @@ fn steps_with(count: u32) -> Vec<(String, i64)> {
     STEPS.take();
     let mut database = open(&dir).0;
     let mut steps = vec![("open".into(), STEPS.take())];
-    let (late, most) = (line(1, count - 50, 0), 2000);
+    let (late, max_bytes) = (line(1, count - 50, 0), 2000);
     let lines = |is_chat, since, after| Query::Lines {
         wants: vec![Want { run: late.run(), numbers: 0..u32::MAX, is_chat, since }],
         after,
-        most,
+        max_bytes,
     };
     let middle = line(1, count / 2, 0).time;
     for query in [
@@ -33,14 +33,14 @@ fn steps_with(count: u32) -> Vec<(String, i64)> {
         lines(true, 0, Timestamp::default()),
         lines(false, 0, late.time),
         lines(false, (count - 50).into(), Timestamp::default()),
-        Query::Window { window: window(Some((20_000, false))), most, is_rest: false },
-        Query::Window { window: window(Some((20_000, true))), most, is_rest: false },
+        Query::Window { window: window(Some((20_000, false))), max_bytes, only_unnumbered: false },
+        Query::Window { window: window(Some((20_000, true))), max_bytes, only_unnumbered: false },
         Query::Window {
             window: Window { from: middle, ..window(Some((1 << 30, false))) },
-            most,
-            is_rest: false,
+            max_bytes,
+            only_unnumbered: false,
         },
-        Query::Window { window: window(Some((0, false))), most, is_rest: true },
+        Query::Window { window: window(Some((0, false))), max_bytes, only_unnumbered: true },
     ] {
         database.ask(&query);
         steps.push((format!("{query:?}"), STEPS.take()));

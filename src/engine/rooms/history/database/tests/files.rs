@@ -68,7 +68,7 @@ fn any_damage_gives_true_data_or_an_error() {
         let result = try_open(&dir, DiskKeep::default()).and_then(|(mut database, _)| {
             for query in [
                 Query::FromOffset(0),
-                Query::Window { window: window(Some((9000, false))), most: 9000, is_rest: false },
+                Query::Window { window: window(Some((9000, false))), max_bytes: 9000, only_unnumbered: false },
             ] {
                 let entries = database.query(&den(), &query)?.entries;
                 assert!(

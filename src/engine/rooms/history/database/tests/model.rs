@@ -117,9 +117,9 @@ fn pages_and_lines_are_those_of_a_plain_list() {
         });
         let fits = |count: &usize| expected[..*count].iter().map(Entry::size).sum::<usize>() <= most;
         let count = (1..=expected.len()).rfind(fits).unwrap_or(1);
-        check(&mut database, &Query::Lines { wants, after, most }, &expected, count);
+        check(&mut database, &Query::Lines { wants, after, max_bytes: most }, &expected, count);
     }
-    let rest = Query::Window { window: window(Some((0, false))), most: usize::MAX, is_rest: true };
+    let rest = Query::Window { window: window(Some((0, false))), max_bytes: usize::MAX, only_unnumbered: true };
     check(&mut database, &rest, &those(&entries, |entry| entry.place.run == 0), usize::MAX);
 }
 
@@ -136,10 +136,10 @@ fn windows_are_those_of_the_log_in_memory() {
                 }
             }
             let most = rng.usize(..200 * count as usize);
-            let found = database.ask(&Query::Window { window, most, is_rest: false });
+            let found = database.ask(&Query::Window { window, max_bytes: most, only_unnumbered: false });
             let expected = history.window(&den(), window, most, false);
             assert_eq!(found.next.unwrap_or(window.until), expected.window.until, "{window:?}");
-            assert_eq!(found.next.is_none() && !found.is_thinned, expected.is_whole, "{window:?}");
+            assert_eq!(found.next.is_none() && !found.has_omissions, expected.matches_v0_2, "{window:?}");
             let expected = expected.since(Timestamp::default(), false);
             assert!(
                 found.entries.iter().map(Entry::sort_key).eq(expected.iter().map(Entry::sort_key)),
@@ -154,7 +154,7 @@ fn the_one_window_of_0_2_has_data_for_its_latest_messages_only() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
     database.put(&den(), (0..300).map(|number| Write::Add(line(0, number, 16 * 1024))));
-    let found = database.ask(&Query::Window { window: window(None), most: 0, is_rest: false });
+    let found = database.ask(&Query::Window { window: window(None), max_bytes: 0, only_unnumbered: false });
     assert!(found.entries.iter().map(|entry| entry.data.is_some()).eq((0..300).map(|nth| nth >= 44)));
 }
 
@@ -193,8 +193,8 @@ fn runs_are_merged_and_found_by_their_changes() {
     let (mut model, mut writes) = (std::collections::BTreeMap::<_, Run>::new(), Vec::new());
     for changed in 1..3000 {
         let mut run = Run::new(peer(rng.u32(..2000)), 1, rng.i64(-DAY..DAY));
-        run.had.cover(line(0, rng.u32(..9), 0).span(), run.next);
-        (run.changed, run.next, run.end_offset, run.bytes) =
+        run.received_lines.cover(line(0, rng.u32(..9), 0).span(), run.next);
+        (run.last_change, run.next, run.end_offset, run.bytes) =
             (changed, rng.u32(..), rng.u64(..), [rng.u64(..), 3]);
         (run.nick, run.end) = (
             "ada".parse().ok().filter(|_| rng.bool()),
@@ -206,14 +206,14 @@ fn runs_are_merged_and_found_by_their_changes() {
     open(&dir).0.put(&den(), writes);
     let (mut database, opened) = open(&dir);
     let mut model: Vec<Run> = model.into_values().collect();
-    model.sort_by_key(|run| run.changed);
+    model.sort_by_key(|run| run.last_change);
     let are_same = |one: &[Run], other: &[Run]| format!("{one:?}") == format!("{other:?}");
     assert!(are_same(&opened.rooms[0].runs, &model[model.len() - RUNS..]));
     assert!(are_same(&database.ask(&Query::Runs(vec![(4, 4), model[0].id()])).runs, &model[..1]));
     for _ in 0..40 {
         let (after, since) = (rng.u64(..3000), rng.i64(0..DAY));
         let expected: Vec<Run> =
-            model.iter().filter(|run| run.changed > after && run.said >= since).cloned().collect();
+            model.iter().filter(|run| run.last_change > after && run.last_written_at >= since).cloned().collect();
         let found = database.ask(&Query::Changed { after, since });
         assert!(are_same(&found.runs, &expected[..expected.len().min(QUERY_RUNS)]), "{after} {since}");
         assert_eq!(found.next.is_some(), expected.len() > QUERY_RUNS);

@@ -39,7 +39,7 @@ fn any_page_costs_only_its_own_rows_and_the_file_is_kept() {
             "page {page}: {}",
             kept.len()
         );
-        assert!(kept.iter().all(|entry| room.runs[0].had.missing(entry.span()) == 0), "page {page}");
+        assert!(kept.iter().all(|entry| room.runs[0].received_lines.missing(entry.span()) == 0), "page {page}");
         assert_eq!((opened.age, fault_kinds(&database)), (Duration::MAX, vec![Kind::Damaged]));
         lost_values += 1 - room.retained.len();
         database.put(&den(), with_run(0, line(0, 99, 100)).into_iter().chain([Write::Forget]));

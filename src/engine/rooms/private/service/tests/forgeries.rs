@@ -168,8 +168,8 @@ impl<'a> Trial<'a> {
         if notice.open(BoxContent::Epoch, &intruder().seal).is_some() || !state.readers().all(is_reader) {
             return Err("a reader too many");
         }
-        for member in state.all_present().filter(|member| member.peer != own) {
-            let mut entries = states().flat_map(State::all_present);
+        for member in state.current_members().filter(|member| member.peer != own) {
+            let mut entries = states().flat_map(State::current_members);
             if !entries.any(|entry| entry.peer == member.peer && entry.is_owner >= member.is_owner) {
                 return Err("a member or an owner too many");
             }
