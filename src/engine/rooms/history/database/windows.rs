@@ -95,6 +95,6 @@ impl View<'_, '_> {
             entries.extend(self.message(room, key.seq, bytes_left >= 0)?);
         }
         entries.reverse();
-        Ok(Found { entries, next: next.map(time_of), is_thinned: first_omitted_time < until, ..Found::default() })
+        Ok(Found { entries, next: next.map(time_of), has_omissions: first_omitted_time < until, ..Found::default() })
     }
 }

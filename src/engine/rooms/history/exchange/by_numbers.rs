@@ -73,7 +73,7 @@ pub(super) async fn compare(
     let runs =
         if offers_runs { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
     let offered = trade_ranges(stream, runs.bytes).await?;
-    let end = numbers::decode_end(&mut &offered[..]);
+    let end = numbers::decode_runs_header(&mut &offered[..]);
     let wanted = trade_ranges(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
     let max_bytes = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
     let lines = link.get(room, peer, Need::Lines(wanted, max_bytes(is_initiator))).await?;
