@@ -279,7 +279,7 @@ impl Blobs {
 
     /// Handles a message in a room that refers to a body.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
-        let Reference { room, body, author, claim, own, is_young } = reference;
+        let Reference { room, body, author, claim, own_line_number: own, is_young } = reference;
         let at = self.cache.find_or_insert(&room, body, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {

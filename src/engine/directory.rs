@@ -227,7 +227,7 @@ impl<'a> Directory<'a> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
         rosters.retain(|roster| people::in_one(roster, word, false).is_ok_and(|found| found.contains(&peer)));
-        Ok(rosters.iter().filter_map(|roster| self.rooms.membership().naming(&roster.room, peer)).collect())
+        Ok(rosters.iter().filter_map(|roster| self.rooms.membership().current_naming(&roster.room, peer)).collect())
     }
 
     /// Returns all devices that have this name in the rosters, unless a contact has the name.
@@ -400,7 +400,7 @@ impl<'a> Directory<'a> {
     /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname, which is
     /// marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        let seen = || Some(self.rooms.membership().marked(peer, self.seen.get(peer)?.nick.clone()?));
+        let seen = || Some(self.rooms.membership().shown_name_in_any_room(peer, self.seen.get(peer)?.nick.clone()?));
         self.rooms
             .membership()
             .contact_name(peer)

@@ -318,7 +318,7 @@ impl Leaves {
         const LOST_HUB: &str =
             "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
         // A crossing records in the history how far messages were exchanged with one leaf, or with the hub.
-        let mut all = rooms.membership().order().iter().filter_map(|room| rooms.log().crossings(room));
+        let mut all = rooms.membership().room_names().iter().filter_map(|room| rooms.log().crossings(room));
         all.find_map(|crossings| {
             if crossings.has_leaves() {
                 return (self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok())

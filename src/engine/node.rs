@@ -616,7 +616,7 @@ impl Node {
     /// Returns why the web page or an operator (a peer that controls this node) must not give a command, or
     /// `None` if they may.
     fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
-        remote::refusal(command, self.rooms.membership().order().first(), &|grantee| self.has_rights(grantee))
+        remote::refusal(command, self.rooms.membership().room_names().first(), &|grantee| self.has_rights(grantee))
     }
 
     fn who_am_i(&self) -> WhoAmI {
@@ -627,7 +627,7 @@ impl Node {
             external: self.swarm.external_addresses().cloned().collect(),
             browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
             no_webtransport: self.browsers.obstacle(),
-            rooms: self.rooms.membership().order().to_vec(),
+            rooms: self.rooms.membership().room_names().to_vec(),
         }
     }
 

@@ -35,7 +35,7 @@ pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{
     history::ledger::crossings::LinkProgress,
     service::{
-        Arrival, Outcome, Progress, Stored,
+        Arrival, Outcome, Progress, AwaitedFile,
         bridge::{Bridge, BridgedLine, FarEnd, Read},
     },
     settings::Settings,

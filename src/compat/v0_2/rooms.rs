@@ -36,7 +36,7 @@ impl Rooms {
     /// Returns the name under which a keeper, a node that stores a private room's messages without being able
     /// to read them, lists a room. It does not reveal what the members call the room.
     pub fn kept_name(&self, room: &Room) -> Room {
-        self.membership().kept_name(room)
+        self.membership().name_at_keeper(room)
     }
 
     /// Records that a peer supports the protocol of private rooms.
@@ -83,7 +83,7 @@ impl Rooms {
     /// Returns the name that a private room's owner has given to a peer's user, or else the peer's nickname.
     /// The nickname is flagged as taken if it belongs to another member of any room.
     pub fn marked(&self, peer: &PeerId, nick: Nick) -> Nick {
-        self.membership().marked(peer, nick)
+        self.membership().shown_name_in_any_room(peer, nick)
     }
 
     /// Announces again in all rooms that this node is online, as soon as the interval between announcements
@@ -109,7 +109,7 @@ impl Rooms {
 
     /// Sorts the rooms: those that are in `first` go first, in that order.
     pub fn sort(&mut self, first: &[Room]) {
-        self.membership_mut().sort(first);
+        self.membership_mut().move_to_front(first);
     }
 
     /// Returns the next event for the connection manager and the DHT.
@@ -119,7 +119,7 @@ impl Rooms {
 
     /// Returns the rooms in the order in which they were joined.
     pub fn order(&self) -> &[Room] {
-        self.membership().order()
+        self.membership().room_names()
     }
 
     pub fn nick(&self) -> &Nick {

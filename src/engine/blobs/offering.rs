@@ -64,7 +64,7 @@ impl Blobs {
     /// [`Self::next_confirmed`] then returns the request, unless it is refused.
     pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
         let now = view.now;
-        let first = view.rooms.lines_sent(&room).saturating_sub(lines);
+        let first = view.rooms.next_line_number(&room).saturating_sub(lines);
         let stays = answer.is_some() && !view.rooms.membership().is_visited(&room);
         let patience = if stays { limits::BODY_FRESH } else { CONFIRM_PATIENCE };
         let give_up = now + limits::BODY_PATIENCE_MOST;
@@ -149,7 +149,7 @@ impl Blobs {
         }
         let mut before = std::mem::take(&mut self.keepers);
         for room in
-            view.rooms.membership().order().iter().filter(|room| view.rooms.membership().has_keeper(room))
+            view.rooms.membership().room_names().iter().filter(|room| view.rooms.membership().has_keeper(room))
         {
             let is_member = |peer: &PeerId| {
                 view.rooms.membership().members(room).is_some_and(|all| all.is_neighbour(peer))

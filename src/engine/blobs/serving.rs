@@ -43,7 +43,7 @@ impl Blobs {
     /// dropped.
     pub(super) fn on_hello(&mut self, caller: Caller, stream: Stream, hello: &[u8], view: &View<'_>) {
         let Some((topic, proof)) = wire::read_hello(hello) else { return };
-        for room in view.rooms.membership().order() {
+        for room in view.rooms.membership().room_names() {
             if view.rooms.membership().wire_name(room).is_some_and(|name| name == topic) {
                 let pass = view.rooms.membership().pass(room, &caller.peer);
                 if pass.accepts(proof) {
@@ -112,7 +112,7 @@ impl Blobs {
     /// Returns this node's status for an offered body. If this node is a keeper of the room (it stores the
     /// room's history but cannot read it), it starts fetching the body.
     fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
-        if view.rooms.membership().is_kept(room) {
+        if view.rooms.membership().is_keeper_of(room) {
             let at = self.cache.find_or_insert(room, body.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
             let is_new = entry.expiry == Expiry::Immediate;

@@ -473,7 +473,7 @@ impl Mail {
                 .membership()
                 .contact_name(&peer)
                 .or_else(|| directory.leaf_name(&peer))
-                .or_else(|| Some(directory.rooms.membership().marked(&peer, nick)))
+                .or_else(|| Some(directory.rooms.membership().shown_name_in_any_room(&peer, nick)))
         } else {
             directory.nick_of(&peer)
         };

@@ -109,7 +109,7 @@ impl Hub {
     /// leaf. The file of leaves and the history are written separately, so after a crash the history may lack
     /// a leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
-        let ledgers = rooms.membership().order().iter().filter_map(|room| rooms.log().ledger_id(room));
+        let ledgers = rooms.membership().room_names().iter().filter_map(|room| rooms.log().ledger_id(room));
         if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared.iter().copied()) {
             return;
         }
@@ -209,7 +209,7 @@ impl Hub {
         let nonce = presented_seed.first_chunk()?;
         let hash = registry::hash_of(presented_seed);
         let mut seeds =
-            rooms.membership().order().iter().filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
+            rooms.membership().room_names().iter().filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
         let (room, seed) = seeds.find(|(_, seed)| registry::hash_of(seed) == hash)?;
         self.add_invitation(room, leaf::GROUP.parse().ok()?, seed, None, rooms).ok()
     }
@@ -536,9 +536,9 @@ fn name_use(name: &str, room: &Room, rooms: &mut Rooms) -> NameUse {
 fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
     let membership = rooms.membership();
     membership
-        .order()
+        .room_names()
         .iter()
-        .find(|room| membership.is_founded(room) && membership.meeting_point(room) == *fleet)
+        .find(|room| membership.knows_private_room(room) && membership.meeting_point(room) == *fleet)
         .cloned()
 }
 

@@ -151,7 +151,7 @@ impl Leaf {
     /// room.
     fn enrolment(&self, rooms: &Rooms) -> Option<(&Room, &Nick)> {
         let room = &self.hub()?.1.room;
-        rooms.membership().order().contains(room).then_some((room, self.uplink.name.as_ref()?))
+        rooms.membership().room_names().contains(room).then_some((room, self.uplink.name.as_ref()?))
     }
 
     pub(crate) fn file(&self) -> &StateFile {

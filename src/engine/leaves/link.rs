@@ -281,7 +281,7 @@ impl Link {
             let commands = self.sent.in_flight.drain(..=last).filter(|line| line.is_queued_command).count();
             crossing.commands = crossing.commands.saturating_sub(commands as u32);
             // Record that the far end has acknowledged this node's log up to `end`.
-            bridge.pass(&self.far, end);
+            bridge.record_stored_up_to(&self.far, end);
         }
         if frame.is_probe {
             self.on_probe(bridge)?;
@@ -394,7 +394,7 @@ impl Link {
         let read = self.fill(&mut frame, bridge);
         let Link { far, sent, received, .. } = self;
         if sent.in_flight.is_empty() && sent.unsent.is_empty() {
-            bridge.pass(far, sent.offset);
+            bridge.record_stored_up_to(far, sent.offset);
             if sent.renamed.take_if(|offsets| offsets.is_empty()).is_some()
                 && let Some(crossing) = bridge.crossing(far)
             {
@@ -430,7 +430,7 @@ impl Link {
         if frame != Frame::default() {
             if far.is_hub() && !sent.unsent.is_empty() {
                 frame.backlog =
-                    bridge.end(&far.room, true).saturating_sub(sent.offset) + sent.unsent.len() as u64;
+                    bridge.sendable_end(&far.room, true).saturating_sub(sent.offset) + sent.unsent.len() as u64;
             }
             if self.output.len() >= QUEUED_FRAMES || self.output.try_send(Box::new(frame)).is_err() {
                 self.output.close();
@@ -486,10 +486,10 @@ impl Link {
                 continue;
             }
             match bridge.read(far, sent.offset, &mut sent.unsent) {
-                Read::Until(offset) => sent.offset = offset,
+                Read::ContinueAt(offset) => sent.offset = offset,
                 other => return other,
             }
         }
-        Read::Until(sent.offset)
+        Read::ContinueAt(sent.offset)
     }
 }

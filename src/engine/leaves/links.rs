@@ -224,13 +224,13 @@ impl Links {
         let gap = bridge.owed_gap(&far, greeting.stored());
         let begins_with_gap = bridge.crossing(&far)?.report_gap(gap, greeting.stored_gaps);
         let (output, frames) = async_channel::unbounded();
-        let mut offset = bridge.resume(&far, greeting.stored())?;
+        let mut offset = bridge.resume_offset(&far, greeting.stored())?;
         let room = far.room.clone();
-        bridge.pass(&far, offset);
+        bridge.record_stored_up_to(&far, offset);
         // The leaf may have newer retained messages than the hub, so it gets all of the hub's again.
         if gap.is_some() && !far.is_hub() {
             offset = 0;
-            bridge.pass(&far, offset);
+            bridge.record_stored_up_to(&far, offset);
         }
         self.number = self.number.wrapping_add(1);
         self.ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far.is_hub();
@@ -318,7 +318,7 @@ impl Links {
         }
         let mut has_grown = false;
         self.ends.retain(|room, end| {
-            let offset = bridge.end(room, end.is_leaf);
+            let offset = bridge.sendable_end(room, end.is_leaf);
             if offset != end.offset {
                 end.offset = offset;
                 has_grown = true;
@@ -393,19 +393,19 @@ impl Links {
                 self.clock_due.get_or_insert(now + limits::CLOCK_INTERVAL);
             }
             match link.poll(bridge, self.own_faults, now) {
-                Read::Until(_) => _ = self.ready.insert(*peer),
-                Read::Page if !self.readers.contains(peer) => self.readers.push_back(*peer),
-                Read::Page | Read::End => {}
+                Read::ContinueAt(_) => _ = self.ready.insert(*peer),
+                Read::NeedsPage if !self.readers.contains(peer) => self.readers.push_back(*peer),
+                Read::NeedsPage | Read::End => {}
             }
             if link.needs_commit() {
                 self.unrecorded.insert(*peer);
             }
-            if link.owes_acknowledgement() || link.offset() < bridge.end(&link.far.room, link.far.is_hub()) {
+            if link.owes_acknowledgement() || link.offset() < bridge.sendable_end(&link.far.room, link.far.is_hub()) {
                 self.sweep_due.get_or_insert(now + SWEEP_INTERVAL);
             }
         }
         if let Some(link) = self.readers.front().and_then(|peer| self.links.get(peer))
-            && bridge.ask(&link.far.room, link.offset())
+            && bridge.request_page(&link.far.room, link.offset())
         {
             self.readers.rotate_left(1);
         }

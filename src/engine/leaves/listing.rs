@@ -69,7 +69,7 @@ impl Registry {
 impl LeafList for Registry {
     fn all<'a>(&'a self, rooms: &'a Rooms) -> Vec<LeafEntry<'a>> {
         let membership = rooms.membership();
-        let founded = membership.order().iter().filter(|room| membership.is_founded(room));
+        let founded = membership.room_names().iter().filter(|room| membership.knows_private_room(room));
         founded.flat_map(|room| self.entries(&membership.meeting_point(room), room)).collect()
     }
 

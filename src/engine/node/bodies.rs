@@ -143,7 +143,7 @@ impl LargeValues {
         let Some((bodies, view)) = self.bodies(rooms, mesh) else {
             return rooms.confirm(room, lines, answer);
         };
-        match room.map_or_else(|| view.rooms.membership().named(None), Ok) {
+        match room.map_or_else(|| view.rooms.membership().resolve_room(None), Ok) {
             Ok(room) => bodies.confirm(room, lines, Some(answer), &view),
             Err(refusal) => reply(&answer, Err(refusal)),
         }
@@ -153,7 +153,7 @@ impl LargeValues {
     /// returns the command.
     pub(super) fn on_quit(&mut self, request: Request, rooms: &Rooms, mesh: &Router) {
         if let Some((bodies, view)) = self.bodies(rooms, mesh) {
-            for room in view.rooms.membership().order() {
+            for room in view.rooms.membership().room_names() {
                 bodies.confirm(room.clone(), u32::MAX, None, &view);
             }
         }

@@ -62,9 +62,9 @@ impl Choices {
         // A room that the configuration lists is not stored as paired, so that deleting its line there still
         // takes the node out of the room.
         if rooms.membership().is_private(room) && !config.rooms.contains(room) {
-            self.add_paired_room(room, rooms.membership().order());
+            self.add_paired_room(room, rooms.membership().room_names());
         }
-        self.remember_room(room, rooms.membership().order());
+        self.remember_room(room, rooms.membership().room_names());
         if is_lobby(room) {
             self.set_lobby_named(true, rooms);
         }

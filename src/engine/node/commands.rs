@@ -167,7 +167,7 @@ impl Node {
             | Command::Mute(_)
             | Command::Unmute(_) => return self.change_stored(command, client, answer),
             Command::Remove { room, .. } | Command::Roster(room, _) if !features::PRIVATE.is_built => {
-                self.rooms.membership().named(room).and_then(|room| Err(Refusal::NotPrivate(room)))
+                self.rooms.membership().resolve_room(room).and_then(|room| Err(Refusal::NotPrivate(room)))
             }
             Command::Remove { room, peer, is_forced } => {
                 return self.remove(room, &peer, is_forced, is_remote, answer);
@@ -295,7 +295,7 @@ impl Node {
             }
             InternalRequest::ServeStreams(service, responder) => responder.send(self.serve_streams(*service)),
             InternalRequest::IsFounded(room, responder) => {
-                responder.send(Ok(self.rooms.membership().is_founded(&room)))
+                responder.send(Ok(self.rooms.membership().knows_private_room(&room)))
             }
             InternalRequest::IsNewcomer(responder) => {
                 responder.send(Ok(self.rooms.membership().is_newcomer()))
@@ -393,7 +393,7 @@ impl Node {
             stats: Box::new(self.stats()),
             traffic: self.bytes(),
             lost: self.api.metrics.losses(),
-            reaches: self.rooms.reaches(),
+            reaches: self.rooms.history_extents(),
             mainline: meeting::status(&self.meeting),
         }
     }
@@ -414,10 +414,10 @@ impl Node {
             traffic: self.bytes(),
             today: self.api.today.bytes,
             keep_bytes: budget,
-            reaches: self.rooms.reaches().into(),
+            reaches: self.rooms.history_extents().into(),
             mainline: meeting::status(&self.meeting),
             faults: faults.into(),
-            neglected: Box::new(Neglected { unjoined: self.rooms.membership().unjoined(), leaves }),
+            neglected: Box::new(Neglected { unjoined: self.rooms.membership().unjoined_private_rooms(), leaves }),
         }
     }
 }

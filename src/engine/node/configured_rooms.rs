@@ -34,7 +34,7 @@ impl RoomChanges {
         let join: Vec<Room> =
             new.rooms.iter().filter(|room| !old.rooms.contains(room) || is_invited(room)).cloned().collect();
         let unchanged =
-            membership.order().iter().filter(|room| !leave.contains(room) && !join.contains(room));
+            membership.room_names().iter().filter(|room| !leave.contains(room) && !join.contains(room));
         if unchanged.count() + join.len() > limits::ROOMS {
             return Err(Refusal::TooManyRooms);
         }

@@ -279,7 +279,7 @@ impl Contacts {
             Grantee::Room(room) if !membership.is_private(room) => {
                 return Err(Refusal::NotPrivate(room.clone()));
             }
-            Grantee::Room(room) if membership.is_kept(room) || membership.leaf(room).is_some() => {
+            Grantee::Room(room) if membership.is_keeper_of(room) || membership.leaf(room).is_some() => {
                 return Err(Refusal::Contact(format!(
                     "this node does not know the members of '{room}', since it is only a keeper or a leaf there; give \
                      the permission to a contact or a peer ID"

@@ -223,7 +223,7 @@ impl<'a> DeviceView<'a> {
     /// the value of `--fleet`, which restricts the rooms unless it is empty.
     pub(super) fn add_leaves_to_fleet(&self, nodes: &mut Vec<(PeerId, Option<Nick>)>, named: &[Grantee]) {
         let members = nodes.len();
-        for room in self.rooms.membership().order() {
+        for room in self.rooms.membership().room_names() {
             if !named.is_empty() && !named.contains(&Grantee::Room(room.clone())) {
                 continue;
             }
@@ -252,7 +252,7 @@ impl<'a> DeviceView<'a> {
                 leaves: in_room.map(|entry| (*entry.peer, Some(entry.name.clone()))).collect(),
             }
         };
-        membership.order().iter().map(links_of).collect()
+        membership.room_names().iter().map(links_of).collect()
     }
 
     /// Finds the leaves of all rooms that wait for approval or are overdue.
@@ -262,7 +262,7 @@ impl<'a> DeviceView<'a> {
             return alerts;
         }
         let now = self.unix_seconds();
-        for room in self.rooms.membership().order() {
+        for room in self.rooms.membership().room_names() {
             for leaf in self.fleet(room, None).leaves {
                 if leaf.state == LeafState::Waiting {
                     alerts.waiting.add(leaf.name);

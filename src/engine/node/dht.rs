@@ -198,7 +198,7 @@ impl Dht {
             rendezvous.routes(*routes, now);
         }
         rendezvous.set_findable(book.is_findable(), now);
-        for room in rooms.membership().order() {
+        for room in rooms.membership().room_names() {
             rendezvous.satisfied(room, rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
         }
         // `is_strained` means that this node or its neighbours are short of CPU.

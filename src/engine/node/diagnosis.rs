@@ -63,7 +63,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     let members = membership.iter().map(|(_, members)| Members::iter(members).count()).sum();
     let picture = Picture {
         named: &needed,
-        room: membership.order().first(),
+        room: membership.room_names().first(),
         members,
         peers: connectivity.table().len(),
         verdict,
@@ -75,7 +75,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
 
     let is_down = |host: &NamedHost| host.state == HostState::Down;
     let host_down = needed.iter().find(|host| is_down(host));
-    let has_only_contacts = !connectivity.is_relay() && sources.has_contacts && membership.order().is_empty();
+    let has_only_contacts = !connectivity.is_relay() && sources.has_contacts && membership.room_names().is_empty();
     let meeting_advice = meeting::advice(meeting, rooms, connectivity, has_only_contacts);
     let remaining_task = match host_down {
         Some(host) => Some(remedy(host)),
@@ -165,7 +165,7 @@ fn advice_on_closed_room(rooms: &Rooms) -> Option<String> {
     }
     let membership = rooms.membership();
     let is_closed = |room| membership.subscription(room).is_none() && membership.leaf(room).is_none();
-    let room = membership.order().iter().find(|room| is_closed(room))?;
+    let room = membership.room_names().iter().find(|room| is_closed(room))?;
     Some(format!("room '{room}' opens when this node reaches a member: check that one is online"))
 }
 

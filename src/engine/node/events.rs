@@ -411,7 +411,7 @@ impl Node {
         self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
         // While the key of a private room is not confirmed, the rooms need to know which peers may connect
         // soon and could be asked about it.
-        if self.rooms.membership().private().is_settling() {
+        if self.rooms.membership().private().has_keys_to_confirm() {
             self.rooms.membership_mut().set_pending_peers(self.connections.pending_peers(now));
         }
     }

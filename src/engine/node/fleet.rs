@@ -137,7 +137,7 @@ impl Node {
         let leaf = &self.leaves.get().ok_or(NOT_BUILT)?.leaf;
         // A file that cannot be read may record a move. In either case, only the leaf's own room is joined.
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
-            return self.in_rooms(|rooms, cx| rooms.found(room, cx));
+            return self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx));
         }
         match self.become_leaf(invitation) {
             // The leaf has lost the file that recorded its move: its history has crossings, the records of
@@ -163,7 +163,7 @@ impl Node {
         let membership = self.rooms.membership();
         if let Some((_, other)) = &former
             && other.room != *room
-            && membership.order().contains(&other.room)
+            && membership.room_names().contains(&other.room)
         {
             return Err(Refusal::NotAdmitted(format!(
                 "this node is a leaf in '{}' already; leave that room first",
@@ -177,7 +177,7 @@ impl Node {
             .roster(room)
             .is_ok_and(|roster| roster.devices.len() == 1 && roster.invitations.is_empty());
         if hub == membership.local()
-            || membership.is_founded(room)
+            || membership.knows_private_room(room)
                 && (!is_unshared || leaves.hub.is_used() && !leaves.leaf.is_in(room))
         {
             return Err(Refusal::NameTaken(room.clone()));
@@ -185,8 +185,8 @@ impl Node {
         if let Some(why) = leaves.leaf.file().obstacle() {
             return Err(Refusal::Private(why));
         }
-        let is_adopted = membership.is_founded(room) && !leaves.leaf.is_in(room);
-        self.in_rooms(|rooms, cx| rooms.found(room, cx))?;
+        let is_adopted = membership.knows_private_room(room) && !leaves.leaf.is_in(room);
+        self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx))?;
         // The hub must not get the messages of a room that this node had for itself.
         if is_adopted
             && let Some(bridge) = self.rooms.bridge()
@@ -197,7 +197,7 @@ impl Node {
             return Err(Refusal::NameTaken(room.clone()));
         }
         self.name_hub(hub, former.map(|(hub, _)| hub))?;
-        self.choices.add_paired_room(room, self.rooms.membership().order());
+        self.choices.add_paired_room(room, self.rooms.membership().room_names());
         if let Some(leaves) = self.leaves.get_mut() {
             leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now());
         }
@@ -222,7 +222,7 @@ impl Node {
         let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
         let result = match &request.command {
             Command::Confirm { room, .. }
-                if self.rooms.membership().named(room.clone()).is_ok_and(|room| leaves.leaf.is_in(&room)) =>
+                if self.rooms.membership().resolve_room(room.clone()).is_ok_and(|room| leaves.leaf.is_in(&room)) =>
             {
                 leaves.leaf.confirm(request.answer, &mut self.rooms, &mut leaves.links, Instant::now());
                 return None;
@@ -278,7 +278,7 @@ impl Node {
     fn revoke_leaf_invitations(&mut self, room: Option<Room>) -> Result<bool, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         leaves.hub.check_file()?;
-        let Ok(room) = rooms.membership().named(room) else { return Ok(false) };
+        let Ok(room) = rooms.membership().resolve_room(room) else { return Ok(false) };
         if !leaves.hub.revoke_all(&room, rooms) {
             return Ok(false);
         }
@@ -334,7 +334,7 @@ impl Node {
             }
             Command::Remove { room, peer, .. } => return self.remove_leaf(peer, room.as_ref(), false),
             Command::Invite { room, name: Some(name), .. } => {
-                if let Ok(room) = rooms.membership().named(room.clone()) {
+                if let Ok(room) = rooms.membership().resolve_room(room.clone()) {
                     leaves.hub.check_member_name(name, &room, rooms)?;
                 }
                 return Ok(None);
@@ -374,7 +374,7 @@ impl Node {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let Some(leaf) = found else {
             let membership = rooms.membership();
-            let first_private = membership.order().iter().find(|room| membership.is_private(room));
+            let first_private = membership.room_names().iter().find(|room| membership.is_private(room));
             if let Some(room) = room.or(first_private) {
                 leaves.hub.check_member_name(name, room, rooms)?;
             }
@@ -401,7 +401,7 @@ impl Node {
         group: Option<&RosterName>,
         terms: Terms,
     ) -> Result<Answer, Refusal> {
-        let room = room.map_or_else(|| self.rooms.membership().named(None), Ok)?;
+        let room = room.map_or_else(|| self.rooms.membership().resolve_room(None), Ok)?;
         let local = *self.swarm.local_peer_id();
         let addrs: Vec<_> = self
             .connectivity()
@@ -416,7 +416,7 @@ impl Node {
                 !self.rooms.log().has_disk(),
                 "a hub needs a history on disk; start the node with --remember or --history",
             ),
-            (membership.leaf(&room).is_some() || membership.is_kept(&room), "only a member can be a hub"),
+            (membership.leaf(&room).is_some() || membership.is_keeper_of(&room), "only a member can be a hub"),
             (
                 group.is_some_and(|name| name.device().is_some()),
                 "--as names the group of the leaves, so it has no slash",
@@ -426,8 +426,8 @@ impl Node {
         if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
             return Err(Refusal::Private(why.into()));
         }
-        let is_old = membership.is_founded(&room);
-        self.in_rooms(|rooms, cx| rooms.found(&room, cx))?;
+        let is_old = membership.knows_private_room(&room);
+        self.in_rooms(|rooms, cx| rooms.join_or_create_private(&room, cx))?;
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =

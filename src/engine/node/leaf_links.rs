@@ -119,7 +119,7 @@ impl LeafLinks {
     ) -> Option<PeerId> {
         let leaves = self.leaves.get()?;
         let (hub, Invitation { room, .. }) = leaves.leaf.hub()?;
-        let joined = rooms.membership().order();
+        let joined = rooms.membership().room_names();
         let is_only_leaf = !has_other_duties && matches!(joined, [only] if only == room);
         let has_direct_link = leaves.links.has(hub) && !table.is_relayed(hub);
         let is_joined = joined.contains(room);

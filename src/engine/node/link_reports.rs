@@ -60,7 +60,7 @@ impl LinkReports {
         let summary = Some(Summary {
             links: leaves.links.count(),
             registry_revision: leaves.registry_revision(),
-            is_in_room: rooms.membership().is_founded(room),
+            is_in_room: rooms.membership().knows_private_room(room),
             is_leaf: leaves.leaf.is_in(room),
         });
         if summary != self.summary {

@@ -256,7 +256,7 @@ fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     // restart, and nothing records that one was made.
     let is_public = |room: &Room| !membership.is_private(room) && room.as_str() != DEFAULT_ROOM;
     let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
-    if cx.exposure.is_relay() || has_invited || membership.order().iter().any(is_public) {
+    if cx.exposure.is_relay() || has_invited || membership.room_names().iter().any(is_public) {
         list.add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
     }
     list.wishes

@@ -29,7 +29,7 @@ use crate::{
             roster::{IssuedInvitation, if_private},
         },
         directory::Directory,
-        rooms::{Rooms, Stored, private::invitation_id},
+        rooms::{Rooms, AwaitedFile, private::invitation_id},
         settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
@@ -67,7 +67,7 @@ impl Node {
             self.return_to_paired_rooms();
         }
         if let Some(lack) = lack
-            && self.rooms.membership().order().is_empty()
+            && self.rooms.membership().room_names().is_empty()
         {
             self.rooms
                 .membership_mut()
@@ -93,7 +93,7 @@ impl Node {
 
     /// Joins the rooms that were closed or unknown while a state file could not be read.
     pub(super) fn join_returned(&mut self) {
-        let order = self.rooms.membership().order().to_vec();
+        let order = self.rooms.membership().room_names().to_vec();
         let mut rooms = self.in_rooms(|rooms, cx| rooms.take_recovered(cx));
         let is_remembered = self.choices.take_returned_remembered();
         let is_paired = self.choices.take_returned_paired_rooms();
@@ -113,7 +113,7 @@ impl Node {
         for room in &rooms {
             self.join_or_report(room, config);
         }
-        self.rooms.membership_mut().sort(&order);
+        self.rooms.membership_mut().move_to_front(&order);
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
@@ -122,7 +122,7 @@ impl Node {
     /// Joins a room of the configuration while the node runs, and reports a failure to the frontends.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
         match self.join_configured(room, config) {
-            Ok(()) => self.choices.remember_room(room, self.rooms.membership().order()),
+            Ok(()) => self.choices.remember_room(room, self.rooms.membership().room_names()),
             Err(why) => {
                 self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
             }
@@ -159,7 +159,7 @@ impl Node {
             Err(why @ (Refusal::Expired(_) | Refusal::NameTaken(_) | Refusal::NotAdmitted(_))) => {
                 // `hold` keeps the room in the list as a closed room, so that lines typed for it go to no
                 // other room.
-                self.in_rooms(|rooms, cx| rooms.hold(room, why, cx))
+                self.in_rooms(|rooms, cx| rooms.list_as_closed(room, why, cx))
             }
             result => result,
         }
@@ -175,12 +175,12 @@ impl Node {
     /// Joins a private room, and creates it first if there is none of that name. Answers when its key is
     /// stored.
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
-        match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
+        match self.in_rooms(|rooms, cx| rooms.join_or_create_private(&room, cx)) {
             Ok(()) => {
                 self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
                 let joined = self.joined(room);
                 let answer = self.choices.after_writes(answer, &mut self.rooms);
-                self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
+                self.rooms.membership_mut().answer_when_stored(AwaitedFile::PrivateRooms, Ok(joined), answer);
             }
             Err(refusal) => reply(&answer, Err(refusal)),
         }
@@ -193,10 +193,10 @@ impl Node {
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
             Command::Invite { room, role, name: guest, terms } => {
-                let name = room.as_ref().or(self.rooms.membership().order().first());
+                let name = room.as_ref().or(self.rooms.membership().room_names().first());
                 // The command would have created a private room, but that room exists already.
                 let is_old =
-                    role.is_some() && name.is_some_and(|name| self.rooms.membership().is_founded(name));
+                    role.is_some() && name.is_some_and(|name| self.rooms.membership().knows_private_room(name));
                 self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
                     issue: issue(&self.rooms, &line, terms).map(if_private),
                     invitation: line,
@@ -205,7 +205,7 @@ impl Node {
                 })
             }
             Command::Revoke { room, keepers } => {
-                let room = self.rooms.membership().named(room);
+                let room = self.rooms.membership().resolve_room(room);
                 room.and_then(|room| self.rooms.edit_rosters().revoke_invitations(&room, keepers))
                     .map(|()| Answer::Done)
             }
@@ -222,8 +222,8 @@ impl Node {
             Err(_) | Ok(Answer::Invitation { invitation: Invitation { secret: None, .. }, .. }) => {
                 return reply(&answer, result);
             }
-            Ok(Answer::Peer(..)) => Stored::Muted,
-            Ok(_) => Stored::PrivateRooms,
+            Ok(Answer::Peer(..)) => AwaitedFile::Muted,
+            Ok(_) => AwaitedFile::PrivateRooms,
         };
         let answer = self.choices.after_writes(answer, &mut self.rooms);
         self.rooms.membership_mut().answer_when_stored(stored, result, answer);
@@ -299,9 +299,9 @@ impl Node {
         let room = match room {
             // A private room need not exist yet.
             Some(room) if role.is_some() => room,
-            room => self.rooms.membership().named(room)?,
+            room => self.rooms.membership().resolve_room(room)?,
         };
-        let was_founded = self.rooms.membership().is_founded(&room);
+        let was_founded = self.rooms.membership().knows_private_room(&room);
         let secret = self.in_rooms(|rooms, cx| rooms.invite_as(&room, role, guest, terms, cx))?;
         if secret.is_some() && !was_founded {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
@@ -310,7 +310,7 @@ impl Node {
             self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         }
         // A keeper stores a room's history without reading it, and does not even learn the room's name.
-        let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
+        let room = if role == Some(Role::Keeper) { self.rooms.membership().name_at_keeper(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
         let mut addrs = self.connectivity().advertised();
@@ -384,7 +384,7 @@ impl Node {
     /// join it again.
     pub(super) fn leave_for_good(&mut self, room: &Room, answer: Reply) {
         // The number of this node's messages that no other member has, and that are lost by leaving.
-        let dropped = self.rooms.only_copies(room);
+        let dropped = self.rooms.unshared_message_count(room);
         let result =
             self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });
         let was_paired = self.choices.remove_paired_room(room);

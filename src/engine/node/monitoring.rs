@@ -48,7 +48,7 @@ pub(super) fn collect(
         all.refusals = refusals;
     }
     let now = (rooms.clocks().time().ms() / 1000) as u32;
-    for room in rooms.membership().order() {
+    for room in rooms.membership().room_names() {
         // Anybody who reaches the port can read the names, so members are listed only if `--fleet` names
         // their room.
         let lists_members = fleet.contains(&Grantee::Room(room.clone()));
@@ -117,7 +117,7 @@ impl Readiness {
         BUILT?;
         let membership = rooms.membership();
         if let Some(lack) = lack_of_rooms(config, rooms)
-            && membership.order().is_empty()
+            && membership.room_names().is_empty()
         {
             return Err(Refusal::NotAdmitted(lack));
         }
@@ -127,7 +127,7 @@ impl Readiness {
             (is_nobody || host.state == HostState::Up) && now >= self.alone_after
         };
         let is_first = bootstraps.named(now).all(is_settled);
-        for room in membership.order() {
+        for room in membership.room_names() {
             // A guest, which has joined by an invitation and is not in the roster yet, got its key from a
             // member, and so is not the first.
             let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());

@@ -26,7 +26,7 @@ use crate::{
         api::{Answer, Command, Event, PairOutcome, PairRequest, Refusal, directions::Directions, reply},
         meeting::Meeting,
         pairing::{self, Open, Partner},
-        rooms::{Rooms, Stored},
+        rooms::{Rooms, AwaitedFile},
         settings::{Config, MainlineConfig},
     },
     net::scope,
@@ -48,7 +48,7 @@ impl Node {
             None => Err(Refusal::Contact("no pairing is open".into())),
         };
         if has_room && result.is_ok() {
-            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, answer);
+            self.rooms.membership_mut().answer_when_stored(AwaitedFile::PrivateRooms, result, answer);
         } else {
             reply(&answer, result);
         }
@@ -190,7 +190,7 @@ impl Node {
             stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
         // The room, if the invitation below is about to create it.
-        let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
+        let founded = wish.room.clone().filter(|room| !self.rooms.membership().knows_private_room(room));
         let name = own_name(&self.rooms);
         let mut invitation = None;
         if let Some(room) = &wish.room {

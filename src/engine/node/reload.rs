@@ -263,7 +263,7 @@ impl Node {
         for room in changes.to_leave() {
             // The user may have left the room already. A private room keeps its keys, since the file may name
             // it again.
-            let _ = self.in_rooms(|rooms, cx| rooms.part(room, cx));
+            let _ = self.in_rooms(|rooms, cx| rooms.leave_keeping_keys(room, cx));
             self.choices.forget_room(room);
             self.choices.remove_paired_room(room);
         }
@@ -279,7 +279,7 @@ impl Node {
         if new.names_lobby() != self.reloads.config().names_lobby() {
             self.choices.set_lobby_named(new.names_lobby(), &mut self.rooms);
         }
-        self.rooms.membership_mut().sort(&new.rooms);
+        self.rooms.membership_mut().move_to_front(&new.rooms);
     }
 
     /// Applies changes of the bootstrap peers, relays, STUN servers and local networks.

@@ -55,7 +55,7 @@ impl FaultReview {
 impl Node {
     /// Runs a review if one is due, or if a room was joined or left or has a new list of members.
     pub(super) fn poll_faults(&mut self, now: Instant) {
-        let has_changed = self.rooms.membership_mut().take_unreviewed();
+        let has_changed = self.rooms.membership_mut().take_needs_fault_review();
         if features::PRIVATE.is_built && has_changed {
             self.rooms.membership_mut().review_names();
             // Permissions that were granted to a member's name end when that name is removed from the room.

@@ -27,7 +27,7 @@ use crate::{
             },
         },
         directory::{Directory, only},
-        rooms::{Rooms, Stored},
+        rooms::{Rooms, AwaitedFile},
         settings::Grantee,
     },
 };
@@ -39,8 +39,8 @@ impl Node {
             return Err(Refusal::NotBuilt(features::PRIVATE.noun));
         }
         let rooms = match room {
-            Some(room) => vec![self.rooms.membership().named(Some(room))?],
-            None => self.rooms.membership().order().to_vec(),
+            Some(room) => vec![self.rooms.membership().resolve_room(Some(room))?],
+            None => self.rooms.membership().room_names().to_vec(),
         };
         self.review_faults(Instant::now());
         Ok(Answer::Devices(self.devices().list(&rooms)))
@@ -190,7 +190,7 @@ impl Node {
     fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
-        self.choices.remember_room(&room, self.rooms.membership().order());
+        self.choices.remember_room(&room, self.rooms.membership().room_names());
         let roster = self.rooms.roster(&room)?;
         let remove = resolve_names(&self.directory(), &roster, &recovery.remove, false)?;
         let mut keep = resolve_names(&self.directory(), &roster, &recovery.keep, true)?;
@@ -225,7 +225,7 @@ impl Node {
         sort_by_name(&mut answer.roster.devices);
         let result = Ok(Answer::Roster(if_private(answer)));
         if is_change {
-            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, client);
+            self.rooms.membership_mut().answer_when_stored(AwaitedFile::PrivateRooms, result, client);
         } else {
             reply(&client, result);
         }
@@ -237,14 +237,14 @@ impl Node {
 /// The default is the first private room, because the first of all rooms is often the public lobby.
 fn private_room(rooms: &Rooms, room: Option<Room>) -> Result<Room, Refusal> {
     let membership = rooms.membership();
-    let first_private = || membership.order().iter().find(|room| membership.is_private(room)).cloned();
-    membership.named(room.or_else(first_private))
+    let first_private = || membership.room_names().iter().find(|room| membership.is_private(room)).cloned();
+    membership.resolve_room(room.or_else(first_private))
 }
 
 /// Finds the room in which an invitation is open. Without a `room`, it searches all private rooms.
 fn room_of_invitation(rooms: &Rooms, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
     let mut rosters = match room {
-        Some(_) => vec![rooms.roster(&rooms.membership().named(room)?)?],
+        Some(_) => vec![rooms.roster(&rooms.membership().resolve_room(room)?)?],
         None => rooms.rosters(),
     };
     rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));

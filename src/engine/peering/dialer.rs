@@ -85,7 +85,7 @@ impl Connections {
     /// closed.
     pub(super) fn hurry_key_holders(&mut self, rooms: &Rooms, now: Instant) {
         let private = rooms.membership().private();
-        if !private.is_settling() {
+        if !private.has_keys_to_confirm() {
             return self.expected.end_wait();
         }
         let lost: Vec<PeerId> = self.expected.with_sign(Sign::LostConnection, now).collect();

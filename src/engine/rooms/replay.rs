@@ -23,15 +23,15 @@ use super::limits;
 use crate::{base::model::Timestamp, net::shares};
 
 /// Minimum time between two searches for silent authors, since each search visits all authors.
-const AUTHOR_SWEEP: Duration = Duration::from_secs(60 * 60);
+const AUTHOR_SWEEP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// How much further than the elapsed time an author's timestamps may advance after it has answered a
 /// challenge, by which it proves that a timestamp is new. It is twice [`limits::CLOCK_FOLLOWED`].
-const ECHO_SLACK: Duration = Duration::from_secs(2 * 60);
+const PROOF_TOLERANCE: Duration = Duration::from_secs(2 * 60);
 
 /// Number of an author's latest timestamps that stay known when it answers a challenge, including those of
 /// its goodbyes. They count towards the [`limits::REPLAY_WINDOW`].
-const ECHO_KEPT: usize = 32;
+const TIMESTAMPS_KEPT_ON_PROOF: usize = 32;
 
 /// The result of the filter for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub struct Replay {
     /// The latest timestamps of evicted authors.
     traces: Traces,
     /// The number of fresh messages so far. It shows which author has been silent longest.
-    messages: u64,
+    message_count: u64,
     /// From this time on, a new author triggers a search for silent authors.
     next_sweep: Timestamp,
 }
@@ -79,7 +79,7 @@ pub struct Seen {
     /// The index of each message in the order of arrival, by author and sequence number.
     known: HashedMap,
     /// The number of messages remembered so far, which is the latest index.
-    messages: u64,
+    message_count: u64,
 }
 
 impl Seen {
@@ -91,8 +91,8 @@ impl Seen {
         if self.known.len() >= limits::PLAIN_SEEN {
             self.known.drop_lowest();
         }
-        self.messages += 1;
-        self.known.insert(&(author, number), self.messages);
+        self.message_count += 1;
+        self.known.insert(&(author, number), self.message_count);
         true
     }
 }
@@ -105,8 +105,8 @@ struct Window {
     floor: Timestamp,
     /// Timestamps above this one are from before the author restarted with an earlier clock, and are stale.
     ceiling: Timestamp,
-    /// [`Replay::messages`] at the author's last fresh message.
-    last: u64,
+    /// [`Replay::message_count`] at the author's last fresh message.
+    last_message_index: u64,
     /// The address of the peer that delivered the author's first message.
     from: IpAddr,
     /// A timestamp that the author has proven to be new, and this node's time at that moment.
@@ -124,7 +124,7 @@ impl Replay {
     fn new(authors: usize, traces: usize) -> Self {
         let traces = Traces::new(traces);
         let next_sweep = Timestamp::default();
-        Replay { authors: HashMap::new(), max_authors: authors, traces, messages: 0, next_sweep }
+        Replay { authors: HashMap::new(), max_authors: authors, traces, message_count: 0, next_sweep }
     }
 
     /// Checks a message of `author` at `time`, and remembers it if it is fresh. The first message of an
@@ -158,8 +158,8 @@ impl Replay {
         }
         let freshness = window.check(time);
         if freshness == Freshness::Fresh {
-            self.messages += 1;
-            window.last = self.messages;
+            self.message_count += 1;
+            window.last_message_index = self.message_count;
         }
         freshness
     }
@@ -170,7 +170,7 @@ impl Replay {
         self.evict(arrival.now);
         let mut seen =
             self.authors.get_mut(&author).map(|window| std::mem::take(&mut window.seen)).unwrap_or_default();
-        while seen.len() > ECHO_KEPT {
+        while seen.len() > TIMESTAMPS_KEPT_ON_PROOF {
             seen.pop_front();
         }
         let proof = Some((time, arrival.now));
@@ -215,20 +215,20 @@ impl Replay {
         if !is_full && now < self.next_sweep {
             return;
         }
-        self.next_sweep = now.ahead(AUTHOR_SWEEP);
+        self.next_sweep = now.ahead(AUTHOR_SWEEP_INTERVAL);
         let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
         let is_in_network =
             |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
-        let last: Vec<u64> =
-            self.authors.values().filter(|window| is_in_network(window)).map(|w| w.last).collect();
+        let last_indices: Vec<u64> =
+            self.authors.values().filter(|window| is_in_network(window)).map(|w| w.last_message_index).collect();
         // Evict several at once, so that a stream of new authors does not cause a search for each of them.
-        let at = (self.max_authors / 64).min(last.len().saturating_sub(1));
-        let oldest = traces::nth_lowest(last, at);
+        let at = (self.max_authors / 64).min(last_indices.len().saturating_sub(1));
+        let eviction_threshold = traces::nth_lowest(last_indices, at);
         let traces = &mut self.traces;
-        let since = now.back(limits::AUTHOR_SILENCE);
+        let silence_cutoff = now.back(limits::AUTHOR_SILENCE);
         self.authors.retain(|author, window| {
-            let is_silent = window.latest() < since && window.proof.is_none();
-            let stays = (window.last > oldest || !is_in_network(window)) && !is_silent;
+            let is_silent = window.latest() < silence_cutoff && window.proof.is_none();
+            let stays = (window.last_message_index > eviction_threshold || !is_in_network(window)) && !is_silent;
             if !stays {
                 traces.keep(author, window.latest(), now);
             }
@@ -244,7 +244,7 @@ impl Window {
             seen: VecDeque::new(),
             floor,
             ceiling: Timestamp::from_bits(u64::MAX),
-            last: 0,
+            last_message_index: 0,
             from,
             proof: None,
         }
@@ -257,9 +257,9 @@ impl Window {
 
     /// Whether `time` is further beyond the proven timestamp than the author's clock can have run by `now`.
     fn outruns_proof(&self, time: Timestamp, now: Timestamp) -> bool {
-        self.proof.is_some_and(|(proven, then)| {
-            time.back(ECHO_SLACK).bits().saturating_sub(proven.bits())
-                > now.bits().saturating_sub(then.bits())
+        self.proof.is_some_and(|(proven, proven_at)| {
+            time.back(PROOF_TOLERANCE).bits().saturating_sub(proven.bits())
+                > now.bits().saturating_sub(proven_at.bits())
         })
     }
 

@@ -102,9 +102,9 @@ impl<'a> Iterator for Values<'a> {
 }
 
 impl Content {
-    /// Packs up to `most` of the first `lines` into a batch, and returns it with the number of lines packed.
-    /// Returns `None` if the first line has to be sent alone.
-    pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, most: usize) -> Option<(Self, usize)> {
+    /// Packs up to `max_lines` of the first `lines` into a batch, and returns it with the number of lines
+    /// packed. Returns `None` if the first line has to be sent alone.
+    pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, max_lines: usize) -> Option<(Self, usize)> {
         let mut values = Vec::new();
         let mut size = 0;
         let mut has_texts = None;
@@ -121,7 +121,7 @@ impl Content {
             let fits = BATCH.len() + size + value.size() < limits::TEXT_BYTES;
             // A batch has only texts or only values, and its first line decides which.
             let is_same_kind = has_texts.is_none_or(|has_texts| has_texts == is_text);
-            if values.len() == most || !fits || !is_same_kind {
+            if values.len() == max_lines || !fits || !is_same_kind {
                 break;
             }
             has_texts = Some(is_text);
@@ -178,8 +178,8 @@ impl Data {
 
     /// Returns the position in the series, or `None` if the data is not part of a series.
     pub fn position(&self) -> Option<Position> {
-        let both = u64::from_be_bytes(*self.series.first_chunk()?);
-        (both < UNNUMBERED).then_some(Position { series: (both >> 32) as u32, number: both as u32 })
+        let id_and_number = u64::from_be_bytes(*self.series.first_chunk()?);
+        (id_and_number < UNNUMBERED).then_some(Position { series: (id_and_number >> 32) as u32, number: id_and_number as u32 })
     }
 
     /// Whether the payload consists of records.
@@ -209,7 +209,7 @@ mod tests {
             Content::Data(Data::new("a".parse().expect("valid"), vec![7; size], is_retained))
         };
         let (small, text) = (value(1, false), Content::Text("hi".into()));
-        let batch = |lines: &[&Content], most| Content::batch_of(&mut lines.iter().copied(), most);
+        let batch = |lines: &[&Content], max_lines| Content::batch_of(&mut lines.iter().copied(), max_lines);
         let (values, count) = batch(&[&small, &small, &text, &small], 9).expect("a batch");
         assert_eq!((count, values.lines(), values.is_chat(), values.is_of_series()), (2, 2, false, false));
         assert_eq!(values.data().expect("data").bytes, b"\x01\0\x01\0\0\0\x01a\x07".repeat(2));

@@ -162,7 +162,7 @@ pub enum RoomEvent {
 
 /// The file that has to be written before a command is answered.
 #[derive(Clone, Copy)]
-pub(crate) enum Stored {
+pub(crate) enum AwaitedFile {
     PrivateRooms,
     Muted,
 }
@@ -294,7 +294,7 @@ impl Rooms {
             MemberEvent::NewKey(room) => self.sending.reseal(&room, &mut self.shared),
             MemberEvent::NewNotice(room) => {
                 // The room's new signed state may have keys for messages that were unreadable so far.
-                if self.intake.take_unread(&room) {
+                if self.intake.take_had_unreadable(&room) {
                     self.shared.compare_anew(&room);
                 }
             }
@@ -367,7 +367,7 @@ impl Rooms {
         match result {
             StreamResult::History(event) => {
                 if let Some(ended) = self.recovery.on_exchange(*event, is_connected, &mut self.shared, cx) {
-                    self.on_ended(ended, cx);
+                    self.on_exchange_ended(ended, cx);
                 }
             }
             StreamResult::Private(event) => {
@@ -379,11 +379,11 @@ impl Rooms {
     }
 
     /// Handles the end of an exchange with a neighbour, and queues the envelopes that it has fetched.
-    fn on_ended(&mut self, ended: Ended, cx: &mut Context<'_>) {
+    fn on_exchange_ended(&mut self, ended: Ended, cx: &mut Context<'_>) {
         if ended.is_proven()
             && self.shared.membership.admits(&ended.room, &ended.peer, None, &self.shared.clocks)
         {
-            self.shared.membership.meet(&ended.room, ended.peer, &self.shared.clocks, cx);
+            self.shared.membership.promote_to_neighbour(&ended.room, ended.peer, &self.shared.clocks, cx);
             self.route(cx);
         }
         self.confirmations.on_progress(&ended, &self.sending, &self.shared);
@@ -478,7 +478,7 @@ impl Rooms {
         if self.shared.log.history().is_on() {
             self.poll_history(cx);
         }
-        let rooms = self.shared.membership.order().to_vec();
+        let rooms = self.shared.membership.room_names().to_vec();
         for room in &rooms {
             recovery::poll_order(room, cx.mesh, &mut self.shared);
             if recovery::has_just_caught_up(room, cx.mesh, &self.shared) {
@@ -505,7 +505,7 @@ impl Rooms {
 
     /// Serves the exchanges and the disk, and validates some of what neighbours have sent.
     fn poll_history(&mut self, cx: &mut Context<'_>) {
-        for room in self.poll_return() {
+        for room in self.poll_recovered_disk() {
             self.sending.restore_staged(&room, &mut self.shared, cx);
         }
         while let Some(errand) = self.recovery.next_errand() {
@@ -536,7 +536,7 @@ impl Rooms {
 
     /// If the history's disk has just come back, lets readers and neighbours get what the disk has. Returns
     /// the rooms whose ledgers were merged with the stored ones.
-    fn poll_return(&mut self) -> Vec<Room> {
+    fn poll_recovered_disk(&mut self) -> Vec<Room> {
         if features::HISTORY.is_built
             && let Some(merged) =
                 self.shared.log.take_recovered_database(&self.shared.membership, &self.shared.clocks)
@@ -571,7 +571,7 @@ impl Rooms {
         self.shared.membership.privacy_mut().flush_names().await;
         features::run_if(|| features::HISTORY.is_built, self.shared.log.await_disk(&self.shared.clocks))
             .await;
-        self.poll_return();
+        self.poll_recovered_disk();
         features::run_if(|| features::HISTORY.is_built, self.shared.log.save_history(&self.shared.clocks))
             .await;
         self.route_answers();

@@ -609,7 +609,7 @@ fn find_rule<'a>(
     let is_member = || {
         rooms
             .membership()
-            .order()
+            .room_names()
             .iter()
             .any(|room| rooms.membership().includes(&Grantee::Room(room.clone()), peer))
     };

@@ -514,8 +514,8 @@ impl PrivateRooms {
         if self.file.is_unsaved() || self.is_untidy || self.has_event() {
             return Some(now);
         }
-        let question = if self.exchanges.has_room() { self.questions.next_timeout(now) } else { None };
-        let settled = self.rooms.iter().filter_map(|(name, known)| self.questions.settled(name, known)).min();
+        let question = if self.exchanges.has_capacity() { self.questions.next_timeout(now) } else { None };
+        let settled = self.rooms.iter().filter_map(|(name, known)| self.questions.confirmation_time(name, known)).min();
         [question, settled, self.retry, self.tidy, self.next_expiry].into_iter().flatten().min()
     }
 
@@ -536,13 +536,13 @@ impl PrivateRooms {
         if std::mem::take(&mut self.is_untidy) {
             self.tidy.get_or_insert(now + limits::ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64()));
         }
-        while self.exchanges.has_room()
+        while self.exchanges.has_capacity()
             && let Some((peer, name)) = self.questions.next(now)
         {
             let joined = self.rooms.get(&name).filter(|known| known.is_joined);
             match joined.and_then(|known| Question::new(&self.own.peer, peer, &name, known)) {
                 Some(question) => self.exchanges.ask(question),
-                None => self.questions.on_end(&peer, &name, Outcome::Dropped),
+                None => self.questions.on_end(&peer, &name, Outcome::Abandoned),
             }
         }
         self.confirm_settled(now);
@@ -556,7 +556,7 @@ impl PrivateRooms {
             Ok(_) => Outcome::Answered,
             // The peer does not know the room, or is busy.
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                if self.rooms.get(name).is_some_and(matters) { Outcome::Missed } else { Outcome::Dropped }
+                if self.rooms.get(name).is_some_and(matters) { Outcome::ClosedByPeer } else { Outcome::Abandoned }
             }
             Err(e) => {
                 logs::debug!("{peer} does not say whether '{name}' has a new key: {e}");
@@ -615,7 +615,7 @@ impl PrivateRooms {
     /// Explains to the user why there may be private rooms that this node does not know, and what to do about
     /// it.
     pub(crate) fn doubt(&self) -> Option<&str> {
-        if features::PRIVATE.is_built { self.file.doubt() } else { None }
+        if features::PRIVATE.is_built { self.file.lost_rooms_warning() } else { None }
     }
 
     /// Returns the names of all known private rooms, including one whose record in the file is cut off.
@@ -639,7 +639,7 @@ impl PrivateRooms {
     /// command first.
     pub(crate) fn open_when_stored(&mut self) {
         if features::PRIVATE.is_built {
-            self.file.await_write();
+            self.file.note_waiting_client();
         }
     }
 

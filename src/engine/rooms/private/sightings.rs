@@ -93,39 +93,39 @@ impl Sightings {
         if entry.nick == nick.as_str() {
             return false;
         }
-        let before = std::mem::replace(&mut entry.nick, nick.as_str().into());
+        let former_nick = std::mem::replace(&mut entry.nick, nick.as_str().into());
         // Nicknames that are easy to confuse have the same look.
-        if look(&before) != look(nick.as_str()) {
+        if look(&former_nick) != look(nick.as_str()) {
             let is_namesake = self.with_nick_like(nick).any(|(other, _)| other != peer);
             self.entry_mut(peer).is_namesake = is_namesake;
         }
-        before.is_empty() || self.entry_mut(peer).is_namesake
+        former_nick.is_empty() || self.entry_mut(peer).is_namesake
     }
 
     /// Whether a device is a *namesake*: it took its nickname after another member had a similar one.
     /// `is_member` tells which devices are members.
     ///
-    /// `by_presence` is the answer according to the order in which members came online, which every restart
-    /// changes. That answer is returned unless the stored order contradicts it.
+    /// `is_namesake_by_presence` is the answer according to the order in which members came online, which
+    /// every restart changes. That answer is returned unless the stored order contradicts it.
     pub(super) fn is_namesake(
         &self,
         peer: &PeerId,
         nick: &Nick,
-        by_presence: bool,
+        is_namesake_by_presence: bool,
         is_member: &dyn Fn(&PeerId) -> bool,
     ) -> bool {
         let is_contradicted =
-            self.0.get(peer).is_some_and(|own| own.is_namesake != by_presence && own.nick == nick.as_str())
+            self.0.get(peer).is_some_and(|own| own.is_namesake != is_namesake_by_presence && own.nick == nick.as_str())
                 && self
                     .with_nick_like(nick)
-                    .any(|(other, sighting)| sighting.is_namesake == by_presence && is_member(other));
-        by_presence != is_contradicted
+                    .any(|(other, sighting)| sighting.is_namesake == is_namesake_by_presence && is_member(other));
+        is_namesake_by_presence != is_contradicted
     }
 
     /// Returns the devices whose nicknames look like `nick`.
     fn with_nick_like(&self, nick: &Nick) -> impl Iterator<Item = (&PeerId, &Sighting)> {
-        let wanted = look(nick.as_str());
-        self.0.iter().filter(move |(_, sighting)| look(&sighting.nick) == wanted)
+        let wanted_look = look(nick.as_str());
+        self.0.iter().filter(move |(_, sighting)| look(&sighting.nick) == wanted_look)
     }
 
     pub(super) fn on_announced(&mut self, peer: &PeerId, version: &str, backlog: u64) {
@@ -134,11 +134,11 @@ impl Sightings {
         entry.backlog = backlog;
     }
 
-    /// Records an exchange of notices with a device. `keeper` is the number of a keeper's invitation, and 0
-    /// for a member.
-    pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper: u32, release: Release, seconds: u32) {
+    /// Records an exchange of notices with a device. `keeper_invitation` is the number of a keeper's
+    /// invitation, and 0 for a member.
+    pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper_invitation: u32, release: Release, seconds: u32) {
         let entry = self.entry_mut(peer);
-        entry.keeper = keeper;
+        entry.keeper = keeper_invitation;
         entry.seen = seconds;
         entry.is_old = release.is_old;
         entry.knows_terms = release.knows_terms;

@@ -37,7 +37,7 @@ pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
         + 512)) as u64;
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Stored {
+struct StoredRooms {
     #[prost(message, repeated, tag = "1")]
     rooms: Vec<StoredRoom>,
 }
@@ -45,44 +45,44 @@ struct Stored {
 /// Decodes the file. Returns its rooms, whether it was intact, and the name of a room whose record is
 /// damaged, if that name is still readable. Of a damaged file, the rooms before the damage are returned.
 pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<Room>) {
-    let mut stored = Stored::default();
+    let mut stored = StoredRooms::default();
     let mut rooms = KnownRooms::default();
-    let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
+    let mut is_intact = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
     // The damaged record follows the decoded ones, after one byte with its tag.
-    let cut =
-        if is_whole { None } else { bytes.get(MAGIC.len() + stored.encoded_len() + 1..).and_then(name_at) };
+    let damaged_room =
+        if is_intact { None } else { bytes.get(MAGIC.len() + stored.encoded_len() + 1..).and_then(truncated_record_name) };
     for room in stored.rooms {
         let Ok(name) = room.name.parse::<Room>() else {
-            is_whole = false;
+            is_intact = false;
             continue;
         };
         let is_given_up = room.is_given_up;
         let sightings = Sightings::decode(&room.sightings);
         let is_left = room.is_left;
-        let status = status(&room, own).unwrap_or_else(|| {
+        let status = restore_status(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
             RoomStatus::Closed(ClosedRoom::lost(room))
         });
         rooms.insert(name, KnownRoom { is_given_up, is_left, sightings, ..KnownRoom::new(status) });
     }
-    (rooms, is_whole, cut)
+    (rooms, is_intact, damaged_room)
 }
 
 /// Whether the structure of a file is broken. The check needs no key.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
-    bytes.strip_prefix(MAGIC).is_none_or(|mut bytes| Stored::default().merge(&mut bytes).is_err())
+    bytes.strip_prefix(MAGIC).is_none_or(|mut bytes| StoredRooms::default().merge(&mut bytes).is_err())
 }
 
 /// Returns the rooms in a file that the user has left. That needs no key.
 pub(crate) fn left_rooms(bytes: &[u8]) -> Vec<Room> {
-    let mut stored = Stored::default();
+    let mut stored = StoredRooms::default();
     // The rooms before any damage are still read.
     let _ = stored.merge(bytes.strip_prefix(MAGIC).unwrap_or_default());
     stored.rooms.iter().filter(|room| room.is_left).filter_map(|room| room.name.parse().ok()).collect()
 }
 
 /// Returns the room name in a truncated record. `bytes` begins with the record's length, which is a varint.
-fn name_at(bytes: &[u8]) -> Option<Room> {
+fn truncated_record_name(bytes: &[u8]) -> Option<Room> {
     let mut bytes = &bytes[bytes.iter().position(|byte| *byte < 0x80)? + 1..];
     let mut room = StoredRoom::default();
     // The name is the first field, and stays when a later one fails.
@@ -91,20 +91,20 @@ fn name_at(bytes: &[u8]) -> Option<Room> {
 }
 
 /// Restores a room as open or closed. Returns `None` if this identity cannot use the record.
-fn status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
+fn restore_status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
     if room.secret.is_empty() {
-        return access(room, own).map(RoomStatus::Open);
+        return restore_access(room, own).map(RoomStatus::Open);
     }
     let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
     Some(RoomStatus::Closed(ClosedRoom {
-        former: access(room, own),
+        former: restore_access(room, own),
         notice: (!room.refused.is_empty()).then(|| room.refused[..].into()),
         ..ClosedRoom::new(room.secret.parse().ok()?, revision)
     }))
 }
 
 /// Opens the stored notice of a room, and restores its keys and forks.
-fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
+fn restore_access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     let seed = Seed::try_from(room.seed.as_slice()).ok();
     let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
     let ticket = seed.zip(role).map(|(seed, role)| Ticket { role, seed });
@@ -117,7 +117,7 @@ fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
 
 /// Encodes the file.
 pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
-    let stored = |(name, known): (&Room, &KnownRoom)| {
+    let encode_room = |(name, known): (&Room, &KnownRoom)| {
         let name = name.as_str().to_owned();
         let sightings = known.sightings.encode();
         let mut room = StoredRoom { name, sightings, ..StoredRoom::default() };
@@ -147,6 +147,6 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
         room
     };
     let mut bytes = MAGIC.to_vec();
-    bytes.extend(Stored { rooms: rooms.iter().map(stored).collect() }.encode_to_vec());
+    bytes.extend(StoredRooms { rooms: rooms.iter().map(encode_room).collect() }.encode_to_vec());
     bytes
 }

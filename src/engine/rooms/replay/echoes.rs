@@ -15,7 +15,7 @@ use crate::base::model::{MessageId, Room};
 
 /// Maximum number of open challenges and pending answers. Each takes 8 bytes of an announcement. The oldest
 /// is evicted, and is repeated at its author's next message.
-pub(super) const ECHOES: usize = 128;
+pub(super) const MAX_ECHOES: usize = 128;
 
 /// How long the answer to a challenge is accepted. It is several times `PRESENCE_INTERVAL`, because the
 /// members on the path may challenge the author first.
@@ -28,7 +28,7 @@ type Token = [u8; 8];
 #[derive(Default)]
 pub(crate) struct Echoes {
     /// Oldest first.
-    all: Vec<Echo>,
+    entries: Vec<Echo>,
 }
 
 /// A challenge or an answer, which this node's announcements in one room carry.
@@ -38,23 +38,23 @@ struct Echo {
     is_challenge: bool,
     /// The concatenated tokens of the announcements that have carried the challenge. Each announcement
     /// repeats it, since a member on the path may drop one.
-    announcements: Vec<u8>,
+    announcement_tokens: Vec<u8>,
     /// When the entry expires. `None` if it was not sent yet.
     expires: Option<Instant>,
 }
 
 impl Echoes {
     /// Challenges an author, because one of its messages was stale.
-    pub(crate) fn ask(&mut self, room: &Room, author: &PeerId, now: Instant) {
+    pub(crate) fn challenge(&mut self, room: &Room, author: &PeerId, now: Instant) {
         self.add(room, token(&author.to_bytes()), true, now);
     }
 
     /// Cancels the challenges to an author, because one of its messages was fresh. Otherwise a delayed answer
     /// could move the replay filter back before that message.
-    pub(crate) fn settle(&mut self, room: &Room, author: &PeerId) {
-        if !self.all.is_empty() {
+    pub(crate) fn cancel_challenges(&mut self, room: &Room, author: &PeerId) {
+        if !self.entries.is_empty() {
             let author = token(&author.to_bytes());
-            self.all.retain(|echo| echo.token != author || echo.expires.is_none() && echo.room != *room);
+            self.entries.retain(|echo| echo.token != author || echo.expires.is_none() && echo.room != *room);
         }
     }
 
@@ -68,24 +68,24 @@ impl Echoes {
         id: &MessageId,
         now: Instant,
     ) -> bool {
-        let is_asked = !tokens.is_empty() && contains_token(tokens, &token(&local.to_bytes()));
-        if is_asked {
+        let is_challenged = !tokens.is_empty() && contains_token(tokens, &token(&local.to_bytes()));
+        if is_challenged {
             self.add(room, token(id), false, now);
         }
-        is_asked
+        is_challenged
     }
 
     /// Whether the `tokens` of an author answer an open challenge to that author.
     pub(crate) fn is_answer(&self, author: &PeerId, tokens: &[u8], now: Instant) -> bool {
         let author = token(&author.to_bytes());
-        let mut open = self.all.iter().filter(|echo| echo.token == author && echo.is_open(now));
-        open.any(|echo| echo.announcements.as_chunks().0.iter().any(|token| contains_token(tokens, token)))
+        let mut open = self.entries.iter().filter(|echo| echo.token == author && echo.is_open(now));
+        open.any(|echo| echo.announcement_tokens.as_chunks().0.iter().any(|token| contains_token(tokens, token)))
     }
 
     /// Returns the tokens for the next announcement in a room.
     pub(crate) fn encode(&self, room: &Room, now: Instant) -> Vec<u8> {
         let mut tokens = Vec::new();
-        for echo in self.all.iter().filter(|echo| echo.room == *room && echo.is_open(now)) {
+        for echo in self.entries.iter().filter(|echo| echo.room == *room && echo.is_open(now)) {
             tokens.extend_from_slice(&echo.token);
         }
         tokens
@@ -94,26 +94,26 @@ impl Echoes {
     /// Records that the announcement `id` was sent with the tokens from [`Self::encode`]. Answers are sent
     /// only once, while challenges stay open.
     pub(crate) fn on_announced(&mut self, room: &Room, id: &MessageId, now: Instant) {
-        for echo in self.all.iter_mut().filter(|echo| echo.room == *room) {
-            echo.announcements.extend_from_slice(&token(id));
+        for echo in self.entries.iter_mut().filter(|echo| echo.room == *room) {
+            echo.announcement_tokens.extend_from_slice(&token(id));
             echo.expires.get_or_insert(if echo.is_challenge { now + ECHO_WAIT } else { now });
         }
-        self.all.retain(|echo| echo.is_open(now));
+        self.entries.retain(|echo| echo.is_open(now));
     }
 
     /// Adds a challenge or an answer, unless the same one is still open.
     fn add(&mut self, room: &Room, token: Token, is_challenge: bool, now: Instant) {
-        if self.all.iter().any(|echo| echo.token == token && echo.room == *room && echo.is_open(now)) {
+        if self.entries.iter().any(|echo| echo.token == token && echo.room == *room && echo.is_open(now)) {
             return;
         }
-        if self.all.len() >= ECHOES {
-            self.all.remove(0);
+        if self.entries.len() >= MAX_ECHOES {
+            self.entries.remove(0);
         }
-        self.all.push(Echo {
+        self.entries.push(Echo {
             room: room.clone(),
             token,
             is_challenge,
-            announcements: Vec::new(),
+            announcement_tokens: Vec::new(),
             expires: None,
         });
     }

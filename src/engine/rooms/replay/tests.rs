@@ -268,7 +268,7 @@ fn an_answer_counts_once_for_its_author_and_not_for_long() {
     let [room, other] = ["den", "lobby"].map(|name| name.parse().expect("a name"));
     let (ada, bob, now) = (PeerId::random(), PeerId::random(), std::time::Instant::now());
     let (mut reader, mut author) = (Echoes::default(), Echoes::default());
-    reader.ask(&room, &ada, now);
+    reader.challenge(&room, &ada, now);
     let question = reader.encode(&room, now);
     assert!(reader.encode(&other, now).is_empty());
     reader.on_announced(&room, &[1; 32], now);
@@ -279,10 +279,10 @@ fn an_answer_counts_once_for_its_author_and_not_for_long() {
     assert!(author.encode(&room, now).is_empty());
     assert!(reader.is_answer(&ada, &answer, now) && !reader.is_answer(&bob, &answer, now));
     assert!(!reader.is_answer(&ada, &answer, now + echoes::ECHO_WAIT));
-    reader.settle(&other, &ada);
-    reader.ask(&room, &ada, now);
+    reader.cancel_challenges(&other, &ada);
+    reader.challenge(&room, &ada, now);
     reader.on_announced(&room, &[3; 32], now);
     assert!(!reader.is_answer(&ada, &answer, now));
-    (0..1000).for_each(|_| reader.ask(&room, &PeerId::random(), now));
-    assert_eq!(reader.encode(&room, now).len(), 8 * echoes::ECHOES);
+    (0..1000).for_each(|_| reader.challenge(&room, &PeerId::random(), now));
+    assert_eq!(reader.encode(&room, now).len(), 8 * echoes::MAX_ECHOES);
 }

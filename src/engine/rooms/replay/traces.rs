@@ -30,7 +30,7 @@ pub(super) struct Traces {
     /// The latest timestamp that was dropped to make room.
     floor: Timestamp,
     /// Whether timestamps more than [`limits::CLOCK_AHEAD`] in the future were dropped.
-    has_dropped_far: bool,
+    has_dropped_far_future: bool,
 }
 
 impl HashedMap {
@@ -61,7 +61,7 @@ impl HashedMap {
 
 impl Traces {
     pub(super) fn new(capacity: usize) -> Self {
-        Traces { latest: HashedMap::default(), capacity, floor: Timestamp::default(), has_dropped_far: false }
+        Traces { latest: HashedMap::default(), capacity, floor: Timestamp::default(), has_dropped_far_future: false }
     }
 
     /// Returns the latest timestamp of an author, if it is known.
@@ -71,7 +71,7 @@ impl Traces {
 
     /// Stores the latest timestamp of an author. `now` is this node's time.
     pub(super) fn keep(&mut self, author: &PeerId, latest: Timestamp, now: Timestamp) {
-        if self.latest.len() >= self.capacity && !self.drop_far(now) {
+        if self.latest.len() >= self.capacity && !self.drop_far_future(now) {
             self.floor = self.floor.max(Timestamp::from_bits(self.latest.drop_lowest()));
         }
         self.latest.insert(author, latest.bits());
@@ -92,22 +92,22 @@ impl Traces {
             return true;
         }
         if self.latest.len() >= self.capacity / 2 {
-            self.drop_far(now);
+            self.drop_far_future(now);
             let latest = self.latest.numbers.values().map(|bits| Timestamp::from_bits(*bits));
             if latest.filter(|time| is_ahead(*time, limits::CLOCK_SLACK)).count() >= self.capacity / 2 {
                 return false;
             }
         }
-        !(self.has_dropped_far && is_ahead(time, limits::CLOCK_AHEAD))
+        !(self.has_dropped_far_future && is_ahead(time, limits::CLOCK_AHEAD))
     }
 
     /// Drops the timestamps that are further ahead than any honest clock. Returns whether there were any.
-    fn drop_far(&mut self, now: Timestamp) -> bool {
+    fn drop_far_future(&mut self, now: Timestamp) -> bool {
         let before = self.latest.len();
-        let far = now.ahead(limits::CLOCK_AHEAD).bits();
-        self.latest.numbers.retain(|_, latest| *latest <= far);
+        let latest_honest = now.ahead(limits::CLOCK_AHEAD).bits();
+        self.latest.numbers.retain(|_, latest| *latest <= latest_honest);
         let has_dropped = self.latest.len() < before;
-        self.has_dropped_far |= has_dropped;
+        self.has_dropped_far_future |= has_dropped;
         has_dropped
     }
 }

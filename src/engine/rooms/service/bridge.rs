@@ -141,11 +141,9 @@ impl Bridge<'_> {
     /// started.
     pub(crate) fn obstacle(&mut self, room: &Room) -> Option<&'static str> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
-        // `is_founded` means that the room is private and known. `is_kept` means that this node only stores
-        // it.
         if membership.subscription(room).is_none()
-            || !membership.is_founded(room)
-            || membership.is_kept(room)
+            || !membership.knows_private_room(room)
+            || membership.is_keeper_of(room)
             || membership.exclusion(room, clocks).is_some()
         {
             return Some("the node cannot write in the room");
@@ -188,16 +186,16 @@ impl Bridge<'_> {
         let LinkProgress { scope, due, .. } = *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
         let index = self.outbound.index(room, self.ledger(room)?.counts.length, self.shared)?;
         if scope != far.scopes[0] {
-            let has_waiting = due.is_some_and(|due| index.next_command(scope, due).is_some());
+            let has_waiting_commands = due.is_some_and(|due| index.next_command(scope, due).is_some());
             let crossing = self.crossing(far)?;
             crossing.scope = far.scopes[0];
             if scope != 0 && !far.is_hub() {
                 crossing.is_renamed = true;
-                if has_waiting {
+                if has_waiting_commands {
                     crossing.drop_commands();
                 }
             }
-            self.store_soon(room);
+            self.schedule_commit(room);
         }
         self.crossing(far)
     }
@@ -228,7 +226,7 @@ impl Bridge<'_> {
     }
 
     /// Returns the offset at which to continue for a far end that has stored the lines up to a mark.
-    pub(crate) fn resume(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
+    pub(crate) fn resume_offset(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let LinkProgress { first, passed, .. } = *ledger.crossings.get(far.peer)?;
         let offset = match ledger.counts_of(mark.log) {
@@ -236,7 +234,7 @@ impl Bridge<'_> {
             // The leaf needs the retained values, and gets the other lines only from `due` on, which is the
             // offset of its first waiting command.
             None if !far.is_hub() => 0,
-            None if is_foreign(mark, ledger) => passed,
+            None if is_of_other_history(mark, ledger) => passed,
             // A restored hub lacks lines that it has acknowledged.
             None => passed.min(mark.offset),
         };
@@ -248,22 +246,22 @@ impl Bridge<'_> {
     /// has stored the gap.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
-        let is_foreign = is_foreign(mark, ledger);
+        let is_of_other_history = is_of_other_history(mark, ledger);
         // A hub stores commands before it sends them, so only its restore counts.
-        let cut = if far.is_hub() { ledger.crossings.cut_run } else { ledger.crossings.restore_run };
+        let gap_run = if far.is_hub() { ledger.crossings.cut_run } else { ledger.crossings.restore_run };
         let crossing = self.crossing(far)?;
         // A new leaf has missed nothing.
         if mark.log == 0 && !far.is_hub() && !crossing.is_expected {
-            crossing.cut_run = cut;
+            crossing.cut_run = gap_run;
         }
-        (is_foreign || cut != 0 && cut != crossing.cut_run).then_some(cut)
+        (is_of_other_history || gap_run != 0 && gap_run != crossing.cut_run).then_some(gap_run)
     }
 
     /// Returns the offset up to which lines may be sent. `is_leaf` is set if this node is the leaf.
     ///
     /// A line that a crash removes from the log can come back at another offset, and would then cross twice.
     /// Only a leaf's own lines never come back, so a leaf that does not sync need not wait for the disk.
-    pub(crate) fn end(&self, room: &Room, is_leaf: bool) -> u64 {
+    pub(crate) fn sendable_end(&self, room: &Room, is_leaf: bool) -> u64 {
         let log = &self.shared.log;
         if is_leaf && (!log.is_synced() || log.has_failed()) {
             self.ledger(room).map_or(0, |ledger| ledger.counts.length)
@@ -274,14 +272,14 @@ impl Bridge<'_> {
 
     /// Reads one step of the log from `offset` on, and adds the lines that are for the far end to `lines`.
     pub(crate) fn read(&mut self, far: &FarEnd, offset: u64, lines: &mut VecDeque<BridgedLine>) -> Read {
-        let end = self.end(&far.room, far.is_hub());
+        let end = self.sendable_end(&far.room, far.is_hub());
         if offset < end { self.outbound.read(far, offset..end, lines, self.shared) } else { Read::End }
     }
 
     /// Returns the offset after the next `count` commands for a leaf, or after all commands that may be sent
     /// now.
     pub(crate) fn skip_commands(&self, far: &FarEnd, mut offset: u64, count: usize) -> u64 {
-        let end = self.end(&far.room, false);
+        let end = self.sendable_end(&far.room, false);
         for _ in 0..count {
             match self.outbound.next_wanted(far, offset, self.shared) {
                 Some(command) if command < end => offset = command + 1,
@@ -303,28 +301,28 @@ impl Bridge<'_> {
         self.outbound.read_retained(&own, offsets, lines, self.shared)
     }
 
-    /// Returns the retained large values that a leaf lacks, and that have at most `largest` bytes. `missed`
-    /// has the offsets just after those values.
-    pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], largest: u64) -> Vec<BridgedLine> {
+    /// Returns the retained large values that a leaf lacks, and that have at most `max_bytes` bytes.
+    /// `missed` has the offsets just after those values.
+    pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], max_bytes: u64) -> Vec<BridgedLine> {
         let lines = missed.iter().filter_map(|end| self.outbound.retained_line(far, *end, self.shared));
         lines
-            .filter(|line| Large::decode(&line.large).is_some_and(|large| large.size as u64 <= largest))
+            .filter(|line| Large::decode(&line.large).is_some_and(|large| large.size as u64 <= max_bytes))
             .collect()
     }
 
     /// Asks for the *page*, a part of the stored log, that [`Self::read`] needs. Returns `false` if another
     /// page is on its way.
-    pub(crate) fn ask(&mut self, room: &Room, offset: u64) -> bool {
-        self.outbound.ask(room, offset, self.shared)
+    pub(crate) fn request_page(&mut self, room: &Room, offset: u64) -> bool {
+        self.outbound.request_page(room, offset, self.shared)
     }
 
     /// Whether the node will be woken by a page from the disk.
     pub(crate) fn awaits_page(&self) -> bool {
-        self.outbound.is_asking() && !self.shared.log.has_answer()
+        self.outbound.awaits_page() && !self.shared.log.has_answer()
     }
 
     /// Records that the far end has stored its lines up to an offset.
-    pub(crate) fn pass(&mut self, far: &FarEnd, offset: u64) -> Option<()> {
+    pub(crate) fn record_stored_up_to(&mut self, far: &FarEnd, offset: u64) -> Option<()> {
         let due = self.outbound.next_wanted(far, offset, self.shared);
         let ledger = self.shared.log.ledger_mut(&far.room)?;
         let length = ledger.counts.length;
@@ -338,7 +336,7 @@ impl Bridge<'_> {
             self.shared.log.review_queue(&far.room);
         } else if crossing.due != due {
             crossing.due = due;
-            self.store_soon(&far.room);
+            self.schedule_commit(&far.room);
         }
         Some(())
     }
@@ -369,13 +367,13 @@ impl Bridge<'_> {
     }
 
     /// Schedules a commit of a room's ledger, with a delay so that the changes of many leaves share it.
-    fn store_soon(&mut self, room: &Room) {
+    fn schedule_commit(&mut self, room: &Room) {
         self.shared.log.commit_ledger(room, self.shared.clocks.now() + limits::CROSSINGS_SAVE);
     }
 }
 
 /// Whether a mark belongs to another history than the ledger does.
-fn is_foreign(mark: Mark, ledger: &Ledger) -> bool {
+fn is_of_other_history(mark: Mark, ledger: &Ledger) -> bool {
     // The upper 32 bits of a log's ID identify the history.
     mark.log != 0 && mark.log >> 32 != ledger.id >> 32
 }

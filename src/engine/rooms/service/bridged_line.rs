@@ -11,11 +11,11 @@ use crate::{
 };
 
 /// Bytes that a line costs besides its subject and payload: about what it takes in memory.
-const LINE_BYTES: usize = 32;
+const LINE_OVERHEAD_BYTES: usize = 32;
 
 /// Bytes that a line costs instead if it is published in a signed envelope of its own: the size of the
 /// smallest encrypted message of a private room.
-const SINGLE_BYTES: usize = 512;
+const ENVELOPE_OVERHEAD_BYTES: usize = 512;
 
 /// A message, or a gap, on the link between a hub and a leaf.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -58,7 +58,7 @@ impl BridgedLine {
     }
 
     /// Creates the line for one of the values of `data`.
-    pub(super) fn of(value: Value<'_>, data: &Data) -> Self {
+    pub(super) fn from_value(value: Value<'_>, data: &Data) -> Self {
         let (bytes, large) = match reference_in(value.bytes) {
             Some(large) => (Vec::new(), large.into()),
             None => (value.bytes.into(), Vec::new()),
@@ -106,6 +106,6 @@ impl BridgedLine {
 
     /// Returns the bytes that the line counts against windows and rate limits.
     pub(crate) fn cost(&self) -> usize {
-        self.value().size() + self.large.len() + if self.is_single() { SINGLE_BYTES } else { LINE_BYTES }
+        self.value().size() + self.large.len() + if self.is_single() { ENVELOPE_OVERHEAD_BYTES } else { LINE_OVERHEAD_BYTES }
     }
 }

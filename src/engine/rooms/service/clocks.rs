@@ -42,11 +42,11 @@ pub(crate) struct Clocks {
 struct SteadyClock {
     started: Instant,
     /// The steady time at `started`.
-    first: Steady,
+    steady_at_start: Steady,
     /// The machine's uptime at `started`.
-    uptime: Option<Steady>,
+    uptime_at_start: Option<Steady>,
     /// The time for which the machine has slept since `started`.
-    slept: Steady,
+    slept_ms: Steady,
 }
 
 impl Clocks {
@@ -107,7 +107,7 @@ impl Clocks {
         let at = self.steady();
         let post = Post::new(envelope, header, id, origin);
         let is_dated =
-            self.agrees(post.time.shown_ms(post.lead), at) && (!post.is_own() || self.hybrid.is_confirmed());
+            self.is_shown_time_near(post.time.shown_ms(post.lead), at) && (!post.is_own() || self.hybrid.is_confirmed());
         Post { said: Dating { at, is_exact: true, is_dated }, ..post }
     }
 
@@ -118,17 +118,17 @@ impl Clocks {
 
     /// Dates a message whose age a neighbour has reported. The report may have travelled for up to
     /// `travel_ms` milliseconds.
-    pub(super) fn date_by_age(&self, mut said: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
+    pub(super) fn date_by_age(&self, mut dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
         let at = self.steady_at(shown_ms);
-        if said.is_exact && self.agrees(shown_ms, said.at) {
-            said.is_dated = true;
+        if dating.is_exact && self.is_shown_time_near(shown_ms, dating.at) {
+            dating.is_dated = true;
         }
         // The shown time can make the message older: by the travel time, or by more if the reported age is
         // inexact and both clocks are confirmed.
-        if at >= said.at - travel_ms || said.is_dated && !said.is_exact && self.hybrid.is_confirmed() {
-            said.at = said.at.min(at);
+        if at >= dating.at - travel_ms || dating.is_dated && !dating.is_exact && self.hybrid.is_confirmed() {
+            dating.at = dating.at.min(at);
         }
-        said
+        dating
     }
 
     /// Whether a timestamp is too far ahead to be stored. Neighbours that compare by time would send such a
@@ -150,27 +150,27 @@ impl Clocks {
     }
 
     /// Whether a shown time is plausible, and by this node's clock close to the steady time `at`.
-    fn agrees(&self, shown_ms: u64, at: Steady) -> bool {
+    fn is_shown_time_near(&self, shown_ms: u64, at: Steady) -> bool {
         Timestamp::from_ms(shown_ms).is_plausible()
             && (self.steady_at(shown_ms) - at).abs() < millis(CLOCKS_AGREE)
     }
 }
 
 impl SteadyClock {
-    fn new(first: Steady, started: Instant) -> Self {
-        SteadyClock { started, first, uptime: uptime(), slept: 0 }
+    fn new(steady_at_start: Steady, started: Instant) -> Self {
+        SteadyClock { started, steady_at_start, uptime_at_start: uptime(), slept_ms: 0 }
     }
 
     fn at(&self, now: Instant) -> Steady {
-        self.first + self.slept + millis(now.saturating_duration_since(self.started))
+        self.steady_at_start + self.slept_ms + millis(now.saturating_duration_since(self.started))
     }
 
     /// Adds the time for which the machine has slept. The uptime counts that time, but an [`Instant`] does
     /// not.
     fn on_wake(&mut self, now: Instant) {
-        if let Some((before, after)) = self.uptime.zip(uptime()) {
+        if let Some((before, after)) = self.uptime_at_start.zip(uptime()) {
             // Both uptimes are whole seconds, so one second is taken off for the rounding.
-            self.slept += (after - before - 1000 - (self.at(now) - self.first)).max(0);
+            self.slept_ms += (after - before - 1000 - (self.at(now) - self.steady_at_start)).max(0);
         }
     }
 }

@@ -203,21 +203,21 @@ impl Rooms {
     }
 
     /// Returns the number that this node's next line in a room will get.
-    pub(crate) fn lines_sent(&self, room: &Room) -> u32 {
+    pub(crate) fn next_line_number(&self, room: &Room) -> u32 {
         self.sending.place(room).number
     }
 
-    /// Makes a client a reader of a room from `start` on. With `has_last`, the client first gets the retained
-    /// values.
+    /// Makes a client a reader of a room from `start` on. With `wants_retained`, the client first gets the
+    /// retained values.
     pub(crate) fn follow(
         &mut self,
         room: Option<Room>,
         start: Start,
-        has_last: bool,
+        wants_retained: bool,
         client: u32,
     ) -> Result<Answer, Refusal> {
         let own_run = |room: &Room| self.sending.place(room).run;
-        self.readers.follow(room, start, has_last, client, &own_run, &mut self.shared)
+        self.readers.follow(room, start, wants_retained, client, &own_run, &mut self.shared)
     }
 
     /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
@@ -248,7 +248,7 @@ impl Rooms {
         wanted: (&Earlier, Paging),
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        match self.membership().named(room.clone()) {
+        match self.membership().resolve_room(room.clone()) {
             Ok(room) if self.log().has_disk() && !matches!(wanted.0, Earlier::Last(_)) => {
                 listing::list_stored(&room, before, limit, wanted, answer, &mut self.shared);
             }
@@ -264,9 +264,9 @@ impl Rooms {
         limit: usize,
         wanted: (&Earlier, Paging),
     ) -> Result<Answer, Refusal> {
-        let room = self.membership().named(room)?;
+        let room = self.membership().resolve_room(room)?;
         self.shared.want_history(&room);
-        let messages = listing::latest(&room, before, limit, wanted, &self.shared);
+        let messages = listing::latest_in_memory(&room, before, limit, wanted, &self.shared);
         Ok(Answer::History(room, messages))
     }
 
@@ -287,8 +287,8 @@ impl Rooms {
     }
 
     /// Returns the extent of the history of each joined room, and of other rooms in which queued lines wait.
-    pub(crate) fn reaches(&self) -> Vec<(Room, HistoryExtent)> {
-        let joined = self.membership().order();
+    pub(crate) fn history_extents(&self) -> Vec<(Room, HistoryExtent)> {
+        let joined = self.membership().room_names();
         joined
             .iter()
             .chain(self.log().parked_queues())

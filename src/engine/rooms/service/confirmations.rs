@@ -45,7 +45,7 @@ struct Confirmation {
     first: u32,
     answer: Sender<Result<Answer, Refusal>>,
     /// When the client gets its answer at the latest.
-    give_up: Instant,
+    deadline: Instant,
 }
 
 /// A neighbour for which messages of a room were dropped.
@@ -53,12 +53,12 @@ struct Lagging {
     room: Room,
     peer: PeerId,
     /// A time before which no dropped message was written.
-    from: Timestamp,
+    dropped_since: Timestamp,
     state: State,
     /// When the neighbour last made progress.
-    active: Instant,
+    last_progress: Instant,
     /// How many lines of this node the neighbour is known to have delivered or given up.
-    passed: u32,
+    passed_lines: u32,
 }
 
 /// How far a lagging neighbour has caught up.
@@ -83,15 +83,15 @@ impl Confirmations {
         sending: &Sending,
         shared: &Shared,
     ) {
-        match shared.membership.named(room) {
+        match shared.membership.resolve_room(room) {
             Ok(room) => {
-                let place = sending.place(&room);
-                let first = place.number.saturating_sub(lines);
-                let give_up = shared.clocks.now() + DELIVERY;
-                let confirmation = Confirmation { room, first, answer, give_up };
+                let next_number = sending.place(&room);
+                let first = next_number.number.saturating_sub(lines);
+                let deadline = shared.clocks.now() + DELIVERY;
+                let confirmation = Confirmation { room, first, answer, deadline };
                 if shared.membership.visits().sends_only(&confirmation.room) && !shared.membership.is_plain()
                 {
-                    let span = Span { first: place.before(lines), lines: place.number - first };
+                    let span = Span { first: next_number.before(lines), lines: next_number.number - first };
                     self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
                 } else {
                     self.confirmations.push(confirmation);
@@ -108,16 +108,16 @@ impl Confirmations {
             if !state.members().is_neighbour(&peer) || state.is_sender(&peer) {
                 continue;
             }
-            let open =
+            let unfinished =
                 self.take_lagging(room, &peer).filter(|before| !matches!(before.state, State::Passed { .. }));
-            let from = open.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.from);
-            let mut of_room = (0..self.lagging.len()).filter(|at| self.lagging[*at].room == *room);
-            if let Some(oldest) = of_room.nth_back(limits::LAGGING - 1) {
+            let dropped_since = unfinished.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.dropped_since);
+            let mut indices_in_room = (0..self.lagging.len()).filter(|at| self.lagging[*at].room == *room);
+            if let Some(oldest) = indices_in_room.nth_back(limits::LAGGING - 1) {
                 self.lagging.remove(oldest);
             }
             let room = room.clone();
-            let active = shared.clocks.now();
-            self.lagging.push(Lagging { room, peer, from, state: State::Stalled, active, passed: 0 });
+            let last_progress = shared.clocks.now();
+            self.lagging.push(Lagging { room, peer, dropped_since, state: State::Stalled, last_progress, passed_lines: 0 });
         }
     }
 
@@ -132,14 +132,14 @@ impl Confirmations {
         let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
         let progress = ended.window.progress;
         let State::Behind(until) = lagging.state else { return };
-        let passed =
+        let passed_lines =
             if progress.next.shares_run(sending.place(&ended.room)) { progress.next.number } else { 0 };
-        if passed > lagging.passed || ended.has_pushed {
-            lagging.passed = passed;
-            lagging.active = shared.clocks.now();
+        if passed_lines > lagging.passed_lines || ended.has_pushed {
+            lagging.passed_lines = passed_lines;
+            lagging.last_progress = shared.clocks.now();
         }
         // Only a neighbour with 0.2 sends no terms.
-        let is_done = if ended.window.terms.is_some() { passed >= until } else { !ended.has_pushed };
+        let is_done = if ended.window.terms.is_some() { passed_lines >= until } else { !ended.has_pushed };
         if is_done && ended.result.is_ok() && ended.sweep.is_some() {
             lagging.state = State::Passed { gap_end: progress.gap_end };
         }
@@ -156,11 +156,11 @@ impl Confirmations {
         let now = shared.clocks.now();
         for lagging in &mut self.lagging {
             let room = &lagging.room;
-            let sweep = Sweep::since(lagging.from);
+            let sweep = Sweep::since(lagging.dropped_since);
             let peer = lagging.peer;
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
                 lagging.state = State::Behind(sending.place(room).number);
-                lagging.active = now;
+                lagging.last_progress = now;
                 // If no more lines follow, only an announcement shows the neighbour that the last ones are
                 // missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
@@ -197,17 +197,17 @@ impl Confirmations {
         has_unsent: bool,
         shared: &Shared,
     ) -> Option<Result<Answer, Refusal>> {
-        let Confirmation { room, first, give_up, .. } = confirmation;
-        let is_late = shared.clocks.now() >= *give_up;
+        let Confirmation { room, first, deadline, .. } = confirmation;
+        let is_late = shared.clocks.now() >= *deadline;
         let mut verdict = (is_late || !has_unsent).then_some(Ok(Answer::Done));
         for lagging in self.lagging.iter().filter(|lagging| lagging.room == *room) {
             let why = match lagging.state {
                 State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
-                _ if is_late || shared.clocks.now() >= lagging.active + limits::CONFIRM_PATIENCE => {
+                _ if is_late || shared.clocks.now() >= lagging.last_progress + limits::CONFIRM_PATIENCE => {
                     // A member waits longer than this before it gives up the lines that this node has
                     // dropped.
-                    let has_dropped = shared.log.reach(room).whole_since_ms > Some(lagging.from.ms());
+                    let has_dropped = shared.log.reach(room).whole_since_ms > Some(lagging.dropped_since.ms());
                     if has_dropped && lagging.state != State::Stalled {
                         "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
                     } else {

@@ -44,7 +44,7 @@ pub(super) struct Intake {
     plain_seen: Seen,
     /// The rooms in which a fetched message was unreadable. Their histories are compared again after the
     /// owners' next *notice*, the room's signed state, which may bring the key.
-    unread: Vec<Room>,
+    rooms_with_unreadable: Vec<Room>,
 }
 
 /// How a message reached this node.
@@ -69,8 +69,8 @@ impl Intake {
         let id = *received.message.id();
         let result = if shared.membership.is_plain() {
             self.validate_plain(&room, &raw, &id, shared, cx)
-        } else if shared.membership.privacy().is_kept(&room) {
-            validate_kept(&room, raw.data, (id, source), cx.stats, shared)
+        } else if shared.membership.privacy().is_keeper_of(&room) {
+            validate_as_keeper(&room, raw.data, (id, source), cx.stats, shared)
         } else {
             self.validate(&room, raw.data, Delivery { from, id, source }, shared, cx)
         };
@@ -147,7 +147,7 @@ impl Intake {
             shared.ignore(shared.clocks.live_post(envelope, &header, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
-        let place = header.place;
+        let sequence_number = header.place;
         let is_live = delivery.from == envelope.author;
         let from = (cx.ip_of)(&delivery.from);
         let (counter, validation) =
@@ -168,7 +168,7 @@ impl Intake {
                 Freshness::Stale => {
                     // A stale line may be genuine. An exchange then fetches it by its number, which is safe
                     // against replays.
-                    if place.run != 0 && envelope.body.is_said() {
+                    if sequence_number.run != 0 && envelope.body.is_said() {
                         shared.exchanges.request(
                             room,
                             delivery.from,
@@ -196,7 +196,7 @@ impl Intake {
         if envelope.author == local {
             return Freshness::Duplicate;
         }
-        let before = shared.clocks.hybrid().now();
+        let clock_before = shared.clocks.hybrid().now();
         if is_live {
             let time = shared.clocks.time();
             let was_unsure = shared.clocks.hybrid().is_unsure();
@@ -227,10 +227,10 @@ impl Intake {
         }
         match freshness {
             Freshness::Fresh => {
-                shared.echoes.settle(room, author);
+                shared.echoes.cancel_challenges(room, author);
                 shared.clocks.hybrid_mut().follow(envelope.time);
                 // The clock was far behind, so peers took this node's announcement for an old one. Repeat it.
-                if shared.clocks.hybrid().now().back(limits::STALE_AFTER) > before {
+                if shared.clocks.hybrid().now().back(limits::STALE_AFTER) > clock_before {
                     shared.membership.announce_soon(shared.clocks.now());
                 }
             }
@@ -238,7 +238,7 @@ impl Intake {
                 // Either clock may be wrong. This node's next announcement asks the author for an echo, and
                 // tells the author the time if it has no working clock. The announcement is not hurried,
                 // since two members may each find the other stale for long.
-                shared.echoes.ask(room, author, shared.clocks.now());
+                shared.echoes.challenge(room, author, shared.clocks.now());
                 if let Some(presence) = shared.membership.presence_mut(room) {
                     presence.answer_by_chance(shared.clocks.now());
                 }
@@ -259,15 +259,15 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<Option<PeerId>, Validation> {
         let stats = &mut *cx.stats;
-        let is_long = raw.data.len() > TEXT_BYTES;
-        let verified = if is_long { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
+        let is_oversized = raw.data.len() > TEXT_BYTES;
+        let verified = if is_oversized { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
         let (counter, validation) = match verified {
             Ok((author, _)) if shared.membership.moderation().denies(&author) => {
                 (&mut stats.ignored, Validation::Ignored)
             }
             Ok((author, number)) => match std::str::from_utf8(raw.data) {
                 Ok(text) if self.plain_seen.insert(author, number) => {
-                    if !shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now()) {
+                    if !shared.membership.moderation_mut().admit_within_rate(&author, 1, shared.clocks.now()) {
                         stats.ignored = stats.ignored.wrapping_add(1);
                         return Err(Validation::Ignored);
                     }
@@ -311,7 +311,7 @@ fn accept_within_rate(
     // Even above its rate, an author can edit or delete a line.
     accept_replacements(room, header, shared, cx);
     let moderation = shared.membership.moderation_mut();
-    if !moderation.take_rate(&envelope.author, envelope.body.lines(), shared.clocks.now()) {
+    if !moderation.admit_within_rate(&envelope.author, envelope.body.lines(), shared.clocks.now()) {
         shared.ignore(shared.clocks.live_post(envelope, header, id, Origin::Gossip), room, cx);
         return Err(Validation::Ignored);
     }
@@ -358,14 +358,14 @@ fn accept_live(
 
 /// Validates a message as a keeper, which cannot decrypt it: a member must have made the message, and it must
 /// be new.
-fn validate_kept(
+fn validate_as_keeper(
     room: &Room,
     data: &[u8],
     (id, source): (MessageId, Source),
     stats: &mut Stats,
     shared: &mut Shared,
 ) -> Result<Option<PeerId>, Validation> {
-    let (time, is_kept) = shared
+    let (time, should_store) = shared
         .membership
         .privacy()
         .keys
@@ -378,7 +378,7 @@ fn validate_kept(
     if time < shared.log.history().since(now) || time > now.ahead(limits::CLOCK_AHEAD) {
         return Err(Validation::Stale);
     }
-    if is_kept {
+    if should_store {
         let author = shared.membership.local();
         shared.log.store_unread(room, Key::new(&author, time, id), Some(data), &shared.clocks);
     }

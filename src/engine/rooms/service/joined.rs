@@ -27,9 +27,9 @@ pub(super) struct JoinedRooms {
     /// The states are boxed, so that the unused entries of the table take little memory.
     rooms: Box<LinearMap<Room, Box<JoinedRoom>, { ROOMS }>>,
     /// The names in the order of joining. A message that names no room goes to the first.
-    order: Vec<Room>,
+    join_order: Vec<Room>,
     /// When to look for members that have been silent for long.
-    expire_due: Instant,
+    next_expiry_check: Instant,
     /// This node's `--offline-after`: the silence after which a member that sends heartbeats counts as
     /// offline.
     offline_after: Option<OfflineAfter>,
@@ -44,8 +44,8 @@ pub(super) struct JoinedRoom {
 
 impl JoinedRooms {
     pub(super) fn new(offline_after: Option<OfflineAfter>, now: Instant) -> Self {
-        let expire_due = now + limits::PRESENCE_REPEAT;
-        JoinedRooms { rooms: Box::default(), order: Vec::new(), expire_due, offline_after }
+        let next_expiry_check = now + limits::PRESENCE_REPEAT;
+        JoinedRooms { rooms: Box::default(), join_order: Vec::new(), next_expiry_check, offline_after }
     }
 
     /// Returns this node's `--offline-after`.
@@ -53,8 +53,8 @@ impl JoinedRooms {
         self.offline_after
     }
 
-    pub(super) fn order(&self) -> &[Room] {
-        &self.order
+    pub(super) fn names(&self) -> &[Room] {
+        &self.join_order
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -92,18 +92,18 @@ impl JoinedRooms {
     /// Adds a room as the last one, unless the table [is full](Self::is_full).
     pub(super) fn insert(&mut self, room: Room, state: JoinedRoom) {
         if self.rooms.insert(room.clone(), Box::new(state)).is_ok() {
-            self.order.push(room);
+            self.join_order.push(room);
         }
     }
 
     pub(super) fn remove(&mut self, room: &Room) -> Option<Box<JoinedRoom>> {
-        self.order.retain(|other| other != room);
+        self.join_order.retain(|other| other != room);
         self.rooms.remove(room)
     }
 
-    /// Moves the rooms that are in `first` to the front, in that order.
-    pub(super) fn sort(&mut self, first: &[Room]) {
-        self.order.sort_by_key(|room| first.iter().position(|other| other == room).unwrap_or(first.len()));
+    /// Moves the rooms that are in `front_rooms` to the front, in that order.
+    pub(super) fn move_to_front(&mut self, front_rooms: &[Room]) {
+        self.join_order.sort_by_key(|room| front_rooms.iter().position(|other| other == room).unwrap_or(front_rooms.len()));
     }
 
     /// Returns the room whose current topic is `topic`.
@@ -123,10 +123,10 @@ impl JoinedRooms {
     /// Removes the members that have been silent for long, and calls `on_left` for each. Returns `false` if
     /// that check is not due yet.
     pub(super) fn expire(&mut self, now: Instant, on_left: &mut dyn FnMut(&Room, PeerId)) -> bool {
-        if now < self.expire_due {
+        if now < self.next_expiry_check {
             return false;
         }
-        self.expire_due = now + limits::PRESENCE_REPEAT / 5;
+        self.next_expiry_check = now + limits::PRESENCE_REPEAT / 5;
         for (room, state) in self.iter_mut() {
             for peer in state.presence.expire(now) {
                 on_left(room, peer);
@@ -138,7 +138,7 @@ impl JoinedRooms {
     /// Returns when members may expire, a missing member needs attention, or a former topic has to be left.
     pub(super) fn next_timeout(&self) -> Instant {
         let times = |state: &JoinedRoom| [state.subscription.next_timeout(), state.members().next_doubt()];
-        self.values().flat_map(times).flatten().fold(self.expire_due, Instant::min)
+        self.values().flat_map(times).flatten().fold(self.next_expiry_check, Instant::min)
     }
 }
 
@@ -174,7 +174,7 @@ impl JoinedRoom {
     }
 
     /// Records that a member which stays or reads has the messages of this node whose numbers are in `span`.
-    pub(super) fn note_received(&self, span: Span, mesh: &mut Router) {
+    pub(super) fn record_acknowledged(&self, span: Span, mesh: &mut Router) {
         if let Some(spans) = self.topic().and_then(|topic| mesh.acknowledged(topic)) {
             spans.insert(span);
         }

@@ -1,10 +1,9 @@
-//! The methods of `Rooms` that join, visit, found and leave a room. They set up and clear the room's state in
-//! every part.
+//! The methods of `Rooms` that join, visit, create and leave a room. They set up and clear the room's state
+//! in every part.
 //!
 //! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
 //! connected. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
-//! even an invitation. It is *founded* once this node has created it, or has a key or an invitation for it. A
-//! *line* is one message.
+//! even an invitation. A *line* is one message.
 
 use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -20,7 +19,7 @@ use crate::{
 
 impl Rooms {
     /// Returns the number of this node's messages for a room that no other member has.
-    pub(crate) fn only_copies(&self, room: &Room) -> u64 {
+    pub(crate) fn unshared_message_count(&self, room: &Room) -> u64 {
         self.shared.log.reach(room).queued + self.sending.unsigned_lines(room) as u64
     }
 
@@ -59,9 +58,9 @@ impl Rooms {
 
     /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are
     /// typed for it would go to the next room.
-    pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn list_as_closed(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.report_refusal(why);
-        if self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
+        if self.shared.membership.joined().contains_key(room) || self.shared.membership.knows_private_room(room) {
             self.join_room(room.clone(), cx)
         } else {
             self.enter(room, true, cx)
@@ -72,13 +71,13 @@ impl Rooms {
     /// the node had neither before, and so may have the room in its list as a closed one.
     fn join_private(&mut self, room: &Room, was_keyless: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.privacy_mut().note_private(room);
-        let order = self.shared.membership.order().to_vec();
+        let previous_order = self.shared.membership.room_names().to_vec();
         if was_keyless {
             // The only error is that this node was not in the room.
-            let _ = self.part(room, cx);
+            let _ = self.leave_keeping_keys(room, cx);
         }
         self.join_room(room.clone(), cx)?;
-        self.shared.membership.sort(&order);
+        self.shared.membership.move_to_front(&previous_order);
         Ok(())
     }
 
@@ -87,7 +86,7 @@ impl Rooms {
     fn enter(&mut self, room: &Room, is_closed: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         let is_private = membership.enter(room, is_closed, clocks, cx)?;
-        log.on_joined(room, is_private, membership.is_founded(room), clocks);
+        log.on_joined(room, is_private, membership.knows_private_room(room), clocks);
         rejoin_readers(room, &mut self.shared);
         self.sending.restore_staged(room, &mut self.shared, cx);
         self.sending.on_joined(room, &mut self.shared);
@@ -105,15 +104,15 @@ impl Rooms {
         if !membership.privacy_mut().keys.take_recovered() {
             return Vec::new();
         }
-        let mut left: Vec<Room> =
-            membership.order().iter().filter(|room| membership.is_private(room)).cloned().collect();
-        left.retain(|room| self.part(room, cx).is_ok());
+        let mut left_rooms: Vec<Room> =
+            membership.room_names().iter().filter(|room| membership.is_private(room)).cloned().collect();
+        left_rooms.retain(|room| self.leave_keeping_keys(room, cx).is_ok());
         let privacy = self.shared.membership.privacy_mut();
         let names: Vec<Room> = privacy.keys.names().cloned().collect();
         for room in &names {
             privacy.note_private(room);
         }
-        left
+        left_rooms
     }
 
     /// Leaves the rooms that only this client visited.
@@ -121,7 +120,7 @@ impl Rooms {
         while let Some(room) = self.shared.membership.visits_mut().end_one(client) {
             if !self.shared.membership.is_visited(&room) {
                 // The room may have been left already.
-                let _ = self.part(&room, cx);
+                let _ = self.leave_keeping_keys(&room, cx);
             }
         }
     }
@@ -129,30 +128,31 @@ impl Rooms {
     /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does
     /// not own is forgotten when the user leaves it a second time.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let had_lines = self.sending.drop_lines(room, &self.shared);
-        let mut result = self.part(room, cx);
+        let has_dropped_messages = self.sending.drop_lines(room, &self.shared);
+        let mut result = self.leave_keeping_keys(room, cx);
         let is_forgotten = self.shared.membership.privacy_mut().forget(room, result.is_ok());
         if is_forgotten {
             result = Ok(());
         }
-        self.shared.membership.show_rooms();
+        self.shared.membership.report_room_list();
         if result.is_ok() {
             self.shared.log.forget(room, self.shared.clocks.now());
         }
-        // Only a successful answer reports the lines that were dropped.
-        if had_lines { Ok(()) } else { result }
+        // The outbox can have messages for a room that is not joined. The caller tells the user how many
+        // messages were dropped only after a success, so dropping any counts as one.
+        if has_dropped_messages { Ok(()) } else { result }
     }
 
     /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited
     /// the room.
-    pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn leave_keeping_keys(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if !self.shared.membership.joined().contains_key(room) {
             return Err(Refusal::NotInRoom(room.clone()));
         }
         self.say_goodbye(room, cx);
         self.shared.membership.leave(room, &self.shared.clocks, cx);
         self.shared.log.on_left(room, self.shared.clocks.now());
-        self.intake.take_unread(room);
+        self.intake.take_had_unreadable(room);
         self.recovery.on_left(room, &mut self.shared);
         self.readers.on_left(room);
         self.outbound.with(|outbound| outbound.on_left(room));
@@ -165,7 +165,7 @@ impl Rooms {
     pub fn end(&mut self, cx: &mut Context<'_>) {
         self.shared.clocks.hybrid_mut().end();
         self.shared.membership.on_ending();
-        for room in self.shared.membership.order().to_vec() {
+        for room in self.shared.membership.room_names().to_vec() {
             self.say_goodbye(&room, cx);
         }
     }
@@ -195,9 +195,9 @@ impl Rooms {
         self.shared.membership.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
         let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
-        let here = self.shared.membership.privacy_mut().keys.redeem(name, secret, time)?;
-        self.join_private(&here, was_keyless && here == *name, cx)?;
-        Ok(here)
+        let local_name = self.shared.membership.privacy_mut().keys.redeem(name, secret, time)?;
+        self.join_private(&local_name, was_keyless && local_name == *name, cx)?;
+        Ok(local_name)
     }
 
     /// Accepts the invitations that were refused as expired, if the clock has been corrected since.
@@ -213,7 +213,7 @@ impl Rooms {
     }
 
     /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is
-    /// founded as private. The invitation has the given `terms`, such as its lifetime, and is optionally for
+    /// created as private. The invitation has the given `terms`, such as its lifetime, and is optionally for
     /// a named person or device.
     pub(crate) fn invite_as(
         &mut self,
@@ -226,7 +226,7 @@ impl Rooms {
         if self.shared.membership.leaf(name).is_some() {
             return Err(Refusal::NotOwner(name.clone()));
         }
-        if role.is_none() && !self.shared.membership.is_founded(name) {
+        if role.is_none() && !self.shared.membership.knows_private_room(name) {
             if self.shared.membership.is_keyless(name) {
                 return Err(self.shared.membership.privacy().why_closed(name));
             }
@@ -235,20 +235,20 @@ impl Rooms {
             }
             return Ok(None);
         }
-        self.found(name, cx)?;
+        self.join_or_create_private(name, cx)?;
         if let Some(guest) = guest {
             self.edit_rosters().check_name(name, guest, None)?;
         }
         let Shared { membership, clocks, .. } = &mut self.shared;
         membership.introduce_self(name);
         let role = role.unwrap_or(Role::Member);
-        membership.privacy_mut().keys.invite_on(name, role, guest, terms, clocks.tick()).map(Some)
+        membership.privacy_mut().keys.invite_with_terms(name, role, guest, terms, clocks.tick()).map(Some)
     }
 
-    /// Joins a private room, and founds it first if this node has none of that name.
-    pub(crate) fn found(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    /// Joins a private room, and creates it first if this node has none of that name.
+    pub(crate) fn join_or_create_private(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let was_keyless = self.shared.membership.is_keyless(name);
-        // This node has lost the key of a private room. Founding it again would make a different room,
+        // This node has lost the key of a private room. Creating it again would make a different room,
         // without the members.
         if was_keyless && self.shared.membership.privacy().is_known(name) {
             return Err(self.shared.membership.privacy().why_closed(name));
@@ -259,7 +259,7 @@ impl Rooms {
                  on; choose another name, or join '{name}' to return to the old room"
             )));
         }
-        if !self.shared.membership.is_founded(name) {
+        if !self.shared.membership.knows_private_room(name) {
             self.shared.membership.check_private(name)?;
             self.shared.membership.privacy_mut().keys.create_room(name, self.shared.clocks.tick())?;
         }

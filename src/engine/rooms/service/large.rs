@@ -36,7 +36,7 @@ pub(crate) struct Reference {
     pub(crate) author: libp2p::PeerId,
     pub(crate) claim: Claim,
     /// The number of the value's line, if this node has just sent the value.
-    pub(crate) own: Option<u32>,
+    pub(crate) own_line_number: Option<u32>,
     /// Whether the value was sent a moment ago, so that its body may still be on its way to the neighbours.
     pub(crate) is_young: bool,
 }
@@ -113,14 +113,14 @@ fn reference(room: &Room, post: &Post, arrived: Steady, shared: &Shared) -> Opti
         arrived,
         is_attachment: message.content.attachment().is_some(),
     };
-    let own = post.is_own().then_some(post.place.number);
+    let own_line_number = post.is_own().then_some(post.place.number);
     Some(Reference {
         room: room.clone(),
         body,
         author: post.author,
         claim,
-        own,
-        is_young: own.is_some()
+        own_line_number,
+        is_young: own_line_number.is_some()
             || matches!(post.origin, Origin::Gossip)
             || shared.clocks.seems_young(post.time),
     })

@@ -10,7 +10,7 @@ use libp2p::PeerId;
 
 use super::{
     Requester,
-    presentation::{lines_of, quote_within},
+    presentation::{lines_of, fill_quotes_from_page},
     privacy::decode_post,
     shared::Shared,
 };
@@ -43,7 +43,7 @@ pub(crate) struct Listing {
     /// The lines collected so far, the latest first.
     lines: Vec<Message>,
     /// How many of `lines` count against the limit.
-    counted: usize,
+    counted_lines: usize,
     /// The time at which the page ends so far.
     oldest_ms: u64,
 }
@@ -58,7 +58,7 @@ pub(super) fn list_stored(
     shared: &mut Shared,
 ) {
     shared.want_history(room);
-    let listing = Box::new(listing(before, limit, wanted, shared));
+    let listing = Box::new(new_listing(before, limit, wanted, shared));
     shared.log.query(room, listing.query(), Requester::Listing(listing, answer));
 }
 
@@ -91,8 +91,8 @@ pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Vec<Ve
 /// Visits the authors of the latest messages, with the nicknames that they had then.
 pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), shared: &Shared) {
     let paging = Paging { has_attachments: false, is_exact: true };
-    for room in shared.membership.joined().order() {
-        for message in latest(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared) {
+    for room in shared.membership.joined().names() {
+        for message in latest_in_memory(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared) {
             if let Some(author) = &message.author {
                 visit(author, message.nick.as_ref());
             }
@@ -101,7 +101,7 @@ pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), share
 }
 
 /// Returns the latest messages in memory from before a time, the oldest first.
-pub(super) fn latest(
+pub(super) fn latest_in_memory(
     room: &Room,
     before: Option<u64>,
     limit: usize,
@@ -109,7 +109,7 @@ pub(super) fn latest(
     shared: &Shared,
 ) -> Vec<Message> {
     let history = shared.log.history();
-    let mut listing = listing(before, limit, wanted, shared);
+    let mut listing = new_listing(before, limit, wanted, shared);
     loop {
         let found = match wanted.0 {
             Earlier::Last(_) => history.retained_page(room, listing.before),
@@ -131,7 +131,7 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
             continue;
         }
         for line in lines.into_iter().rev() {
-            if !listing.take(line) {
+            if !listing.try_add(line) {
                 wants_more = false;
                 break 'entries;
             }
@@ -143,13 +143,13 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
     listing.lines.retain(|line| line.time_ms >= listing.oldest_ms);
     listing.lines.reverse();
     if features::HAS_EDITING {
-        quote_within(&mut listing.lines);
+        fill_quotes_from_page(&mut listing.lines);
     }
     Some(std::mem::take(&mut listing.lines))
 }
 
 /// Creates an empty listing of the messages before a time.
-fn listing(
+fn new_listing(
     before: Option<u64>,
     limit: usize,
     (wanted, Paging { has_attachments, is_exact }): (&Earlier, Paging),
@@ -164,7 +164,7 @@ fn listing(
         max_lines: if is_exact { limit } else { limit.saturating_add(surplus) },
         before: (before.unwrap_or(u64::MAX), Timestamp::default(), [0; _]),
         lines: Vec::new(),
-        counted: 0,
+        counted_lines: 0,
         oldest_ms: u64::MAX,
     }
 }
@@ -172,8 +172,8 @@ fn listing(
 impl Listing {
     /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit`
     /// counted lines and the rest of their oldest millisecond, or `max_lines` lines in all.
-    fn take(&mut self, line: Message) -> bool {
-        if self.lines.len() >= self.max_lines || self.counted >= self.limit && line.time_ms < self.oldest_ms {
+    fn try_add(&mut self, line: Message) -> bool {
+        if self.lines.len() >= self.max_lines || self.counted_lines >= self.limit && line.time_ms < self.oldest_ms {
             return false;
         }
         // A program written for 0.2 does not see large values, and would mistake a page of them for the end
@@ -182,7 +182,7 @@ impl Listing {
         if is_counted || self.lines.len() < self.limit {
             self.oldest_ms = line.time_ms;
         }
-        self.counted += usize::from(is_counted);
+        self.counted_lines += usize::from(is_counted);
         self.lines.push(line);
         true
     }

@@ -6,7 +6,7 @@ use async_channel::Sender;
 
 use super::{
     Requester,
-    presentation::{lines_of, may_have},
+    presentation::{lines_of, may_contain_line},
     shared::Shared,
 };
 use crate::{
@@ -29,7 +29,7 @@ pub(crate) struct Lookup {
     /// The key of the entry before which the search continues.
     before: (u64, Timestamp, MessageId),
     /// Whether a line has matched, but is by another author. That decides which refusal the user gets.
-    has_matched_other: bool,
+    has_matched_other_author: bool,
     /// How many edits and deletions this node had sent when the search began. It shows later whether the line
     /// may have changed meanwhile. See [`FoundLine::corrections`].
     corrections: u32,
@@ -37,12 +37,12 @@ pub(crate) struct Lookup {
 
 /// Starts the search for the line of a request. `answer` gets the line or a refusal.
 pub(super) fn look_up(request: ReviseRequest, corrections: u32, answer: Reply, shared: &mut Shared) {
-    let room = match shared.membership.named(request.room.clone()) {
+    let room = match shared.membership.resolve_room(request.room.clone()) {
         Ok(room) => room,
         Err(refusal) => return reply(&answer, Err(refusal)),
     };
     let before = (u64::MAX, Timestamp::END, [0; _]);
-    let mut lookup = Box::new(Lookup { request, answer, before, has_matched_other: false, corrections });
+    let mut lookup = Box::new(Lookup { request, answer, before, has_matched_other_author: false, corrections });
     if shared.log.has_disk() {
         return shared.log.query(&room, lookup.query(), Requester::Lookup(lookup));
     }
@@ -71,7 +71,7 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
         if shared.log.is_expired(room, entry, &shared.clocks) {
             continue;
         }
-        if matches!(name, MessageSelector::Id(id) if !may_have(entry, id)) {
+        if matches!(name, MessageSelector::Id(id) if !may_contain_line(entry, id)) {
             continue;
         }
         let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared).into_iter();
@@ -92,10 +92,10 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
             reply(&lookup.answer, Ok(Answer::Found(Box::new(line))));
             return true;
         }
-        lookup.has_matched_other = *name != MessageSelector::Latest;
+        lookup.has_matched_other_author = *name != MessageSelector::Latest;
     }
     if found.next.is_none() {
-        let why = if lookup.has_matched_other {
+        let why = if lookup.has_matched_other_author {
             Refusal::NotAuthor(name.to_string())
         } else {
             Refusal::NoSuchMessage(room.clone(), lookup.request.describe())

@@ -73,9 +73,9 @@ pub(crate) struct Membership {
     /// Whether rooms carry bare text instead of envelopes (`--plain`).
     is_plain: bool,
     /// Whether this node signals that its user is typing, and shows those signals of others.
-    has_typing: bool,
+    is_typing_enabled: bool,
     /// Whether this node has said goodbye, and so closes its connections itself.
-    is_ending: bool,
+    is_shutting_down: bool,
     /// The room whose MQTT broker this node is.
     mqtt_room: Option<Room>,
     /// The room in which this node is a *leaf*: a device that reaches the room only through one member, its
@@ -119,8 +119,8 @@ impl Membership {
             outlet: Outlet::new(event_bus, settings.logs_problems),
             events: VecDeque::new(),
             is_plain: settings.plain,
-            has_typing: settings.has_typing,
-            is_ending: false,
+            is_typing_enabled: settings.has_typing,
+            is_shutting_down: false,
             mqtt_room: settings.mqtt_room.cloned(),
             leaf: None,
         }
@@ -160,7 +160,7 @@ impl Membership {
         }
         self.joined.insert(room.clone(), state);
         self.privacy.on_joined(room, is_private, now);
-        self.show_rooms();
+        self.report_room_list();
         cx.metrics.joined(room);
         self.outlet.push(RoomEvent::Joined(room.clone()));
         for peer in neighbours {
@@ -179,11 +179,11 @@ impl Membership {
         if self.is_keyless(room) {
             self.outlet.notify(self.privacy.why_closed(room).to_string());
         }
-        if let Some(warning) = self.privacy.twin_warning(room, self.joined.order()) {
+        if let Some(warning) = self.privacy.lookalike_warning(room, self.joined.names()) {
             self.outlet.report(warning);
         }
-        if !is_private && let Some(doubt) = spelling::doubt("room", room.as_str()) {
-            logs::warn!("{doubt}");
+        if !is_private && let Some(warning) = spelling::doubt("room", room.as_str()) {
+            logs::warn!("{warning}");
         }
     }
 
@@ -196,14 +196,14 @@ impl Membership {
         self.joined.remove(room);
         self.privacy.on_left(room);
         cx.metrics.left(room);
-        self.show_rooms();
+        self.report_room_list();
         self.outlet.push(RoomEvent::Left(room.clone()));
     }
 
-    /// Moves the rooms that are in `first` to the front, in that order.
-    pub(crate) fn sort(&mut self, first: &[Room]) {
-        self.joined.sort(first);
-        self.show_rooms();
+    /// Moves the rooms that are in `front_rooms` to the front, in that order.
+    pub(crate) fn move_to_front(&mut self, front_rooms: &[Room]) {
+        self.joined.move_to_front(front_rooms);
+        self.report_room_list();
     }
 
     /// Remembers that a room is public, unless it is private. Call it when the user has joined the room, and
@@ -215,7 +215,7 @@ impl Membership {
     /// Records whether the *lobby*, the public default room, was chosen explicitly by an option or a `join`.
     pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
         self.privacy.set_lobby_named(is_named);
-        self.show_rooms();
+        self.report_room_list();
     }
 
     /// Sends a warning to the frontends. It is also logged if no person reads a frontend.
@@ -232,12 +232,12 @@ impl Membership {
     }
 
     /// Gives the frontends the list of joined rooms, and which of them are private.
-    pub(super) fn show_rooms(&self) {
+    pub(super) fn report_room_list(&self) {
         let mut rooms = Vec::new();
-        for room in self.joined.order() {
+        for room in self.joined.names() {
             rooms.push((room.clone(), self.is_private(room)));
         }
-        self.event_bus().set_rooms(rooms, self.privacy.check_default(self.order()).err());
+        self.event_bus().set_rooms(rooms, self.privacy.check_default(self.room_names()).err());
         self.show_own_names();
     }
 
@@ -276,18 +276,18 @@ impl Membership {
     }
 
     /// Returns the joined rooms, in the order of joining. The first is the default room.
-    pub(crate) fn order(&self) -> &[Room] {
-        self.joined.order()
+    pub(crate) fn room_names(&self) -> &[Room] {
+        self.joined.names()
     }
 
     /// Resolves the room of a command: the joined room that the command names, or else the default room.
-    pub(crate) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
+    pub(crate) fn resolve_room(&self, room: Option<Room>) -> Result<Room, Refusal> {
         match room {
             Some(room) if self.joined.contains_key(&room) => Ok(room),
             Some(room) => Err(Refusal::NotInRoom(room)),
             None => {
-                self.privacy.check_default(self.order())?;
-                self.order().first().cloned().ok_or(Refusal::NoRoom)
+                self.privacy.check_default(self.room_names())?;
+                self.room_names().first().cloned().ok_or(Refusal::NoRoom)
             }
         }
     }
@@ -335,7 +335,7 @@ impl Membership {
     }
 
     /// Returns the private rooms whose keys this node has, but which it has not joined.
-    pub(crate) fn unjoined(&self) -> Vec<Room> {
+    pub(crate) fn unjoined_private_rooms(&self) -> Vec<Room> {
         self.privacy.keys.names().filter(|room| !self.joined.contains_key(room)).cloned().collect()
     }
 
@@ -345,7 +345,7 @@ impl Membership {
     }
 
     /// Whether this node already knows a private room of this name.
-    pub(crate) fn is_founded(&self, room: &Room) -> bool {
+    pub(crate) fn knows_private_room(&self, room: &Room) -> bool {
         self.privacy.keys.has(room)
     }
 
@@ -355,8 +355,8 @@ impl Membership {
     }
 
     /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
-    pub(crate) fn is_kept(&self, room: &Room) -> bool {
-        self.privacy.is_kept(room)
+    pub(crate) fn is_keeper_of(&self, room: &Room) -> bool {
+        self.privacy.is_keeper_of(room)
     }
 
     /// Whether this node is a member of a room that has a keeper.
@@ -371,7 +371,7 @@ impl Membership {
     }
 
     /// Returns the name under which a keeper lists a room. It does not reveal what the members call the room.
-    pub(crate) fn kept_name(&self, room: &Room) -> Room {
+    pub(crate) fn name_at_keeper(&self, room: &Room) -> Room {
         let short: String = self.meeting_point(room).as_str().chars().take(8).collect();
         format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
     }
@@ -457,7 +457,7 @@ impl Membership {
     /// be now.
     pub(super) fn take_recovered(&mut self) {
         self.moderation.take_recovered();
-        self.privacy.take_returned_names();
+        self.privacy.take_recovered_names();
     }
 
     pub(super) fn moderation(&self) -> &Moderation {

@@ -59,25 +59,25 @@ impl Moderation {
 
     /// Counts a new envelope with `lines` messages against its author's rate limit. Returns whether they are
     /// within the limit.
-    pub(super) fn take_rate(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
-        let is_taken = self.authors.take(author, lines, now);
-        if !is_taken && let Some(count) = self.authors.report(lines, now) {
+    pub(super) fn admit_within_rate(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
+        let is_within_rate = self.authors.take(author, lines, now);
+        if !is_within_rate && let Some(count) = self.authors.report(lines, now) {
             logs::warn!("ignored {count} messages above --author-rate, the last one of {author}");
         }
-        is_taken
+        is_within_rate
     }
 
-    /// Like [`Self::take_rate`], for an envelope from a neighbour's history. `sent` has its timestamp and its
-    /// number of messages. `paces` counts what each author has sent within the comparison of histories that
-    /// started at `began`. See [`Authors::take_old`].
-    pub(super) fn take_old(
+    /// Like [`Self::admit_within_rate`], for an envelope from a neighbour's history. `time_and_lines` has its
+    /// timestamp and its number of messages. `author_rates` counts what each author has sent within the
+    /// comparison of histories that started at `began`. See [`Authors::take_old`].
+    pub(super) fn admit_fetched(
         &self,
         author: &PeerId,
-        sent: (Timestamp, u32),
-        paces: &mut AuthorRates,
+        time_and_lines: (Timestamp, u32),
+        author_rates: &mut AuthorRates,
         began: Instant,
     ) -> bool {
-        self.authors.take_old(author, sent, paces, began)
+        self.authors.take_old(author, time_and_lines, author_rates, began)
     }
 
     pub(super) fn is_muted(&self, peer: &PeerId) -> bool {

@@ -46,7 +46,7 @@ pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
             };
         }
         if is_earlier {
-            update_retained(message, post.time, shared);
+            unmark_if_superseded(message, post.time, shared);
         }
     }
 }
@@ -63,7 +63,7 @@ fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
 }
 
 /// Clears the retained flag of a value from the history, unless the value is still its subject's current one.
-fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
+fn unmark_if_superseded(message: &mut Message, time: Timestamp, shared: &Shared) {
     if let Content::Data(data) = &mut message.content {
         // An empty value is a deletion.
         data.is_retained &=
@@ -103,18 +103,18 @@ pub(super) fn lines_of(
 /// it.
 fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
     let history = shared.log.history();
-    let mut near = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
+    let mut nearby_entries = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
     if line.time_ms == 0 {
         // The reference has no time, so search the entries just before the reply.
-        let earlier = near.len() - history.entries(room, reply).len();
+        let earlier = nearby_entries.len() - history.entries(room, reply).len();
         if let Some(skipped) = earlier.checked_sub(QUERY_ENTRIES + 1) {
-            near.nth(skipped);
+            nearby_entries.nth(skipped);
         }
     }
     let is_candidate = |entry: &&Entry| {
-        entry.is_chat() && may_have(entry, &line.id) && [0, entry.shown_ms()].contains(&line.time_ms)
+        entry.is_chat() && may_contain_line(entry, &line.id) && [0, entry.shown_ms()].contains(&line.time_ms)
     };
-    near.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
+    nearby_entries.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
         let mut post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         // A quote has no quote of its own.
         if let Some(links) = &mut post.message.as_mut()?.links {
@@ -133,7 +133,7 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
 
 /// Completes the quotes in a page of the history from the page itself, since the memory has only the latest
 /// lines.
-pub(super) fn quote_within(lines: &mut [Message]) {
+pub(super) fn fill_quotes_from_page(lines: &mut [Message]) {
     for at in 0..lines.len() {
         let (earlier, rest) = lines.split_at_mut(at);
         if let Some(links) = rest[0].links.as_mut().filter(|links| links.quote.is_none())
@@ -147,16 +147,16 @@ pub(super) fn quote_within(lines: &mut [Message]) {
 
 /// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of a batch's lines differ
 /// only in the last two bytes. An edited line has its original ID inside the envelope.
-pub(super) fn may_have(entry: &Entry, id: &MessageId) -> bool {
+pub(super) fn may_contain_line(entry: &Entry, id: &MessageId) -> bool {
     entry.revision > 0 || entry.id[..30] == id[..30]
 }
 
 /// Shortens a message to the beginning of its first line.
 fn excerpt(line: &Message) -> Message {
-    let whole = line.words();
+    let full_text = line.words();
     let mut text: String =
-        whole.lines().next().unwrap_or_default().chars().take(limits::QUOTE_CHARS).collect();
-    if text.len() < whole.trim_end().len() {
+        full_text.lines().next().unwrap_or_default().chars().take(limits::QUOTE_CHARS).collect();
+    if text.len() < full_text.trim_end().len() {
         text.push('…');
     }
     Message { content: Content::Text(text), links: None, ..line.clone() }

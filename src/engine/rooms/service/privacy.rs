@@ -43,16 +43,16 @@ use crate::{
 pub(crate) struct Privacy {
     pub(super) keys: PrivateRooms,
     /// Whether a private room has had an event since the last [`Self::take_list_change`].
-    has_changed: bool,
-    /// Whether the faults of the rooms may have changed since the last [`Self::take_unreviewed`].
-    is_unreviewed: bool,
+    has_list_change: bool,
+    /// Whether the faults of the rooms may have changed since the last [`Self::take_needs_fault_review`].
+    needs_fault_review: bool,
     /// The stored list of which names are private and which are public.
     names: KnownNames,
     /// The names of the private rooms as they are noted in files outside the state directory, for commands
     /// that cannot ask the node. They can outlast the keys.
-    noted: NotedNames,
+    noted_names: NotedNames,
     /// Joined rooms that were private when this node joined them.
-    joined: Vec<Room>,
+    joined_as_private: Vec<Room>,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
     never_public: Option<Room>,
     /// Whether this node refuses to join any public room.
@@ -69,16 +69,16 @@ impl Privacy {
             names.note(name, true);
         }
         let never_public = settings.never_public.cloned();
-        let noted = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {
+        let noted_names = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {
             names.is_private(name).is_some()
         });
         Privacy {
             keys,
-            has_changed: false,
-            is_unreviewed: false,
+            has_list_change: false,
+            needs_fault_review: false,
             names,
-            noted,
-            joined: Vec::new(),
+            noted_names,
+            joined_as_private: Vec::new(),
             never_public,
             forbids_public: settings.forbids_public,
             is_lobby_named: false,
@@ -108,7 +108,7 @@ impl Privacy {
         for room in joined {
             list.push(format!("'{room}' ({})", if self.is_private(room) { "private" } else { "public" }));
         }
-        for room in self.names.private().chain(&self.noted.lost).filter(|room| !joined.contains(room)) {
+        for room in self.names.private().chain(&self.noted_names.lost).filter(|room| !joined.contains(room)) {
             list.push(format!("'{room}' (private, not joined)"));
         }
         Err(Refusal::WhichRoom(list.join(", ")))
@@ -121,16 +121,16 @@ impl Privacy {
 
     pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) {
         if is_private {
-            self.joined.push(room.clone());
+            self.joined_as_private.push(room.clone());
         }
         self.keys.on_joined(room, now);
-        self.is_unreviewed = true;
+        self.needs_fault_review = true;
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {
-        self.joined.retain(|other| other != room);
+        self.joined_as_private.retain(|other| other != room);
         self.keys.on_left(room);
-        self.is_unreviewed = true;
+        self.needs_fault_review = true;
     }
 
     /// Takes the next event of a private room. After an event, the room's members and faults may have
@@ -138,19 +138,19 @@ impl Privacy {
     #[inline]
     pub(super) fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
         let event = self.keys.next_event()?;
-        self.has_changed = true;
-        self.is_unreviewed = true;
+        self.has_list_change = true;
+        self.needs_fault_review = true;
         Some(event)
     }
 
     /// Returns whether a private room has had an event since the last call.
     pub(super) fn take_list_change(&mut self) -> bool {
-        std::mem::take(&mut self.has_changed)
+        std::mem::take(&mut self.has_list_change)
     }
 
     /// Returns whether a room was joined or left, or has had an event, since the last call.
-    pub(super) fn take_unreviewed(&mut self) -> bool {
-        std::mem::take(&mut self.is_unreviewed)
+    pub(super) fn take_needs_fault_review(&mut self) -> bool {
+        std::mem::take(&mut self.needs_fault_review)
     }
 
     /// Lists newcomers, and closes or shortens invitations, in the rooms that this node owns.
@@ -163,7 +163,7 @@ impl Privacy {
 
     /// Whether this node is in a room that was private when it joined.
     pub(super) fn was_private(&self, room: &Room) -> bool {
-        self.joined.contains(room)
+        self.joined_as_private.contains(room)
     }
 
     /// Whether a name is known to be private, or to be public.
@@ -177,23 +177,23 @@ impl Privacy {
             && self
                 .names
                 .is_private(room)
-                .unwrap_or(self.keys.doubt().is_some() || self.noted.lost.contains(room))
+                .unwrap_or(self.keys.doubt().is_some() || self.noted_names.lost.contains(room))
     }
 
     /// Whether this node has a private room, or may have had one.
     pub(super) fn has_any(&self) -> bool {
-        self.names.private().chain(&self.noted.lost).next().is_some() || self.keys.doubt().is_some()
+        self.names.private().chain(&self.noted_names.lost).next().is_some() || self.keys.doubt().is_some()
     }
 
     /// Remembers that a room is private, after this node has got a key or an invitation for it.
     pub(super) fn note_private(&mut self, room: &Room) {
-        self.noted.forget(room);
+        self.noted_names.forget(room);
         self.names.note(room, true);
     }
 
     /// Handles the user's command to leave a room. Returns whether a private room is forgotten as a result.
     pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
-        if self.noted.forget(room) {
+        if self.noted_names.forget(room) {
             // Otherwise the next start would inherit the name again.
             self.names.note(room, false);
             self.names.set_changed();
@@ -207,7 +207,7 @@ impl Privacy {
         self.keys.has(room)
             || self.names.is_private(room) == Some(true)
             || self.was_private(room)
-            || self.noted.lost.contains(room)
+            || self.noted_names.lost.contains(room)
     }
 
     /// Whether a room counts as private although this node has neither a key nor an invitation for it.
@@ -245,7 +245,7 @@ impl Privacy {
     pub(super) fn why_no_roster(&self, room: &Room) -> Refusal {
         if !self.is_private(room) {
             Refusal::NotPrivate(room.clone())
-        } else if self.is_kept(room) {
+        } else if self.is_keeper_of(room) {
             Refusal::NotAdmitted(FrameError::Keeper.to_string())
         } else {
             self.why_closed(room)
@@ -254,7 +254,7 @@ impl Privacy {
 
     /// Returns a warning if the name of a public room looks like the name of a private room. `new` is one of
     /// the two.
-    pub(super) fn twin_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
+    pub(super) fn lookalike_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
         let new_look = look(new.as_str());
         let mut warning = None;
         for other in self.names.private().chain(joined) {
@@ -285,11 +285,11 @@ impl Privacy {
     /// Whether neighbours in a room have to prove that they are members. That is so in a private room, except
     /// at a keeper.
     pub(super) fn is_confidential(&self, room: &Room) -> bool {
-        self.keys.has(room) && !self.is_kept(room)
+        self.keys.has(room) && !self.is_keeper_of(room)
     }
 
     /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
-    pub(super) fn is_kept(&self, room: &Room) -> bool {
+    pub(super) fn is_keeper_of(&self, room: &Room) -> bool {
         self.keys.get(room).is_some_and(Access::is_keeper)
     }
 
@@ -348,14 +348,14 @@ impl Privacy {
     }
 
     /// Loads the file of room names if it could not be read at the start, but can be now.
-    pub(super) fn take_returned_names(&mut self) {
+    pub(super) fn take_recovered_names(&mut self) {
         self.names.take_recovered();
     }
 
     /// Begins to write the names, if they have changed.
     pub(super) fn save_names(&mut self) {
         self.names.save();
-        self.noted.save(self.names.private(), self.keys.doubt().is_none());
+        self.noted_names.save(self.names.private(), self.keys.doubt().is_none());
     }
 
     /// Writes the names if they have changed, and waits for the disk.

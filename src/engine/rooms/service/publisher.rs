@@ -56,13 +56,14 @@ pub(super) struct Publisher {
     /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on
     /// clients.
     pub(super) batch: Option<Box<Batch>>,
-    /// The clients whose latest command has sent all of its lines, the latest first.
-    pub(super) chains: Vec<u32>,
+    /// The clients whose latest command has sent all of its lines, the latest first. Only they may send a
+    /// *chained* command, whose lines must not overtake unsent lines of the command before it.
+    pub(super) chainable_clients: Vec<u32>,
     /// The number of edits and deletions that this node has sent. It shows whether a line may have changed
     /// since it was looked up for an edit or a deletion.
     pub(super) corrections: u32,
     /// The rooms in which texts share envelopes.
-    batch_texts: Vec<Room>,
+    text_batching_rooms: Vec<Room>,
     /// When a client of this node sent the latest message.
     latest_sent: Option<Instant>,
     /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one
@@ -80,9 +81,9 @@ pub(super) struct OwnRun {
     pub(super) place: SequenceNumber,
     began: Instant,
     /// When the latest line was sealed.
-    spoke: Instant,
+    last_line_at: Instant,
     /// The latest timestamp of the run.
-    pub(super) sealed: Timestamp,
+    pub(super) latest_time: Timestamp,
 }
 
 /// A joined room, with what the publisher needs of the other parts to write there.
@@ -94,7 +95,7 @@ pub(super) struct Target<'a> {
     pub(super) echoes: &'a Echoes,
     pub(super) run: &'a mut OwnRun,
     /// The version that a retained value has to exceed.
-    pub(super) seen: Version,
+    pub(super) version_to_exceed: Version,
     /// When the lines were first published, if they have crossed between a *leaf* (a device outside the room)
     /// and its *hub*, the member that it connects to.
     pub(super) taken_ms: Vec<u64>,
@@ -189,7 +190,7 @@ impl From<PublishError> for SendError {
 
 impl OwnRun {
     pub(super) fn new(now: Instant) -> Self {
-        OwnRun { place: SequenceNumber::default(), began: now, spoke: now, sealed: Timestamp::default() }
+        OwnRun { place: SequenceNumber::default(), began: now, last_line_at: now, latest_time: Timestamp::default() }
     }
 }
 
@@ -200,9 +201,9 @@ impl Publisher {
             card: Vec::new(),
             plain: settings.plain.then(|| Signer::new(key)),
             batch: None,
-            chains: Vec::new(),
+            chainable_clients: Vec::new(),
             corrections: 0,
-            batch_texts: settings.batch_texts.to_vec(),
+            text_batching_rooms: settings.batch_texts.to_vec(),
             latest_sent: None,
             invitations: Collector::default(),
             codes: CodeGuard::default(),
@@ -247,23 +248,23 @@ impl Publisher {
     /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over
     /// lines.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
-        let bytes = searched(content, target.privacy().is_private(target.room));
+        let bytes = bytes_to_search(content, target.privacy().is_private(target.room));
         if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy().keys.code_heads()) {
             return Err(Refusal::RecoveryCode);
         }
         self.check_except_codes(target, content)
     }
 
-    /// Returns the indices of the lines that contain a recovery code or a part of one. `stops` is set if the
-    /// caller sends nothing after the first such line.
-    pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops: bool) -> Vec<usize> {
+    /// Returns the indices of the lines that contain a recovery code or a part of one. `stops_at_first` is
+    /// set if the caller sends nothing after the first such line.
+    pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops_at_first: bool) -> Vec<usize> {
         let is_private = target.privacy().is_private(target.room);
         let channel = match lines.first() {
             Some((content, _)) if !content.is_chat() => Channel::Values(target.room.clone()),
             _ => Channel::Chat(target.room.clone()),
         };
-        let lines: Vec<_> = lines.iter().map(|line| searched(&line.0, is_private)).collect();
-        self.codes.refused(channel, &lines, &target.privacy().keys.code_heads(), stops, target.now)
+        let lines: Vec<_> = lines.iter().map(|line| bytes_to_search(&line.0, is_private)).collect();
+        self.codes.refused(channel, &lines, &target.privacy().keys.code_heads(), stops_at_first, target.now)
     }
 
     /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
@@ -296,10 +297,10 @@ impl Publisher {
         if target.privacy().is_private(target.room) {
             return Ok(());
         }
-        if features::PRIVATE.is_built && content.data().is_some_and(is_named_by_code) {
+        if features::PRIVATE.is_built && content.data().is_some_and(has_code_in_name) {
             return Err(Refusal::RecoveryCode);
         }
-        let text = std::str::from_utf8(searched(content, false)).unwrap_or_default();
+        let text = std::str::from_utf8(bytes_to_search(content, false)).unwrap_or_default();
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
@@ -309,7 +310,7 @@ impl Publisher {
         let first = &lines[0].0;
         let is_batched = lines.len() > 1
             && !is_linked
-            && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
+            && (!first.is_chat() || !self.is_plain() && self.text_batching_rooms.contains(target.room))
             // Readers with warren 0.2 lose the lines that they cannot accept at once. While such a member is
             // there, each line gets its own signature, whose check keeps that member's node slow enough.
             && !target.state.members().has_older(target.now);
@@ -336,7 +337,7 @@ impl Publisher {
         body: &Body,
         draft: Option<&Draft>,
     ) -> Result<Option<SealedMessage>, SendError> {
-        let Target { room, membership, run, seen, taken_ms, backlog, clock, endings, steady, now, .. } =
+        let Target { room, membership, run, version_to_exceed, taken_ms, backlog, clock, endings, steady, now, .. } =
             target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
@@ -344,8 +345,8 @@ impl Publisher {
         // the whole run.
         let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
         // Timestamps must rise within a run, so a clock that was set back begins a new run.
-        let is_set_back = time < run.sealed;
-        run.sealed = time;
+        let is_set_back = time < run.latest_time;
+        run.latest_time = time;
         // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
         if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
             endings.end(run.place, *steady);
@@ -363,7 +364,7 @@ impl Publisher {
                 header.backlog = *backlog;
             }
         } else if body.retained() != 0 {
-            header.version = seen.next(header.shown(time));
+            header.version = version_to_exceed.next(header.shown(time));
         }
         let run_age = now.saturating_duration_since(run.began);
         // The run's ID is the timestamp of its beginning, so the run's age is sent only if the timestamps do
@@ -372,9 +373,9 @@ impl Publisher {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
         if body.is_said() {
-            run.spoke = *now;
+            run.last_line_at = *now;
         } else if run.place.number > 0 {
-            header.pause = millis(now.saturating_duration_since(run.spoke)).max(1).cast_unsigned();
+            header.pause = millis(now.saturating_duration_since(run.last_line_at)).max(1).cast_unsigned();
         }
         if run.place.number == 0 || !body.is_said() {
             header.endings = endings.encode(room, *steady);
@@ -416,8 +417,8 @@ impl Publisher {
 
     /// Seals a retained value again if this node has meanwhile learnt of a version that the value does not
     /// exceed.
-    pub(super) fn refresh(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
-        if (1..=target.seen.0).contains(&outgoing.sealed.header.version.0)
+    pub(super) fn reseal_if_outdated(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
+        if (1..=target.version_to_exceed.0).contains(&outgoing.sealed.header.version.0)
             && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
         {
             outgoing.sealed = sealed;
@@ -470,14 +471,14 @@ impl Publisher {
 }
 
 /// Whether the subject of a value, or the name of a file, has a recovery code.
-fn is_named_by_code(data: &Data) -> bool {
+fn has_code_in_name(data: &Data) -> bool {
     let has_code = |name: &str| CodeGuard::has_code(name.as_bytes(), &[]);
     data.series.is_empty()
         && (has_code(data.subject.as_str()) || data.large().is_some_and(|large| has_code(&large.name)))
 }
 
 /// Returns the bytes of a message that are searched for secrets.
-fn searched(content: &Content, is_private: bool) -> &[u8] {
+fn bytes_to_search(content: &Content, is_private: bool) -> &[u8] {
     match content.data() {
         // Values of a series, which the MQTT server sends in numbered order, are not searched: a refusal
         // would stall the series, and by default only private rooms have one.

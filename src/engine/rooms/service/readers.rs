@@ -114,31 +114,31 @@ impl Readers {
         }
     }
 
-    /// Makes a client a reader of a room from `start` on. With `has_last`, the client first gets the retained
-    /// values. `own_run` returns the ID of this node's current run in a room.
+    /// Makes a client a reader of a room from `start` on. With `wants_retained`, the client first gets the
+    /// retained values. `own_run` returns the ID of this node's current run in a room.
     pub(super) fn follow(
         &mut self,
         room: Option<Room>,
         start: Start,
-        has_last: bool,
+        wants_retained: bool,
         client: u32,
         own_run: &dyn Fn(&Room) -> u64,
         shared: &mut Shared,
     ) -> Result<Answer, Refusal> {
-        let room = shared.membership.named(room)?;
+        let room = shared.membership.resolve_room(room)?;
         let is_behind = !start.is_now();
-        let was_visited = (is_behind || has_last) && shared.want_history(&room);
+        let was_visited = (is_behind || wants_retained) && shared.want_history(&room);
         let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
         let cursor = start_point.cursor.clone();
         // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch.
         // That can happen in two cases. This node's new lines do not wait for its own lines from before a
         // restart. And a node that has only visited the room has not fetched any lines from before the visit.
-        let own = cursor
+        let own_earlier_position = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
-        let is_overtaken = own.is_some() || was_visited && state.order.ledger.len() > 0;
-        let mut walk = has_last.then(Walk::default);
+        let may_be_overtaken = own_earlier_position.is_some() || was_visited && state.order.ledger.len() > 0;
+        let mut walk = wants_retained.then(Walk::default);
         if let Some(walk) = &mut walk {
             walk.begin(shared.log.history().serial);
         }
@@ -153,7 +153,7 @@ impl Readers {
                 let gap = Event::Gap { room: room.clone(), peer, nick, count: 0, is_of_leaf: false };
                 feed.first_gap = Some(Box::new(gap));
             }
-        } else if is_behind && is_overtaken && !state.order.is_settled() && shared.log.history().is_on() {
+        } else if is_behind && may_be_overtaken && !state.order.is_settled() && shared.log.history().is_on() {
             feed.is_paused = true;
             self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
         }
@@ -172,7 +172,7 @@ impl Readers {
     pub(super) fn poll(&mut self, shared: &mut Shared) {
         let schedule = &shared.exchanges.schedule;
         let now = shared.clocks.now();
-        for room in shared.membership.order() {
+        for room in shared.membership.room_names() {
             if self.backlogs.contains_key(room) && !schedule.is_fetching(room) {
                 self.show_backlog(room, shared);
             }
@@ -195,7 +195,7 @@ impl Readers {
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
         let behind = shared
             .membership
-            .order()
+            .room_names()
             .iter()
             .filter_map(|room| shared.log.logged(room))
             .filter(|state| !state.has_caught_up);

@@ -127,7 +127,7 @@ pub(super) fn accept_version(
         return Some(());
     }
     let is_within_rate = author == shared.membership.local()
-        || shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now());
+        || shared.membership.moderation_mut().admit_within_rate(&author, 1, shared.clocks.now());
     if is_within_rate {
         post_recovered(room, post, entry, Fetch::default(), shared, cx);
     }

@@ -131,7 +131,7 @@ impl Recovery {
     /// Schedules comparisons after one of several connections to a peer has closed. Messages may be lost with
     /// the connection, in both directions, since gossipsub sends each message over one connection only.
     pub(super) fn on_connection_closed(&mut self, peer: PeerId, now: Instant, shared: &mut Shared) {
-        for room in &shared.membership.order().to_vec() {
+        for room in &shared.membership.room_names().to_vec() {
             let Some(members) = shared.membership.members(room).filter(|members| members.is_neighbour(&peer))
             else {
                 continue;
@@ -349,7 +349,7 @@ impl Recovery {
             since = since.max(Timestamp::from_ms(ms).min(time.back(HISTORY_YOUNG)));
         }
         let has_last = state.has_history
-            && !shared.membership.privacy().is_kept(room)
+            && !shared.membership.privacy().is_keeper_of(room)
             && self.has_last(room, &window, shared.clocks.now(), shared);
         let members = shared.membership.members(room)?;
         window.is_fetching = shared.exchanges.schedule.is_fetching(room);
@@ -511,7 +511,7 @@ fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
 /// Returns this node's limits for an exchange.
 fn own_terms(room: &Room, shared: &Shared) -> Terms {
     let budget = shared.log.budget(room).min(1 << 30) as usize;
-    let is_keeper = shared.membership.privacy().is_kept(room);
+    let is_keeper = shared.membership.privacy().is_keeper_of(room);
     Terms { budget, is_keeper, since: Timestamp::default() }
 }
 

@@ -26,10 +26,10 @@ use crate::{
 
 /// Queries the next page of the history. `Rooms` passes the page to `scan_page`, and then answers the client.
 pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
-    let room = match shared.membership.named(search.room.take()) {
+    let room = match shared.membership.resolve_room(search.room.take()) {
         // This node cannot read a private room that it only stores for others, or whose key it lacks.
         Ok(room)
-            if shared.membership.privacy().is_kept(&room)
+            if shared.membership.privacy().is_keeper_of(&room)
                 || shared.membership.privacy().is_keyless(&room) =>
         {
             return reply(&answer, Err(shared.membership.privacy().why_closed(&room)));

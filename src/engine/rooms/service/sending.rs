@@ -208,16 +208,16 @@ impl Sending {
     /// previous command has sent all its lines. A *chained* command is dropped otherwise, so that its lines
     /// cannot overtake the unsent ones.
     fn break_chain(&mut self, client: u32) -> bool {
-        let chains = &mut self.publisher.chains;
-        let Some(at) = chains.iter().position(|other| *other == client) else { return false };
-        chains.remove(at);
+        let chainable_clients = &mut self.publisher.chainable_clients;
+        let Some(at) = chainable_clients.iter().position(|other| *other == client) else { return false };
+        chainable_clients.remove(at);
         true
     }
 
     /// Records that all lines of a client's command are sent, so that a chained command may follow.
     fn extend_chain(&mut self, client: u32) {
-        self.publisher.chains.insert(0, client);
-        self.publisher.chains.truncate(limits::CHAINS);
+        self.publisher.chainable_clients.insert(0, client);
+        self.publisher.chainable_clients.truncate(limits::CHAINS);
     }
 
     /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other
@@ -278,7 +278,7 @@ impl Sending {
         let (publisher, mut target) =
             self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         let outgoing = match kept.take() {
-            Some(outgoing) => publisher.refresh(&mut target, outgoing),
+            Some(outgoing) => publisher.reseal_if_outdated(&mut target, outgoing),
             None => {
                 let (body, count) = publisher.pack(&target, lines, draft.is_some());
                 let sealed = publisher.seal(&mut target, &body, draft.as_ref());
@@ -443,7 +443,7 @@ impl Sending {
             echoes,
             run: self.runs.get_mut(room)?,
             endings: &mut self.endings,
-            seen: self.writers.seen(room),
+            version_to_exceed: self.writers.seen(room),
             taken_ms: Vec::new(),
             backlog: log.logged(room).map_or(0, |state| state.order.ledger.queued),
             steady: clocks.steady(),
@@ -539,7 +539,7 @@ fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, share
 
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
 fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
-    let room = shared.membership.named(room)?;
+    let room = shared.membership.resolve_room(room)?;
     if mode.is_queued {
         shared.check_queue(&room).map_err(Refusal::NoQueue)?;
     }
@@ -552,7 +552,7 @@ fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Ro
 fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
     lines.iter().all(|(content, answer)| content.is_chat() && answer.is_some())
         && shared.check_queue(room).is_ok()
-        && !shared.membership.privacy().is_kept(room)
+        && !shared.membership.privacy().is_keeper_of(room)
 }
 
 /// Accepts an envelope although no neighbour gets it now, and returns its ID. `client` is the client that has

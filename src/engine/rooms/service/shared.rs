@@ -118,7 +118,7 @@ impl Shared {
     /// Compares all rooms again. A sleep or a jump of the clock changes which messages are young enough to
     /// fetch.
     pub(super) fn compare_all(&mut self) {
-        for room in self.membership.order().to_vec() {
+        for room in self.membership.room_names().to_vec() {
             self.compare_room(&room, self.clocks.now() + delay());
         }
     }

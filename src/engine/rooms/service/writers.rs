@@ -135,7 +135,7 @@ impl Writers {
     pub(super) fn take_step(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
         match self.inquiries.step.get_mut().take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
-                let room = shared.membership.order().iter().find(|room| {
+                let room = shared.membership.room_names().iter().find(|room| {
                     shared.membership.wire_name(room).is_some_and(|name| name.as_str() == topic)
                         && shared.membership.pass(room, &caller.peer).accepts(&proof)
                 });

@@ -48,10 +48,10 @@ use crate::{
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
 
 /// Maximum bytes of an answer or a push: enough for two notices and a lineage.
-const ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 512;
+const MAX_ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 512;
 
 /// Rate at which one peer may send requests.
-const PACE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
+const REQUEST_RATE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
 
 /// An event of the protocol.
 pub type Incoming = StreamEvent<Exchanged>;
@@ -78,11 +78,11 @@ pub struct NoticeAnswer {
 /// The streams of the exchanges that are under way, in both directions.
 pub(super) struct Exchanges {
     protocol: Protocol<Exchanged>,
-    /// The token bucket of each caller, for [`PACE`].
-    paces: FlatMap<PeerId, Bucket>,
+    /// The token bucket of each caller, for [`REQUEST_RATE`].
+    request_buckets: FlatMap<PeerId, Bucket>,
     /// In tests without streams, the questions that wait to be delivered.
     #[cfg(test)]
-    held: Option<Vec<Question>>,
+    undelivered_questions: Option<Vec<Question>>,
 }
 
 /// The caller's side of one exchange: the request, and a copy of all that the push may need.
@@ -154,19 +154,19 @@ impl Message {
     }
 
     /// Returns the notice in this message with its lineage and forks, or `None` if the message has no notice.
-    pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<NoticeBundle<'a>> {
+    pub(super) fn notice_bundle<'a>(&'a self, from: &'a PeerId) -> Option<NoticeBundle<'a>> {
         let Message { notice, lineage, forks, .. } = self;
         (!notice.is_empty()).then_some(NoticeBundle { notice, lineage, forks, from: Some(from), settled: 0 })
     }
 
     /// Whether both senders know of lineages, and differ in theirs or in their forks.
-    fn differs_from(&self, other: &Message) -> bool {
+    fn has_other_digest_than(&self, other: &Message) -> bool {
         !self.digest.is_empty() && !other.digest.is_empty() && self.digest != other.digest
     }
 
     /// Whether the sender of this message needs the notice of the sender of `other`.
     fn needs_notice_of(&self, other: &Message) -> bool {
-        self.revision() < other.revision() || self.differs_from(other)
+        self.revision() < other.revision() || self.has_other_digest_than(other)
     }
 
     /// Whether this request is about a room.
@@ -190,14 +190,14 @@ impl Message {
 }
 
 /// Hashes a room's ID, so that only peers that know the ID recognise it. Requests and answers differ in
-/// `role`, so that a stranger cannot echo the hash.
-fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
-    Sha256::new_with_prefix(role).chain_update(salt).chain_update(room).finalize().to_vec()
+/// `direction`, so that a stranger cannot echo the hash.
+fn hash(direction: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
+    Sha256::new_with_prefix(direction).chain_update(salt).chain_update(room).finalize().to_vec()
 }
 
-/// Picks random forks to send to a member, together no larger than a notice may be. Later exchanges carry the
-/// others.
-fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
+/// Picks random forks to send to a member, together no larger than a notice may be. The first one is sent
+/// whatever its size. Later exchanges carry the others. A peer that the notice does not list gets none.
+fn pick_forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
     let mut forks = if access.lists(peer) { access.encode_forks() } else { Vec::new() };
     let mut bytes = 0;
     fastrand::shuffle(&mut forks);
@@ -213,14 +213,14 @@ impl Exchanges {
     pub(super) fn new(streams: &Streams, is_offered: bool) -> Self {
         Exchanges {
             protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, is_offered),
-            paces: FlatMap::default(),
+            request_buckets: FlatMap::default(),
             #[cfg(test)]
-            held: None,
+            undelivered_questions: None,
         }
     }
 
     /// Whether another exchange may begin.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.protocol.has_room()
     }
 
@@ -231,8 +231,8 @@ impl Exchanges {
     /// Runs an exchange as the caller, which leads to [`Exchanged::Answered`].
     pub(super) fn ask(&mut self, question: Question) {
         #[cfg(test)]
-        if let Some(held) = &mut self.held {
-            return held.push(question);
+        if let Some(undelivered_questions) = &mut self.undelivered_questions {
+            return undelivered_questions.push(question);
         }
         let stream = self.protocol.open(question.peer);
         self.protocol.spawn(async move {
@@ -259,7 +259,7 @@ impl Exchanges {
 
     /// Counts a request of a peer. Returns `false` if the peer asks too often.
     pub(super) fn admit(&mut self, peer: PeerId, now: Instant) -> bool {
-        PACE.admit_key(&mut self.paces, CONNECTIONS as usize, peer, now)
+        REQUEST_RATE.admit_key(&mut self.request_buckets, CONNECTIONS as usize, peer, now)
     }
 
     /// Writes the answer. If this node needs the caller's notice, it then reads the push, which leads to
@@ -271,7 +271,7 @@ impl Exchanges {
             let exchange = async {
                 frame::write(&mut stream, &answer).await?;
                 if expects_push {
-                    frame::read(&mut stream, ANSWER_BYTES).await.map(Some)
+                    frame::read(&mut stream, MAX_ANSWER_BYTES).await.map(Some)
                 } else {
                     stream.close().await.map(|()| None)
                 }
@@ -287,13 +287,13 @@ impl Exchanges {
     /// Makes [`Self::ask`] queue its questions from now on, instead of opening streams.
     #[cfg(test)]
     pub(super) fn hold_questions(&mut self) {
-        self.held = Some(Vec::new());
+        self.undelivered_questions = Some(Vec::new());
     }
 
     #[cfg(test)]
     pub(super) fn take_held(&mut self, peer: &PeerId) -> Vec<Question> {
-        let Some(held) = &mut self.held else { return Vec::new() };
-        held.extract_if(.., |question| question.peer == *peer).collect()
+        let Some(undelivered_questions) = &mut self.undelivered_questions else { return Vec::new() };
+        undelivered_questions.extract_if(.., |question| question.peer == *peer).collect()
     }
 }
 
@@ -309,9 +309,9 @@ impl Reply {
         if request.needs_notice_of(&answer) {
             answer.notice = access.notice().to_vec();
         }
-        if request.differs_from(&answer) {
+        if request.has_other_digest_than(&answer) {
             answer.lineage = access.encode_lineage();
-            answer.forks = forks_for(access, peer);
+            answer.forks = pick_forks_for(access, peer);
         }
         if let Some(lost) = access.lost()
             && request.release().is_old
@@ -341,7 +341,7 @@ impl Question {
         let answer_hash = hash(b"answer", &salt, known.id());
         let notice = known.notice().cloned();
         let lineage = known.last_access().map(Access::encode_lineage).unwrap_or_default();
-        let forks = access.map(|access| forks_for(access, &peer)).unwrap_or_default();
+        let forks = access.map(|access| pick_forks_for(access, &peer)).unwrap_or_default();
         Some(Question { peer, room: name.clone(), request, answer_hash, notice, lineage, forks })
     }
 
@@ -350,7 +350,7 @@ impl Question {
     /// # Errors
     /// [`io::ErrorKind::UnexpectedEof`] if the hash is wrong. Like a closed stream, that means that the peer
     /// does not know the room.
-    pub(super) fn push_after(&self, answer: &Message) -> io::Result<Option<Message>> {
+    pub(super) fn check_answer(&self, answer: &Message) -> io::Result<Option<Message>> {
         if answer.room_hash != self.answer_hash {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -359,7 +359,7 @@ impl Question {
             return Ok(None);
         }
         let mut push = Message { notice: notice.to_vec(), ..Message::default() };
-        if answer.differs_from(&self.request) {
+        if answer.has_other_digest_than(&self.request) {
             push.lineage = self.lineage.clone();
             push.forks = self.forks.clone();
         }
@@ -370,8 +370,8 @@ impl Question {
     async fn exchange(&self, stream: impl Future<Output = io::Result<Stream>>) -> io::Result<Message> {
         let mut stream = stream.await?;
         frame::write(&mut stream, &self.request).await?;
-        let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
-        if let Some(push) = self.push_after(&answer)? {
+        let answer: Message = frame::read(&mut stream, MAX_ANSWER_BYTES).await?;
+        if let Some(push) = self.check_answer(&answer)? {
             frame::write(&mut stream, &push).await?;
             // Wait until the peer has read the push and closes the stream. A next question before that would
             // displace this exchange.
@@ -407,14 +407,14 @@ mod tests {
     #[test]
     fn a_notice_travels_only_to_a_peer_that_is_behind() {
         let (question, answer) = exchange();
-        assert!(answer.notice.is_empty() && matches!(question.push_after(&answer), Ok(None)));
+        assert!(answer.notice.is_empty() && matches!(question.check_answer(&answer), Ok(None)));
         let behind = Message { epoch: 0, ..answer };
-        assert!(matches!(question.push_after(&behind), Ok(Some(push)) if !push.notice.is_empty()));
+        assert!(matches!(question.check_answer(&behind), Ok(Some(push)) if !push.notice.is_empty()));
     }
 
     #[test]
     fn an_echo_of_the_request_is_no_answer() {
         let (question, _) = exchange();
-        assert!(question.push_after(&question.request).is_err());
+        assert!(question.check_answer(&question.request).is_err());
     }
 }

@@ -17,11 +17,11 @@ impl PrivateRooms {
     /// Both need [`Self::stay_in_memory`], and [`Self::on_peer`] for the other one. A question does not time
     /// out: it waits for the next call, and [`Self::on_disconnected`] drops it.
     pub(super) fn exchange_with(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
-        self.put_questions(other, now) | other.put_questions(self, now)
+        self.deliver_questions(other, now) | other.deliver_questions(self, now)
     }
 
     /// Delivers this node's questions to `other`, and handles the answers. Returns whether there were any.
-    fn put_questions(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
+    fn deliver_questions(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
         let caller = self.own.peer;
         let peer = other.own.peer;
         let questions = self.exchanges.take_held(&peer);
@@ -29,7 +29,7 @@ impl PrivateRooms {
             let reply =
                 other.exchanges.admit(caller, now).then(|| other.on_request(&caller, &question.request, now));
             let answer = reply.flatten().ok_or(io::ErrorKind::UnexpectedEof.into()).and_then(|reply| {
-                if let Some(push) = question.push_after(&reply.answer)? {
+                if let Some(push) = question.check_answer(&reply.answer)? {
                     other.on_push(&caller, &reply.room, &push, now);
                 }
                 Ok(reply.answer)

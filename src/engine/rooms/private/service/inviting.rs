@@ -32,13 +32,13 @@ use libp2p::PeerId;
 impl PrivateRooms {
     /// Creates an invitation for anybody, with the default terms.
     pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
-        self.invite_on(name, role, None, Terms::default(), time)
+        self.invite_with_terms(name, role, None, Terms::default(), time)
     }
 
     /// Makes an invitation. `guest` is the `person` or `person/device` name that its holders get. If this
     /// node has no such name yet, and its nickname is the person of `guest`, it also names itself as a device
     /// of that person.
-    pub(crate) fn invite_on(
+    pub(crate) fn invite_with_terms(
         &mut self,
         name: &Room,
         role: Role,
@@ -46,7 +46,7 @@ impl PrivateRooms {
         terms: Terms,
         time: Timestamp,
     ) -> Result<Secret, Refusal> {
-        let access = self.owned(name)?;
+        let access = self.owner_access(name)?;
         let own = self.own.peer;
         if !access.may_invite() {
             return Err(Refusal::TooManyInvitations);
@@ -54,10 +54,10 @@ impl PrivateRooms {
         let mut secret = access.invitation(role, time).map_err(|e| Refusal::Private(e.to_string()))?;
         secret.lifetime = terms.lifetime;
         let nick = self.known(name).and_then(|known| known.sightings.nick(&own));
-        let is_own = |guest: &&RosterName| {
+        let is_own_person = |guest: &&RosterName| {
             nick.is_some_and(|nick| guest.is_of(nick.as_str())) && access.name_of(&own).is_none()
         };
-        let own_name = guest.filter(is_own).and_then(|guest| guest.person().as_str().parse().ok());
+        let own_name = guest.filter(is_own_person).and_then(|guest| guest.person().as_str().parse().ok());
         self.edit(name, time, &mut |amendment| {
             if features::MAINLINE.is_built {
                 // A derived seed can be computed again later, to find the invitation's holders in the DHT.
@@ -74,7 +74,7 @@ impl PrivateRooms {
     }
 
     /// Forgets a room's ephemeral members that are not online.
-    pub(crate) fn release(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
+    pub(crate) fn forget_offline_ephemerals(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
         if let Some(KnownRoom { status: RoomStatus::Open(access), sightings, .. }) = self.rooms.get_mut(name)
         {
             for peer in &access.release(is_online) {
@@ -91,7 +91,7 @@ impl PrivateRooms {
         read_clock: &dyn Fn() -> ClockReading,
         now: Instant,
     ) -> Vec<Room> {
-        let mut resumed = Vec::new();
+        let mut revived_rooms = Vec::new();
         self.next_expiry = None;
         for (name, KnownRoom { status, sightings, .. }) in self.rooms.iter_mut() {
             let RoomStatus::Open(access) = status else { continue };
@@ -107,11 +107,11 @@ impl PrivateRooms {
                 self.events.push_back((name.clone(), PrivateEvent::Changed));
             }
             if review.has_resumed {
-                resumed.push(name.clone());
+                revived_rooms.push(name.clone());
             }
             self.next_expiry = self.next_expiry.into_iter().chain(review.next.map(|left| now + left)).min();
         }
-        resumed
+        revived_rooms
     }
 
     /// Returns the other owners that this node has not seen with a release that honours the terms of
@@ -157,20 +157,20 @@ impl PrivateRooms {
     /// seconds, so this does not wait for [`Self::tidy`]. A sole owner has the latest notice, so it does not
     /// wait for a member to confirm its key either.
     pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
-        let before = self.seconds;
-        let now = seconds(time);
-        if before == now {
+        let last_poll_seconds = self.seconds;
+        let now_seconds = seconds(time);
+        if last_poll_seconds == now_seconds {
             return;
         }
-        let is_due = |known: &KnownRoom| {
-            let Some(access) = known.access().filter(|access| access.has_lifetime_ended(before, now)) else {
+        let has_invitation_to_close = |known: &KnownRoom| {
+            let Some(access) = known.access().filter(|access| access.has_lifetime_ended(last_poll_seconds, now_seconds)) else {
                 return false;
             };
             let is_other_owner = |peer: &_| *peer != self.own.peer && access.is_other_owner(peer);
             access.may_amend(&self.own.peer)
                 && (known.is_confirmed || !access.listed().iter().any(is_other_owner))
         };
-        for name in self.rooms.names_of(&is_due) {
+        for name in self.rooms.names_of(&has_invitation_to_close) {
             if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
                 logs::warn!("an expired invitation to '{name}' cannot be closed: {refusal}");
             }

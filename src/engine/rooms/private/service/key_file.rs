@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Minimum interval between writes to flash that only update last-seen times. A clean stop writes them, too.
-const SIGHTINGS_PACE: Duration = Duration::from_secs(24 * 60 * 60);
+const ACTIVITY_WRITE_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The file of private rooms, and its pending writes.
 #[derive(Default)]
@@ -34,13 +34,13 @@ pub(super) struct KeyFile {
     /// Time from which that activity alone causes a write.
     activity_due: Option<Instant>,
     /// The result of the write for which a client waits.
-    awaited: Option<Written>,
-    /// Why the file cannot be read, for the user. See [`Self::doubt`].
-    obstacle: Option<String>,
+    awaited_write: Option<Written>,
+    /// Why the file cannot be read, for the user. See [`Self::lost_rooms_warning`].
+    read_failure: Option<String>,
     /// Advice for the user, if the file is damaged.
-    damage: Option<String>,
+    damage_advice: Option<String>,
     /// The room within whose record the file was truncated.
-    truncated: Option<Room>,
+    truncated_room: Option<Room>,
 }
 
 impl KeyFile {
@@ -53,7 +53,7 @@ impl KeyFile {
         // Even a node with another identity reads the file. It cannot open this user's rooms, but must not
         // mistake them for public ones.
         let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES, &settings.faults);
-        let obstacle = file.obstacle();
+        let read_failure = file.obstacle();
         if !settings.owns_files {
             file = match settings.state_key {
                 // The identity is temporary only because its key file cannot be opened, so writes fail with
@@ -64,31 +64,31 @@ impl KeyFile {
                 _ => StateFile::default(),
             };
         }
-        let (rooms, is_whole, truncated) =
+        let (rooms, is_intact, truncated_room) =
             bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
-        if !is_whole {
+        if !is_intact {
             file.set_damaged();
             file.write_now(stored::encode(&rooms));
         }
-        let damaged = store::damaged_copy(path).or_else(|| (!is_whole).then(|| path.into()));
-        let damage = damaged.map(|damaged| advice(&damaged.display()));
-        (KeyFile { file, obstacle, damage, truncated, ..KeyFile::default() }, rooms)
+        let damaged_path = store::damaged_copy(path).or_else(|| (!is_intact).then(|| path.into()));
+        let damage_advice = damaged_path.map(|damaged_path| advice(&damaged_path.display()));
+        (KeyFile { file, read_failure, damage_advice, truncated_room, ..KeyFile::default() }, rooms)
     }
 
     /// Loads the file if it has just become readable, and returns whether it has. Its rooms replace those
     /// with the same names or IDs.
-    pub(super) fn take_recovered(&mut self, all: &mut KnownRooms, own: &Identity) -> bool {
+    pub(super) fn take_recovered(&mut self, known_rooms: &mut KnownRooms, own: &Identity) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
-        let (rooms, is_whole, truncated) =
+        let (rooms, is_intact, truncated_room) =
             bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
-        self.obstacle = None;
-        self.truncated = truncated;
-        if !is_whole {
+        self.read_failure = None;
+        self.truncated_room = truncated_room;
+        if !is_intact {
             self.file.set_damaged();
-            self.damage = Some(advice(&"private-rooms"));
+            self.damage_advice = Some(advice(&"private-rooms"));
         }
-        let recent = std::mem::replace(all, rooms);
-        all.add_missing(recent);
+        let rooms_since_start = std::mem::replace(known_rooms, rooms);
+        known_rooms.add_missing(rooms_since_start);
         self.on_change();
         true
     }
@@ -98,12 +98,12 @@ impl KeyFile {
     }
 
     /// Returns a warning for the user, if the file may have had rooms that could not be read.
-    pub(super) fn doubt(&self) -> Option<&str> {
-        self.obstacle.as_deref().or(self.damage.as_deref())
+    pub(super) fn lost_rooms_warning(&self) -> Option<&str> {
+        self.read_failure.as_deref().or(self.damage_advice.as_deref())
     }
 
     pub(super) fn truncated_room(&self) -> Option<&Room> {
-        self.truncated.as_ref()
+        self.truncated_room.as_ref()
     }
 
     pub(super) fn is_unsaved(&self) -> bool {
@@ -115,16 +115,16 @@ impl KeyFile {
         self.is_unsaved = true;
     }
 
-    /// Records that a device was seen. That alone causes at most one write per [`SIGHTINGS_PACE`].
+    /// Records that a device was seen. That alone causes at most one write per [`ACTIVITY_WRITE_DELAY`].
     pub(super) fn on_activity(&mut self) {
         self.has_activity = true;
     }
 
-    /// Makes a write due once recorded activity has waited for `SIGHTINGS_PACE`.
+    /// Makes a write due once recorded activity has waited for `ACTIVITY_WRITE_DELAY`.
     pub(super) fn poll(&mut self, now: Instant) {
         debug_assert!(self.has_activity || self.activity_due.is_none(), "a write clears the deadline");
         if self.has_activity {
-            let due = *self.activity_due.get_or_insert(now + SIGHTINGS_PACE);
+            let due = *self.activity_due.get_or_insert(now + ACTIVITY_WRITE_DELAY);
             self.is_unsaved |= due <= now;
         }
     }
@@ -146,20 +146,20 @@ impl KeyFile {
     }
 
     /// Records that a client waits for the pending writes.
-    pub(super) fn await_write(&mut self) {
-        self.awaited = Some(self.file.written());
+    pub(super) fn note_waiting_client(&mut self) {
+        self.awaited_write = Some(self.file.written());
     }
 
     pub(super) fn is_awaited(&self) -> bool {
-        self.awaited.is_some()
+        self.awaited_write.is_some()
     }
 
     /// Completes when the awaited write has ended, and never if no client waits.
     pub(super) async fn written(&mut self) {
-        let Some(written) = &mut self.awaited else { return future::pending().await };
+        let Some(written) = &mut self.awaited_write else { return future::pending().await };
         // The client learns of a failure through its own answer.
         let _ = written.await;
-        self.awaited = None;
+        self.awaited_write = None;
     }
 }
 
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn further_activity_does_not_postpone_the_write() {
-        let (mut file, start, pace) = (KeyFile::default(), Instant::now(), SIGHTINGS_PACE);
+        let (mut file, start, pace) = (KeyFile::default(), Instant::now(), ACTIVITY_WRITE_DELAY);
         for (now, is_due) in [(start, false), (start + pace / 2, false), (start + pace, true)] {
             file.on_activity();
             file.poll(now);

@@ -75,9 +75,9 @@ impl PrivateRooms {
     /// Handles a notice that a peer has pushed.
     pub(super) fn on_push(&mut self, peer: &PeerId, id: &RoomId, push: &Message, now: Instant) {
         if let Some(name) = self.rooms.names_of(&|known| known.id() == id).first()
-            && let Some(news) = push.news(peer)
+            && let Some(bundle) = push.notice_bundle(peer)
         {
-            self.on_notice(peer, name, news, now);
+            self.on_notice(peer, name, bundle, now);
         }
     }
 
@@ -91,15 +91,16 @@ impl PrivateRooms {
     ) {
         self.end_question(peer, name, &answer, now);
         if let Ok(answer) = answer {
-            if let Some(news) = answer.news(peer) {
-                self.on_notice(peer, name, news, now);
+            if let Some(bundle) = answer.notice_bundle(peer) {
+                self.on_notice(peer, name, bundle, now);
             }
             self.on_seen(name, peer, &answer);
             if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
                 && !answer.lost.is_empty()
             {
                 access.merge_lost(&answer.lost, &self.own);
-                // With the time 0, no invitation counts as expired.
+                // `is_untidy` takes the time in order to find expired invitations. Only the merged fork
+                // matters here, and with the time 0 no invitation counts as expired.
                 self.is_untidy |= access.is_untidy(0);
             }
             self.on_proof(peer, name, &answer.proof, now);
@@ -136,7 +137,7 @@ impl PrivateRooms {
 
     /// Whether any key is proven but not yet confirmed. If so, call [`Self::set_pending_peers`] before
     /// [`Self::poll`].
-    pub(crate) fn is_settling(&self) -> bool {
+    pub(crate) fn has_keys_to_confirm(&self) -> bool {
         features::PRIVATE.is_built && self.rooms.iter().any(|(_, known)| known.proven.is_some())
     }
 
@@ -154,14 +155,14 @@ impl PrivateRooms {
 
     /// Sets the peers that cannot be asked yet, but may be connected soon.
     pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
-        self.questions.pending = pending;
+        self.questions.pending_peers = pending;
     }
 
     /// Confirms each proven key for which no further answer is awaited.
     pub(super) fn confirm_settled(&mut self, now: Instant) {
         for name in self.rooms.names_of(&|known| known.proven.is_some()) {
             if let Some(known) = self.rooms.get_mut(&name)
-                && self.questions.settled(&name, known).is_some_and(|at| at <= now)
+                && self.questions.confirmation_time(&name, known).is_some_and(|at| at <= now)
             {
                 known.is_confirmed = true;
                 known.proven = None;
@@ -172,8 +173,8 @@ impl PrivateRooms {
     }
 
     /// Applies a notice that a peer has sent.
-    fn on_notice(&mut self, peer: &PeerId, name: &Room, news: NoticeBundle<'_>, now: Instant) {
-        let Some(event) = self.update(name, news) else { return };
+    fn on_notice(&mut self, peer: &PeerId, name: &Room, bundle: NoticeBundle<'_>, now: Instant) {
+        let Some(event) = self.update(name, bundle) else { return };
         let Some(known) = self.rooms.get_mut(name) else { return };
         match event {
             // The notice is recent enough for the invitation, but another peer may know a later notice.
@@ -199,9 +200,9 @@ impl PrivateRooms {
     }
 
     /// Applies a notice, with its lineage and forks, to a room. Returns `None` if nothing is new.
-    pub(super) fn update(&mut self, name: &Room, news: NoticeBundle<'_>) -> Option<PrivateEvent> {
+    pub(super) fn update(&mut self, name: &Room, bundle: NoticeBundle<'_>) -> Option<PrivateEvent> {
         let report = |change| self.ownership_changes.push_back((name.clone(), change));
-        self.rooms.get_mut(name)?.update(name, news, &self.own, report)
+        self.rooms.get_mut(name)?.update(name, bundle, &self.own, report)
     }
 
     /// Records the sender of a request or an answer as seen, if it is a member or a keeper.
@@ -209,10 +210,10 @@ impl PrivateRooms {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };
         // The number of the keeper's invitation, 0 for a member, or `None` for a stranger.
-        let keeper =
+        let keeper_invitation =
             if access.knows(peer) { Some(0) } else { access.keeper_by(&self.own.peer, peer, &message.proof) };
-        if let Some(keeper) = keeper {
-            known.sightings.on_exchange(peer, keeper, message.release(), self.seconds);
+        if let Some(keeper_invitation) = keeper_invitation {
+            known.sightings.on_exchange(peer, keeper_invitation, message.release(), self.seconds);
             self.file.on_activity();
         }
     }

@@ -39,13 +39,13 @@ impl PrivateRooms {
 
     /// Like [`Self::amend`], for several changes in one notice.
     pub(crate) fn edit(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
-        self.owned(name)?;
+        self.owner_access(name)?;
         self.issue(name, time, edit)
     }
 
     /// Creates a room's first recovery code.
     pub(crate) fn make_code(&mut self, name: &Room, time: Timestamp) -> Result<RecoveryCode, Refusal> {
-        let access = self.owned(name)?;
+        let access = self.owner_access(name)?;
         if access.lineage.code().is_some() || access.recovery_key().is_some() {
             return Err(Refusal::Private(format!(
                 "'{name}' has a recovery code already, and only that code can replace itself, with 'warren recover --new-code'"
@@ -88,26 +88,27 @@ impl PrivateRooms {
         )
     }
 
-    /// Makes this node an owner with the recovery code. `devices` has the devices to remove, and the removed
-    /// devices to admit again. If `renews_code`, it also replaces the code, and returns the new one.
+    /// Makes this node an owner with the recovery code. `removed_and_readmitted` has the devices to remove,
+    /// and the removed devices to admit again. If `renews_code`, it also replaces the code, and returns the
+    /// new one.
     pub(crate) fn recover(
         &mut self,
         name: &Room,
         code: &RecoveryCode,
-        devices: [&[PeerId]; 2],
+        removed_and_readmitted: [&[PeerId]; 2],
         renews_code: bool,
         time: Timestamp,
     ) -> Result<Option<RecoveryCode>, Refusal> {
-        let (access, present) = self.check_code(name, code)?;
-        let next = if renews_code { Some(new_code(access).map_err(refusal)?) } else { None };
-        self.issue(name, time, &mut |amendment| match &next {
+        let (access, current_keys) = self.check_code(name, code)?;
+        let replacement = if renews_code { Some(new_code(access).map_err(refusal)?) } else { None };
+        self.issue(name, time, &mut |amendment| match &replacement {
             Some((_, keys)) => {
-                amendment.set_code(keys, Some(&present))?;
-                amendment.recover(keys, devices)
+                amendment.set_code(keys, Some(&current_keys))?;
+                amendment.recover(keys, removed_and_readmitted)
             }
-            None => amendment.recover(&present, devices),
+            None => amendment.recover(&current_keys, removed_and_readmitted),
         })?;
-        Ok(next.map(|(code, _)| code))
+        Ok(replacement.map(|(code, _)| code))
     }
 
     /// Whether a code is bound to the first key of its room. A code that 0.4 has made is not.
@@ -123,17 +124,17 @@ impl PrivateRooms {
         &self,
         name: &Room,
         code: &RecoveryCode,
-        devices: [&[PeerId]; 2],
+        removed_and_readmitted: [&[PeerId]; 2],
         time: Timestamp,
     ) -> Result<Roster, Refusal> {
         let (_, keys) = self.check_code(name, code)?;
         let (known, mut amendment) = self.begin_amendment(name, time)?;
-        amendment.recover(&keys, devices).map_err(refusal)?;
+        amendment.recover(&keys, removed_and_readmitted).map_err(refusal)?;
         Ok(self.with_presence(amendment.roster(name, &known.sightings)))
     }
 
     /// Returns the access to a room, if this node may change the room as an owner.
-    pub(crate) fn owned(&self, name: &Room) -> Result<&Access, Refusal> {
+    pub(crate) fn owner_access(&self, name: &Room) -> Result<&Access, Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::NotPrivate(name.clone()));
         }
@@ -146,8 +147,9 @@ impl PrivateRooms {
         }
     }
 
-    /// Whether an owner can be removed without the recovery code.
-    pub(crate) fn may_succeed(&self, name: &Room) -> bool {
+    /// Whether enough changes of the owners' shared key are left to remove an owner without the recovery
+    /// code. Each such removal replaces that key.
+    pub(crate) fn may_replace_owner_key(&self, name: &Room) -> bool {
         self.get(name).is_some_and(|access| access.lineage.free_successions() > SPARE_SUCCESSIONS)
     }
 
@@ -156,9 +158,9 @@ impl PrivateRooms {
     fn check_code(&self, name: &Room, code: &RecoveryCode) -> Result<(&Access, CodeKeys), Refusal> {
         let access =
             self.known(name).and_then(KnownRoom::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
-        let is_present =
-            |keys: &CodeKeys| access.lineage.code().is_some_and(|present| present.to == keys.key);
-        let keys = CodeKeys::new(code).ok().filter(is_present).ok_or_else(|| {
+        let is_current =
+            |keys: &CodeKeys| access.lineage.code().is_some_and(|current| current.to == keys.key);
+        let keys = CodeKeys::new(code).ok().filter(is_current).ok_or_else(|| {
             Refusal::NotAdmitted(format!(
                 "that is not the recovery code that this node knows for '{name}'; give the room's latest code, or connect to a \
                  member that has heard of it"

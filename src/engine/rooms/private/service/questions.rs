@@ -39,16 +39,16 @@ use crate::{
 /// Maximum burst of questions, and so of streams, that this node sends to one peer. The peer closes the
 /// connection above [`STREAM_BURST`] streams. The DHT needs some of those, and each room needs one to compare
 /// histories.
-const NOTICE_OWN_BURST: u32 = 32;
+const QUESTION_BURST: u32 = 32;
 
 /// Interval between questions to one peer once the burst is spent. Half of the streams that a peer accepts
 /// are left for other protocols.
-const NOTICE_OWN_PACE: Duration = STREAM_INTERVAL.saturating_mul(2);
+const QUESTION_INTERVAL: Duration = STREAM_INTERVAL.saturating_mul(2);
 
-const _: () = assert!((NOTICE_OWN_BURST + 2 * DHT_QUERY_BURST) as usize + ROOMS < STREAM_BURST as usize);
+const _: () = assert!((QUESTION_BURST + 2 * DHT_QUERY_BURST) as usize + ROOMS < STREAM_BURST as usize);
 
 /// Rate limit for the questions to one peer.
-const PACE: Rate = Rate { burst: NOTICE_OWN_BURST, interval: NOTICE_OWN_PACE };
+const QUESTION_RATE: Rate = Rate { burst: QUESTION_BURST, interval: QUESTION_INTERVAL };
 
 /// The queued and running questions to all peers.
 #[derive(Default)]
@@ -56,7 +56,7 @@ pub(super) struct Questions {
     /// The connected peers that speak the protocol, each with its questions.
     queues: FlatMap<PeerId, Queue>,
     /// The peers that may be connected soon.
-    pub(super) pending: Vec<PendingPeer>,
+    pub(super) pending_peers: Vec<PendingPeer>,
 }
 
 /// How a question has ended.
@@ -64,11 +64,11 @@ pub(super) struct Questions {
 pub(super) enum Outcome {
     Answered,
     /// The peer has closed the stream, and its answer would matter.
-    Missed,
+    ClosedByPeer,
     /// The peer was silent, or the stream broke.
     Failed,
     /// There is no reason to ask again.
-    Dropped,
+    Abandoned,
 }
 
 /// The questions to one peer. No list but `running` has a room twice.
@@ -76,16 +76,16 @@ pub(super) enum Outcome {
 struct Queue {
     waiting: VecDeque<Room>,
     /// Number of rooms at the front of `waiting` that take priority over the questions to other peers.
-    urgent: usize,
+    urgent_count: usize,
     running: Vec<Room>,
     /// The rooms without an answer since the queue was last empty.
-    missed: Vec<Room>,
+    unanswered: Vec<Room>,
     /// Whether the peer has answered any question since the queue was last empty.
     has_answered: bool,
     /// The rooms whose questions have failed, for [`Questions::repeat_failed`].
     failed: Vec<Room>,
-    /// The token bucket for `PACE`.
-    pace: Option<Bucket>,
+    /// The token bucket for `QUESTION_RATE`.
+    bucket: Option<Bucket>,
 }
 
 impl Questions {
@@ -119,14 +119,14 @@ impl Questions {
         }
     }
 
-    /// Asks all peers except `but`. The questions to members take priority.
-    pub(super) fn ask_all(&mut self, room: &Room, but: Option<&PeerId>, is_member: impl Fn(&PeerId) -> bool) {
-        for (peer, queue) in self.queues.iter_mut().filter(|(peer, _)| Some(*peer) != but) {
+    /// Asks all peers except `except`. The questions to members take priority.
+    pub(super) fn ask_all(&mut self, room: &Room, except: Option<&PeerId>, is_member: impl Fn(&PeerId) -> bool) {
+        for (peer, queue) in self.queues.iter_mut().filter(|(peer, _)| Some(*peer) != except) {
             queue.push(room);
             let at = queue.waiting.iter().position(|other| other == room);
-            if let Some(at) = at.filter(|at| *at >= queue.urgent && is_member(peer)) {
-                queue.waiting.swap(at, queue.urgent);
-                queue.urgent += 1;
+            if let Some(at) = at.filter(|at| *at >= queue.urgent_count && is_member(peer)) {
+                queue.waiting.swap(at, queue.urgent_count);
+                queue.urgent_count += 1;
             }
         }
     }
@@ -143,36 +143,36 @@ impl Questions {
     /// Returns when a room's key counts as confirmed, if no further peer answers until then. After one peer
     /// has *proved* that it has the same key, this node waits for others that may know a later key. Returns
     /// `None` if no peer has proved the key.
-    pub(super) fn settled(&self, room: &Room, known: &KnownRoom) -> Option<Instant> {
+    pub(super) fn confirmation_time(&self, room: &Room, known: &KnownRoom) -> Option<Instant> {
         let proven = known.proven.as_ref()?;
-        let mut patience = Duration::ZERO;
+        let mut max_wait = Duration::ZERO;
         for (peer, queue) in self.queues.iter() {
-            if queue.is_open(room) && !proven.answered.contains(peer) {
-                patience =
-                    patience.max(if known.may_have_notice(peer) { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
+            if queue.awaits_answer(room) && !proven.answered.contains(peer) {
+                max_wait =
+                    max_wait.max(if known.may_have_notice(peer) { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
             }
         }
-        for pending in self.pending.iter().filter(|pending| known.may_have_notice(&pending.peer)) {
+        for pending in self.pending_peers.iter().filter(|pending| known.may_have_notice(&pending.peer)) {
             let delay = pending.hurried.map_or(Duration::ZERO, |at| at.saturating_duration_since(proven.at));
-            patience = patience.max(if pending.is_online { NOTICE_TIMEOUT } else { delay + NOTICE_SETTLE });
+            max_wait = max_wait.max(if pending.is_online { NOTICE_TIMEOUT } else { delay + NOTICE_SETTLE });
         }
-        Some(proven.at + patience.min(NOTICE_TIMEOUT))
+        Some(proven.at + max_wait.min(NOTICE_TIMEOUT))
     }
 
     /// Returns when [`Self::next`] will have a question.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        self.queues.values().filter_map(|queue| queue.due(now)).min()
+        self.queues.values().filter_map(|queue| queue.next_question_time(now)).min()
     }
 
     /// Returns the next question, which counts as running until [`Self::on_end`]. Peers that have failed come
     /// last, and ties are broken at random.
     pub(super) fn next(&mut self, now: Instant) -> Option<(PeerId, Room)> {
-        let due = self.queues.iter_mut().filter(|(_, queue)| queue.due(now) == Some(now));
+        let due = self.queues.iter_mut().filter(|(_, queue)| queue.next_question_time(now) == Some(now));
         let (peer, queue) =
-            due.min_by_key(|(_, queue)| (queue.urgent == 0, !queue.failed.is_empty(), fastrand::u16(..)))?;
+            due.min_by_key(|(_, queue)| (queue.urgent_count == 0, !queue.failed.is_empty(), fastrand::u16(..)))?;
         let room = queue.waiting.pop_front()?;
-        queue.urgent = queue.urgent.saturating_sub(1);
-        queue.pace = PACE.take(queue.pace, now);
+        queue.urgent_count = queue.urgent_count.saturating_sub(1);
+        queue.bucket = QUESTION_RATE.take(queue.bucket, now);
         queue.running.push(room.clone());
         Some((*peer, room))
     }
@@ -184,22 +184,22 @@ impl Questions {
         // The question may have been asked on an earlier connection.
         let Some(at) = queue.running.iter().position(|other| other == room) else { return };
         let room = queue.running.remove(at);
-        queue.missed.retain(|other| *other != room);
+        queue.unanswered.retain(|other| *other != room);
         queue.failed.retain(|other| *other != room);
         match outcome {
             Outcome::Answered => queue.has_answered = true,
-            Outcome::Missed => queue.missed.push(room),
+            Outcome::ClosedByPeer => queue.unanswered.push(room),
             // A busy peer may have closed the stream before the question was written.
             Outcome::Failed => {
-                queue.missed.push(room.clone());
+                queue.unanswered.push(room.clone());
                 queue.failed.push(room);
             }
-            Outcome::Dropped => {}
+            Outcome::Abandoned => {}
         }
         if queue.running.is_empty() && queue.waiting.is_empty() {
-            let missed = mem::take(&mut queue.missed);
+            let unanswered = mem::take(&mut queue.unanswered);
             if mem::take(&mut queue.has_answered) {
-                queue.waiting = missed.into();
+                queue.waiting = unanswered.into();
             }
         }
     }
@@ -207,7 +207,7 @@ impl Questions {
 
 impl Queue {
     /// Whether the peer may still answer for a room.
-    fn is_open(&self, room: &Room) -> bool {
+    fn awaits_answer(&self, room: &Room) -> bool {
         self.running.contains(room) || self.waiting.contains(room)
     }
 
@@ -219,9 +219,9 @@ impl Queue {
 
     /// Returns when the peer may be asked, which is `now` at the earliest. Returns `None` if no question
     /// waits, or if a running one has to end first.
-    fn due(&self, now: Instant) -> Option<Instant> {
+    fn next_question_time(&self, now: Instant) -> Option<Instant> {
         let may_ask = !self.waiting.is_empty() && self.running.len() < STREAMS_PER_PEER;
-        may_ask.then(|| PACE.next_token(self.pace, now))
+        may_ask.then(|| QUESTION_RATE.next_token(self.bucket, now))
     }
 }
 
@@ -274,26 +274,26 @@ mod tests {
     fn questions_beyond_the_burst_are_paced() {
         let (asked, time) = work_off(&mut asking(ROOMS).0, |_| Outcome::Answered);
         assert_eq!(asked.len(), ROOMS);
-        assert_eq!(time, PACE.interval * (ROOMS as u32 - PACE.burst));
+        assert_eq!(time, QUESTION_RATE.interval * (ROOMS as u32 - QUESTION_RATE.burst));
     }
 
     #[test]
     fn only_a_peer_that_answers_some_questions_is_asked_the_others_again() {
-        let (asked, _) = work_off(&mut asking(2).0, |_| Outcome::Missed);
+        let (asked, _) = work_off(&mut asking(2).0, |_| Outcome::ClosedByPeer);
         assert_eq!(asked, [0, 1].map(room));
-        let knows_one = |asked: &Room| if *asked == room(1) { Outcome::Answered } else { Outcome::Missed };
+        let knows_one = |asked: &Room| if *asked == room(1) { Outcome::Answered } else { Outcome::ClosedByPeer };
         assert_eq!(work_off(&mut asking(3).0, knows_one).0, [0, 1, 2, 0, 2].map(room));
     }
 
     #[test]
     fn what_has_failed_is_repeated_until_the_peer_is_gone() {
         let (mut questions, peer) = asking(1);
-        let is_open = |questions: &Questions| questions.queues.values().any(|queue| queue.is_open(&room(0)));
+        let awaits_answer = |questions: &Questions| questions.queues.values().any(|queue| queue.awaits_answer(&room(0)));
         work_off(&mut questions, |_| Outcome::Failed);
-        assert!(!is_open(&questions));
+        assert!(!awaits_answer(&questions));
         questions.repeat_failed();
-        assert!(is_open(&questions));
+        assert!(awaits_answer(&questions));
         questions.on_disconnected(&peer);
-        assert!(!is_open(&questions));
+        assert!(!awaits_answer(&questions));
     }
 }

@@ -23,18 +23,18 @@ use crate::{
 };
 
 impl KnownRoom {
-    /// Applies `news` to the room, and passes each change of its owners to `report`. Returns `None` if
+    /// Applies `bundle` to the room, and passes each change of its owners to `report`. Returns `None` if
     /// nothing is new.
     pub(super) fn update(
         &mut self,
         name: &Room,
-        news: NoticeBundle<'_>,
+        bundle: NoticeBundle<'_>,
         own: &Identity,
         mut report: impl FnMut(OwnershipChange),
     ) -> Option<PrivateEvent> {
         let before = self.last_access().and_then(Access::ownership);
-        let chosen = self.follow_choice(news, own);
-        let mut event = self.receive(name, news, own).or(chosen);
+        let choice_event = self.follow_choice(bundle, own);
+        let mut event = self.receive(name, bundle, own).or(choice_event);
         if let (Some(before), Some(after)) = (before, self.access().and_then(Access::ownership)) {
             for change in after.changes_since(&before) {
                 report(change);
@@ -44,11 +44,11 @@ impl KnownRoom {
         event
     }
 
-    /// Ends a dispute over the recovery code if `news` comes from the side whose invitation the user has
+    /// Ends a dispute over the recovery code if `bundle` comes from the side whose invitation the user has
     /// accepted. This node then adopts the lineage that a newcomer with that invitation would get.
-    fn follow_choice(&mut self, news: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
+    fn follow_choice(&mut self, bundle: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
         let mut closed = ClosedRoom::new(self.choice.clone()?, Revision::default());
-        let mut lineage = closed.open(news, own).ok()?.lineage;
+        let mut lineage = closed.open(bundle, own).ok()?.lineage;
         let access = self.last_access_mut()?;
         lineage.absorb(access.id(), &access.lineage);
         if lineage.is_code_disputed() || !lineage.has_rival() {
@@ -59,27 +59,27 @@ impl KnownRoom {
         Some(PrivateEvent::Changed)
     }
 
-    /// Applies `news`, which may open or close the room.
-    fn receive(&mut self, name: &Room, news: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
+    /// Applies `bundle`, which may open or close the room.
+    fn receive(&mut self, name: &Room, bundle: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
         match &mut self.status {
-            RoomStatus::Open(access) => match access.receive(news, own) {
+            RoomStatus::Open(access) => match access.receive(bundle, own) {
                 Ok(Update::Nothing) => None,
                 Ok(Update::State) => Some(PrivateEvent::Changed),
                 Ok(Update::Key) => Some(PrivateEvent::NewKey),
                 Err(_) => {
-                    let closed = ClosedRoom::after(access, &Notice::read(news.notice)?);
+                    let closed = ClosedRoom::shut_out_by(access, &Notice::read(bundle.notice)?);
                     let why = closed.why(name);
                     let open = std::mem::replace(&mut self.status, RoomStatus::Closed(closed));
                     if let (RoomStatus::Open(access), RoomStatus::Closed(closed)) = (open, &mut self.status) {
                         closed.former = Some(access);
-                        closed.notice = Some(news.notice.into());
+                        closed.notice = Some(bundle.notice.into());
                     }
                     self.is_confirmed = false;
                     self.proven = None;
                     Some(PrivateEvent::Closed(why))
                 }
             },
-            RoomStatus::Closed(closed) => match closed.open(news, own) {
+            RoomStatus::Closed(closed) => match closed.open(bundle, own) {
                 Ok(access) => {
                     self.status = RoomStatus::Open(access);
                     Some(PrivateEvent::Opened)
@@ -96,7 +96,7 @@ impl KnownRoom {
 
 impl ClosedRoom {
     /// Creates the state of a room whose new notice shuts this node out.
-    fn after(access: &Access, notice: &Notice) -> Self {
+    fn shut_out_by(access: &Access, notice: &Notice) -> Self {
         let (role, seed) =
             access.ticket().map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
         ClosedRoom::new(Secret::new(role, 0, *access.id(), seed, &notice.owner), notice.revision())
@@ -107,31 +107,31 @@ impl ClosedRoom {
     /// # Errors
     /// [`Denied::NotInvited`] if a new notice shuts this node out. Any other error means that the notice
     /// changes nothing.
-    fn open(&mut self, mut news: NoticeBundle<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
+    fn open(&mut self, mut bundle: NoticeBundle<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
         let is_new = |notice: &Notice| {
             notice.room() == Some(self.secret.room)
                 && (!self.secret.is_of(&notice.owner) || notice.revision() > self.refused)
         };
-        let notice = Notice::read(news.notice).filter(is_new);
+        let notice = Notice::read(bundle.notice).filter(is_new);
         // The issue date is 0 after a removal, until the user accepts a new invitation.
         let is_invited = self.secret.issued != 0;
         if let Some(former) = &mut self.former {
             former.spare = is_invited.then(|| self.secret.ticket());
-            news.notice = if notice.is_some() { news.notice } else { &[] };
-            match (former.receive(news, own), &notice) {
-                (Ok(Update::State | Update::Key), _) if **former.notice() == *news.notice => {
+            bundle.notice = if notice.is_some() { bundle.notice } else { &[] };
+            match (former.receive(bundle, own), &notice) {
+                (Ok(Update::State | Update::Key), _) if **former.notice() == *bundle.notice => {
                     return self.former.take().ok_or(Denied::Forged);
                 }
                 (Err(_), Some(notice)) if !is_invited => {
-                    let closed = ClosedRoom::after(former, notice);
+                    let closed = ClosedRoom::shut_out_by(former, notice);
                     self.secret = closed.secret;
                     self.refused = closed.refused;
-                    self.notice = Some(news.notice.into());
+                    self.notice = Some(bundle.notice.into());
                     return Err(Denied::NotInvited);
                 }
                 // The former lineage proves recoveries that the invitation's key cannot.
                 (Err(_), Some(notice)) if former.lineage.keys().any(|key| self.secret.is_of(key)) => {
-                    return Err(self.refuse(notice));
+                    return Err(self.record_refusal(notice));
                 }
                 // An invitation may name a key to which the former lineage does not lead.
                 (_, Some(notice))
@@ -140,42 +140,42 @@ impl ClosedRoom {
                 _ => return Err(Denied::Forged),
             }
         }
-        self.open_anew(&notice.ok_or(Denied::Forged)?, news, own)
+        self.open_as_newcomer(&notice.ok_or(Denied::Forged)?, bundle, own)
     }
 
     /// Tries to open the room as a newcomer, which trusts only the key that its invitation or recovery code
     /// names.
-    fn open_anew(
+    fn open_as_newcomer(
         &mut self,
         notice: &Notice,
-        news: NoticeBundle<'_>,
+        bundle: NoticeBundle<'_>,
         own: &Identity,
     ) -> Result<Box<Access>, Denied> {
-        let offered = Lineage::read(news.lineage);
-        let named =
-            offered.keys().chain([&notice.owner]).find(|key| self.secret.is_of(key)).ok_or(Denied::Forged)?;
+        let offered_lineage = Lineage::read(bundle.lineage);
+        let trusted_key =
+            offered_lineage.keys().chain([&notice.owner]).find(|key| self.secret.is_of(key)).ok_or(Denied::Forged)?;
         let (root, ticket) =
-            if self.is_of_code() { self.trust_by_code(&offered)? } else { (named, self.secret.ticket()) };
+            if self.is_of_code() { self.trust_by_code(&offered_lineage)? } else { (trusted_key, self.secret.ticket()) };
         let mut lineage = Lineage::new(root);
-        lineage.absorb(&self.secret.room, &offered);
+        lineage.absorb(&self.secret.room, &offered_lineage);
         if self.is_of_code() {
-            lineage.add_typed_code(&self.secret.room, named, &offered);
+            lineage.add_typed_code(&self.secret.room, trusted_key, &offered_lineage);
         }
         if !lineage.heads().contains(&&*notice.owner) {
             return Err(Denied::Forged);
         }
-        let mut access = Access::open(news.notice, own, Some(ticket)).map_err(|_| self.refuse(notice))?;
+        let mut access = Access::open(bundle.notice, own, Some(ticket)).map_err(|_| self.record_refusal(notice))?;
         access.lineage = lineage;
         // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's
         // key. A peer in a dispute may be unable to do so.
-        let is_whole = access.adopt_past(&offered) && access.lineage.keys().any(|key| key == named);
+        let is_lineage_proven = access.adopt_past(&offered_lineage) && access.lineage.keys().any(|key| key == trusted_key);
         access.review();
-        if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
+        if is_lineage_proven { Ok(Box::new(access)) } else { Err(Denied::Forged) }
     }
 
     /// Records a genuine notice that the invitation does not open. Returns [`Denied::NotInvited`] if that is
     /// a new refusal.
-    fn refuse(&mut self, notice: &Notice) -> Denied {
+    fn record_refusal(&mut self, notice: &Notice) -> Denied {
         let revision = notice.revision();
         let is_before_invitation = seconds(Timestamp::from_bits(revision.time)) < self.secret.issued;
         // The revisions of another key cannot be compared with the one that was refused.
@@ -188,16 +188,16 @@ impl ClosedRoom {
 
     /// Returns the first key that the holder of a recovery code trusts, and the ticket with which the code
     /// opens notices.
-    fn trust_by_code<'a>(&self, offered: &'a Lineage) -> Result<(&'a Vec<u8>, Ticket), Denied> {
+    fn trust_by_code<'a>(&self, offered_lineage: &'a Lineage) -> Result<(&'a Vec<u8>, Ticket), Denied> {
         let ticket = self.secret.ticket();
-        if let Some(root) = offered.bound_root(&ticket.seed) {
+        if let Some(root) = offered_lineage.bound_root(&ticket.seed) {
             return Ok((root, Ticket { seed: bound_reader(&ticket.seed, root)?, ..ticket }));
         }
         // A code from 0.4 names no first key. Its holder sees the roster before it acts, and writes nothing
         // until then.
-        let is_unbound = offered.claimed_seal().is_some_and(|seal| is_seal_of(&ticket.seed, seal));
+        let is_unbound = offered_lineage.claimed_seal().is_some_and(|seal| is_seal_of(&ticket.seed, seal));
         // A replaced code is let through: it fails to open the notice, and the user then gets the reason.
-        let is_replaced = offered.code().is_some_and(|code| !self.secret.is_of(&code.to));
-        if is_unbound || is_replaced { Ok((&offered.root, ticket)) } else { Err(Denied::Forged) }
+        let is_replaced = offered_lineage.code().is_some_and(|code| !self.secret.is_of(&code.to));
+        if is_unbound || is_replaced { Ok((&offered_lineage.root, ticket)) } else { Err(Denied::Forged) }
     }
 }

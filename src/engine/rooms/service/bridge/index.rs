@@ -22,7 +22,7 @@ use crate::{
 
 /// The shortest delay of a command that is recorded. Shorter delays are ordinary, and hardly change whether a
 /// command is stale.
-const LEAST_DELAY: Duration = Duration::from_secs(1);
+const MIN_RECORDED_DELAY: Duration = Duration::from_secs(1);
 
 /// The commands and the retained values of one room's log, by scope.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct Index {
     pub(super) log: u64,
     /// The offset from which on `commands` is complete. Before this offset, the log has to be read entry by
     /// entry.
-    from: u64,
+    complete_from: u64,
     /// The number of lines of each envelope with commands, by scope and first offset.
     commands: BTreeMap<(u32, u64), u32>,
     /// The bytes of each retained value, by scope and subject. The history may have dropped some.
@@ -40,21 +40,21 @@ pub(super) struct Index {
     /// replaced it.
     outgoing: BTreeSet<(u32, u64, u64)>,
     /// The number of entries in `values` and `outgoing` after they were last pruned.
-    pruned: usize,
+    size_after_pruning: usize,
     /// For recent commands that reached the hub late, by offset: their time of arrival, and their delay.
     delays: BTreeMap<u64, (Steady, Duration)>,
 }
 
 impl Index {
-    pub(super) fn new(log: u64, from: u64) -> Self {
-        Index { log, from, ..Index::default() }
+    pub(super) fn new(log: u64, complete_from: u64) -> Self {
+        Index { log, complete_from, ..Index::default() }
     }
 
     /// Adds an envelope with commands. A full index forgets the older half of the offsets that it covers.
     pub(super) fn add_command(&mut self, scope: u32, offset: u64, lines: u32) {
-        while self.commands.len() >= limits::INDEXED_COMMANDS && self.from < offset {
-            self.from += (offset - self.from).div_ceil(2);
-            self.commands.retain(|(_, first), lines| *first + u64::from(*lines) > self.from);
+        while self.commands.len() >= limits::INDEXED_COMMANDS && self.complete_from < offset {
+            self.complete_from += (offset - self.complete_from).div_ceil(2);
+            self.commands.retain(|(_, first), lines| *first + u64::from(*lines) > self.complete_from);
         }
         self.commands.insert((scope, offset), lines);
     }
@@ -62,7 +62,7 @@ impl Index {
     /// Returns the first offset at or after `offset` that may have a command of a scope.
     pub(super) fn next_command(&self, scope: u32, offset: u64) -> Option<u64> {
         let before = self.commands.range((scope, 0)..=(scope, offset)).next_back();
-        if offset < self.from || before.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset)
+        if offset < self.complete_from || before.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset)
         {
             return Some(offset);
         }
@@ -77,7 +77,7 @@ impl Index {
         {
             oldest.remove();
         }
-        if delay >= LEAST_DELAY && self.delays.len() < limits::INDEXED_COMMANDS {
+        if delay >= MIN_RECORDED_DELAY && self.delays.len() < limits::INDEXED_COMMANDS {
             self.delays.insert(offset, (now, delay));
         }
     }
@@ -92,10 +92,10 @@ impl Index {
     /// `offset_of` returns `None` for a subject without a retained value, and otherwise that value's offset
     /// if it has one.
     pub(super) fn prune(&mut self, offset_of: &dyn Fn(u64) -> Option<Option<u64>>) {
-        if self.values.len() + self.outgoing.len() > 2 * self.pruned {
+        if self.values.len() + self.outgoing.len() > 2 * self.size_after_pruning {
             self.values.retain(|(_, subject), _| offset_of(*subject).is_some());
             self.outgoing.retain(|(_, offset, subject)| offset_of(*subject).flatten() == Some(*offset));
-            self.pruned = self.values.len() + self.outgoing.len();
+            self.size_after_pruning = self.values.len() + self.outgoing.len();
         }
     }
 

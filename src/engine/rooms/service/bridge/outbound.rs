@@ -39,7 +39,7 @@ pub(crate) struct Outbound {
     /// The latest page. All leaves share one page, since most often they wait for the same command.
     page: Option<BridgePage>,
     /// Whether the log has yet to answer the query for a page.
-    is_asking: bool,
+    awaits_page: bool,
     /// Tracks which first levels of subjects the members use.
     pub(crate) prefixes: PrefixTracker,
 }
@@ -56,9 +56,9 @@ pub(crate) struct BridgePage {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Read {
     /// The next step begins at this offset.
-    Until(u64),
+    ContinueAt(u64),
     /// The step needs the page at its offset.
-    Page,
+    NeedsPage,
     /// The log has nothing more that may be sent.
     End,
 }
@@ -151,13 +151,13 @@ impl Outbound {
         let wanted =
             self.next_wanted(far, offset, shared).map_or(offsets.end, |wanted| wanted.min(offsets.end));
         if wanted > offset {
-            return Read::Until(self.read_retained(far, offset..wanted, lines, shared).unwrap_or(wanted));
+            return Read::ContinueAt(self.read_retained(far, offset..wanted, lines, shared).unwrap_or(wanted));
         }
         let log = self.indexes.get(&far.room).map(|index| index.log);
         let Some(page) =
             self.page.as_ref().filter(|page| Some(page.log) == log && page.offsets.contains(&offset))
         else {
-            return Read::Page;
+            return Read::NeedsPage;
         };
         let next = page.entries.get(page.entries.partition_point(|entry| entry.offsets().end <= offset));
         if let Some(entry) = next.filter(|entry| entry.offsets().start <= offset) {
@@ -165,14 +165,14 @@ impl Outbound {
                 self.indexes.get(&far.room).map_or(0, |index| index.delay_ms(entry.offsets().start));
             let mut found = lines_of(far, entry, shared);
             found.retain(|line| line.end > offset);
-            if let Some(end) = self.end_of_late(far, entry, offsets.end, shared) {
+            if let Some(end) = self.end_of_late_commands(far, entry, offsets.end, shared) {
                 // Late commands are not sent, and the leaf gets a gap instead. The hub's own late commands
                 // need no gap: either they were never acknowledged, or the gap for the hub's crash or restore
                 // stands for them.
                 let is_own = entry.author() == author_of(&shared.membership.local());
                 if !is_own && found.iter().any(BridgedLine::is_queued_command) {
                     lines.push_back(BridgedLine::gap(0, end));
-                    return Read::Until(end);
+                    return Read::ContinueAt(end);
                 }
                 found.retain(|line| line.is_retained);
             }
@@ -183,7 +183,7 @@ impl Outbound {
                     lines.push_back(line);
                 }
             }
-            return Read::Until(entry.offsets().end);
+            return Read::ContinueAt(entry.offsets().end);
         }
         let hole = offset..next.map_or(page.offsets.end, |entry| entry.offsets().start).min(offsets.end);
         // A disk that is out of reach may still have the lines.
@@ -194,21 +194,21 @@ impl Outbound {
         let end =
             self.retained(far, hole.clone(), shared).first().map_or(hole.end, |entry| entry.offsets().start);
         if end == offset {
-            return self.read_retained(far, hole, lines, shared).map_or(Read::End, Read::Until);
+            return self.read_retained(far, hole, lines, shared).map_or(Read::End, Read::ContinueAt);
         }
         // At a hub, most of the missing lines were for other leaves. So the hub reports 0, which means an
         // unknown number.
         let lost = if far.is_hub() { (end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
         lines.push_back(BridgedLine::gap(lost, end));
-        Read::Until(end)
+        Read::ContinueAt(end)
     }
 
     /// If an entry is among late commands, returns how far a leaf can skip: to the end of those commands, to
     /// the leaf's next retained value, or to `limit`.
-    fn end_of_late(&self, far: &FarEnd, entry: &Entry, limit: u64, shared: &Shared) -> Option<u64> {
+    fn end_of_late_commands(&self, far: &FarEnd, entry: &Entry, limit: u64, shared: &Shared) -> Option<u64> {
         let Range { start, end } = entry.offsets();
-        let last = shared.log.crossings(&far.room)?.late.as_ref()?.end_of_span(start)?;
-        let rest = end..last.min(limit).max(end);
+        let late_end = shared.log.crossings(&far.room)?.late.as_ref()?.end_of_span(start)?;
+        let rest = end..late_end.min(limit).max(end);
         let retained = self.retained(far, rest.clone(), shared);
         Some(retained.first().map_or(rest.end, |entry| entry.offsets().start))
     }
@@ -261,29 +261,29 @@ impl Outbound {
     }
 
     /// Asks for the page at an offset. Returns `false` if another page is on its way.
-    pub(super) fn ask(&mut self, room: &Room, offset: u64, shared: &mut Shared) -> bool {
-        if self.is_asking {
+    pub(super) fn request_page(&mut self, room: &Room, offset: u64, shared: &mut Shared) -> bool {
+        if self.awaits_page {
             return false;
         }
         let Some(state) = shared.log.logged(room) else { return false };
         let ledger = &state.order.ledger;
         let page = BridgePage { log: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
         shared.log.query(room, Query::FromOffset(offset), Requester::Bridge(Box::new(page)));
-        self.is_asking = true;
+        self.awaits_page = true;
         true
     }
 
-    pub(super) fn is_asking(&self) -> bool {
-        self.is_asking
+    pub(super) fn awaits_page(&self) -> bool {
+        self.awaits_page
     }
 
-    /// Handles the log's answer to [`Self::ask`].
+    /// Handles the log's answer to [`Self::request_page`].
     pub(crate) fn on_page(&mut self, mut page: BridgePage, found: Found) {
         if let Some(last) = found.next.and(found.entries.last()) {
             page.offsets.end = last.offsets().end;
         }
         self.page = Some(BridgePage { entries: found.entries, ..page });
-        self.is_asking = false;
+        self.awaits_page = false;
     }
 }
 
@@ -295,10 +295,10 @@ fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
 fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| data.is_retained) else { return };
-    let last = |subject| shared.log.history().last(room, subject);
+    let retained_entry = |subject| shared.log.history().last(room, subject);
     let scope = scope_hash(data.subject.as_str());
     let subject = data.subject.hash();
-    index.prune(&|subject| last(subject).map(offset_of));
+    index.prune(&|subject| retained_entry(subject).map(offset_of));
     let bytes = if data.bytes.is_empty() { 0 } else { data.bytes.len() + data.series.len() };
     index.add_value(scope, subject, bytes);
 
@@ -306,7 +306,7 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
         shared.log.crossings(room).is_some_and(|crossings| crossings.get(LinkProgress::HUB).is_some());
     // A hub sends the subjects that are addressed to leaves (*downward*), and a leaf sends all others.
     if leaf::is_downward(data.subject.as_str()) != is_leaf
-        && let Some(offset) = last(subject).and_then(offset_of)
+        && let Some(offset) = retained_entry(subject).and_then(offset_of)
     {
         index.add_outgoing_value(scope, offset, subject);
     }
@@ -360,7 +360,7 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
                 subject: subject.into(),
                 end,
                 age_ms: age_ms(entry, shared),
-                ..BridgedLine::of(value, data)
+                ..BridgedLine::from_value(value, data)
             });
         }
     }
@@ -370,7 +370,7 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
 /// Returns the age of an entry. For an entry from before a restart the wall clock counts too, since only that
 /// clock has run while the node was off.
 fn age_ms(entry: &Entry, shared: &Shared) -> u64 {
-    let is_from_before = !entry.said.is_exact && Timestamp::from_ms(entry.shown_ms()).is_plausible();
-    let by_wall = if is_from_before { shared.clocks.time().ms().saturating_sub(entry.shown_ms()) } else { 0 };
-    by_wall.max(entry.said.age(shared.clocks.steady()).as_millis() as u64)
+    let is_from_before_restart = !entry.said.is_exact && Timestamp::from_ms(entry.shown_ms()).is_plausible();
+    let wall_clock_age_ms = if is_from_before_restart { shared.clocks.time().ms().saturating_sub(entry.shown_ms()) } else { 0 };
+    wall_clock_age_ms.max(entry.said.age(shared.clocks.steady()).as_millis() as u64)
 }

@@ -28,15 +28,15 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct PrefixTracker {
     /// The rooms whose search waits for a page from the disk.
-    asking: FlatSet<Room>,
+    awaiting_page: FlatSet<Room>,
     /// The latest prefix and its key, since most messages have the prefix of the message before them.
-    latest: (String, u64),
+    cached_prefix: (String, u64),
 }
 
 impl PrefixTracker {
     /// Begins to track the prefixes of a room, or continues an unfinished search.
     pub(super) fn track(&mut self, room: &Room, shared: &mut Shared) -> Option<()> {
-        if used(room, shared).is_none() {
+        if used_prefixes(room, shared).is_none() {
             // Old retained messages have no offsets of their own, so the search could miss them.
             let retained = self.keys_in(room, &mut shared.log.history().retained(room), shared);
             let ledger = shared.log.ledger_mut(room)?;
@@ -46,8 +46,8 @@ impl PrefixTracker {
                 prefixes.add(key);
             }
         }
-        let offset = used(room, shared)?.next_to_search()?;
-        if is_readable(shared) && self.asking.insert(room.clone()) {
+        let offset = used_prefixes(room, shared)?.next_to_search()?;
+        if is_history_readable(shared) && self.awaiting_page.insert(room.clone()) {
             shared.log.query(room, Query::FromOffset(offset), Requester::Prefixes(offset));
         }
         Some(())
@@ -55,7 +55,7 @@ impl PrefixTracker {
 
     /// Returns whether members use a prefix that looks like `name`, or `None` if that is not known yet.
     pub(super) fn is_used(&mut self, room: &Room, name: &str, shared: &Shared) -> Option<bool> {
-        let prefixes = used(room, shared)?;
+        let prefixes = used_prefixes(room, shared)?;
         let key = leaf::name_key(name);
         let is_used = prefixes.contains(key)
             || prefixes.is_full()
@@ -80,9 +80,9 @@ impl PrefixTracker {
         found: &Found,
         shared: &mut Shared,
     ) -> Option<()> {
-        self.asking.remove(room);
+        self.awaiting_page.remove(room);
         // While the disk fails, the answer comes from memory, which lacks most messages.
-        if used(room, shared)?.next_to_search() == Some(offset) && is_readable(shared) {
+        if used_prefixes(room, shared)?.next_to_search() == Some(offset) && is_history_readable(shared) {
             let keys = self.keys_in(room, &mut found.entries.iter(), shared);
             let prefixes = shared.log.ledger_mut(room)?.crossings.prefixes.as_mut()?;
             for key in keys {
@@ -110,20 +110,20 @@ impl PrefixTracker {
     }
 
     fn key_of(&mut self, prefix: &str) -> u64 {
-        if self.latest.0 != prefix {
-            self.latest = (prefix.into(), leaf::name_key(prefix));
+        if self.cached_prefix.0 != prefix {
+            self.cached_prefix = (prefix.into(), leaf::name_key(prefix));
         }
-        self.latest.1
+        self.cached_prefix.1
     }
 }
 
 /// Returns the prefixes that are known to be used in a room, or `None` if they are not tracked there.
-fn used<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
+fn used_prefixes<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
     shared.log.crossings(room)?.prefixes.as_ref()
 }
 
 /// Whether queries see the whole history.
-fn is_readable(shared: &Shared) -> bool {
+fn is_history_readable(shared: &Shared) -> bool {
     !shared.log.is_away() && !shared.log.has_failed()
 }
 

@@ -34,9 +34,9 @@ pub(super) struct Handover {
     missing: u32,
     began: Instant,
     /// When lines were last acknowledged, or still waited for a slow link.
-    active: Instant,
+    last_progress: Instant,
     /// When receivers were last asked to compare.
-    asked: Option<Instant>,
+    last_asked: Option<Instant>,
     /// Peers of an older version that have the lines, but may themselves be in the room only to send.
     candidates: Vec<Candidate>,
 }
@@ -45,7 +45,7 @@ pub(super) struct Handover {
 struct Candidate {
     peer: PeerId,
     /// When the peer counts as a receiver, if it is still in the room.
-    due: Instant,
+    counts_from: Instant,
     /// Whether the peer is known to be a *visitor*, which is in the room only while a client is connected. A
     /// visitor that writes is assumed to be there only to send.
     is_visitor: bool,
@@ -76,7 +76,7 @@ impl Confirmations {
                 Ok(()) if !has_span(ended, handover.span) => continue,
                 // A peer that wants retained values is more than a passing visitor.
                 Ok(()) if ended.wants_last || is_keeper => {
-                    state.note_received(handover.span, cx.mesh);
+                    state.record_acknowledged(handover.span, cx.mesh);
                     continue;
                 }
                 Ok(()) => true,
@@ -110,8 +110,8 @@ impl Confirmations {
             && !cx.mesh.has_own_unsent()
             && let Some(state) = shared.membership.joined().get(room)
         {
-            let place = sending.place(room);
-            state.note_received(Span { first: place.before(place.number), lines: place.number }, cx.mesh);
+            let next_number = sending.place(room);
+            state.record_acknowledged(Span { first: next_number.before(next_number.number), lines: next_number.number }, cx.mesh);
         }
     }
 
@@ -155,22 +155,22 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
         receivers.contains(&candidate.peer)
             && !(candidate.is_visitor && state.members().has_spoken(&candidate.peer))
     });
-    if handover.candidates.iter().any(|candidate| candidate.due <= now) {
-        state.note_received(handover.span, cx.mesh);
+    if handover.candidates.iter().any(|candidate| candidate.counts_from <= now) {
+        state.record_acknowledged(handover.span, cx.mesh);
     }
     let missing = cx.mesh.acknowledged(topic).map_or(handover.missing, |spans| spans.missing(handover.span));
     let has_progressed = missing < handover.missing;
     handover.missing = missing;
     if has_progressed || cx.mesh.has_own_unsent() {
-        handover.active = now;
-    } else if handover.asked.is_none_or(|asked| now >= asked + limits::CONFIRM_AGAIN) {
-        handover.asked = Some(now);
+        handover.last_progress = now;
+    } else if handover.last_asked.is_none_or(|last_asked| now >= last_asked + limits::CONFIRM_AGAIN) {
+        handover.last_asked = Some(now);
         for peer in &receivers {
-            let is_older = !cx.mesh.acknowledges(peer);
-            if is_older && !shared.log.history().is_on() {
+            let sends_no_acknowledgements = !cx.mesh.acknowledges(peer);
+            if sends_no_acknowledgements && !shared.log.history().is_on() {
                 // Without a history this node has no question that the peer understands.
                 handover.add_candidate(*peer, false, now);
-            } else if is_older || now >= handover.active + limits::CONFIRM_AGAIN {
+            } else if sends_no_acknowledgements || now >= handover.last_progress + limits::CONFIRM_AGAIN {
                 shared.exchanges.sweep(
                     room,
                     *peer,
@@ -181,9 +181,9 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
         }
     }
     // An older receiver shows no progress while it reads what a slow link has buffered.
-    let has_older = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
-    let patience = if has_older { DELIVERY } else { limits::CONFIRM_PATIENCE };
-    now < (handover.active + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
+    let has_older_receiver = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
+    let patience = if has_older_receiver { DELIVERY } else { limits::CONFIRM_PATIENCE };
+    now < (handover.last_progress + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
 }
 
 impl Handover {
@@ -193,8 +193,8 @@ impl Handover {
             span,
             missing: span.lines,
             began: now,
-            active: now,
-            asked: None,
+            last_progress: now,
+            last_asked: None,
             candidates: Vec::new(),
         }
     }
@@ -202,7 +202,7 @@ impl Handover {
     fn add_candidate(&mut self, peer: PeerId, is_visitor: bool, now: Instant) {
         match self.candidates.iter_mut().find(|candidate| candidate.peer == peer) {
             Some(known) => known.is_visitor |= is_visitor,
-            None => self.candidates.push(Candidate { peer, due: now + limits::CONFIRM_STAY, is_visitor }),
+            None => self.candidates.push(Candidate { peer, counts_from: now + limits::CONFIRM_STAY, is_visitor }),
         }
     }
 }

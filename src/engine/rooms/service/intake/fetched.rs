@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 
 use libp2p::PeerId;
 
-use super::{Intake, validate_kept};
+use super::{Intake, validate_as_keeper};
 use crate::{
     base::{
         features, logs,
@@ -41,20 +41,20 @@ use crate::{
 };
 
 /// The timestamp, the revision and the data of a replacement.
-type Previewed = ((Timestamp, Reverse<u8>), Vec<u8>);
+type PreviewedReplacement = ((Timestamp, Reverse<u8>), Vec<u8>);
 
 /// An exchange whose envelopes are validated one after the other.
 pub(crate) struct Received {
     pub(crate) ended: Ended,
     /// How many envelopes have been validated so far.
-    done: usize,
+    validated_count: usize,
     /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones
     /// count.
     pub(crate) latest: Timestamp,
     /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
     /// How much each author has sent within this exchange, for the rate limit.
-    paces: AuthorRates,
+    author_rates: AuthorRates,
     /// When each envelope was written, if the neighbour has reported its age.
     datings: Vec<Option<Dating>>,
     /// How long the exchange has taken.
@@ -62,9 +62,9 @@ pub(crate) struct Received {
     /// Whether all envelopes are so recent that gossip is still spreading them.
     pub(crate) is_spreading: bool,
     /// How many envelopes were searched for replacements.
-    previewed: usize,
+    previewed_count: usize,
     /// The replacements that [`preview`] has found, in reverse order: the last one is applied first.
-    replacements: Vec<Previewed>,
+    replacements: Vec<PreviewedReplacement>,
 }
 
 impl Received {
@@ -77,21 +77,21 @@ impl Received {
         let mut dated: Vec<_> = ended
             .envelopes
             .drain(..)
-            .map(|data| (time_of(room, &data, shared), (data, reported.next())))
+            .map(|data| (claimed_time(room, &data, shared), (data, reported.next())))
             .collect();
         dated.sort_by_key(|(time, _)| *time);
         let recent = clocks.time().back(limits::SPREADING);
         ended.envelopes.extend(dated.iter_mut().map(|(_, (data, _))| std::mem::take(data)));
-        let latest = dated.iter().rfind(|(_, (_, said))| said.is_some() || !ended.has_more_lines());
+        let latest = dated.iter().rfind(|(_, (_, dating))| dating.is_some() || !ended.has_more_lines());
         Received {
-            done: 0,
+            validated_count: 0,
             latest: latest.map_or_else(Timestamp::default, |(time, _)| *time),
             has_news: false,
-            datings: dated.iter().map(|(_, (_, said))| *said).collect(),
+            datings: dated.iter().map(|(_, (_, dating))| *dating).collect(),
             lasted: millis(clocks.now() - ended.began),
-            paces: AuthorRates::default(),
+            author_rates: AuthorRates::default(),
             is_spreading: dated.first().is_some_and(|(time, _)| *time >= recent),
-            previewed: 0,
+            previewed_count: 0,
             replacements: Vec::new(),
             ended,
         }
@@ -100,7 +100,7 @@ impl Received {
     /// Whether no envelope is left to validate.
     pub(crate) fn is_done(&self) -> bool {
         debug_assert_eq!(self.datings.len(), self.ended.envelopes.len());
-        self.done == self.ended.envelopes.len()
+        self.validated_count == self.ended.envelopes.len()
     }
 }
 
@@ -127,21 +127,21 @@ impl Intake {
                 if is_new && received.latest >= shared.clocks.time().back(HISTORY_YOUNG) {
                     notify_gossip(received, shared, cx);
                 }
-                received.done += 1;
+                received.validated_count += 1;
             }
             Err(error) => {
                 let ended = &mut received.ended;
                 logs::info!("{} sent an invalid message for '{}': {error}", ended.peer, ended.room);
                 // With this error, the neighbour is not asked again.
                 ended.result = Err(std::io::ErrorKind::Unsupported.into());
-                received.done = ended.envelopes.len();
+                received.validated_count = ended.envelopes.len();
             }
         }
     }
 
     /// Whether a fetched message of a room was unreadable since the last call.
-    pub(crate) fn take_unread(&mut self, room: &Room) -> bool {
-        self.unread.extract_if(.., |other| other == room).count() > 0
+    pub(crate) fn take_had_unreadable(&mut self, room: &Room) -> bool {
+        self.rooms_with_unreadable.extract_if(.., |other| other == room).count() > 0
     }
 
     /// Validates the next message that a neighbour has sent, stores it and posts it. Returns whether it is
@@ -156,25 +156,25 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
         let Received {
-            ended: Ended { peer, room, began, envelopes, .. }, paces, done, datings, lasted, ..
+            ended: Ended { peer, room, began, envelopes, .. }, author_rates, validated_count, datings, lasted, ..
         } = received;
-        let data = &envelopes[*done];
-        let reported = datings[*done];
+        let data = &envelopes[*validated_count];
+        let reported_dating = datings[*validated_count];
         let id = message_id(data);
-        if shared.membership.privacy().is_kept(room) {
+        if shared.membership.privacy().is_keeper_of(room) {
             // A failure is not held against the neighbour: an honest member may have messages under an
             // earlier key.
-            return Ok(validate_kept(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
+            return Ok(validate_as_keeper(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
-        let (envelope, header, is_last_only) =
-            match open_fetched(room, (id, data), reported.is_some(), shared, cx) {
+        let (envelope, header, is_retained_only) =
+            match open_fetched(room, (id, data), reported_dating.is_some(), shared, cx) {
                 Ok(Some(opened)) if opened.0.body.is_said() => opened,
                 Ok(_) => return Ok(false),
                 // An honest neighbour may not recognise weak keys, or may read messages that this node
                 // cannot.
                 Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                    self.note_unread(room, data, peer, reported.is_some(), shared);
+                    self.note_unreadable(room, data, peer, reported_dating.is_some(), shared);
                     return Ok(false);
                 }
                 Err(error) => {
@@ -191,19 +191,19 @@ impl Intake {
         let author = &envelope.author;
         let time = envelope.time;
         let may_send = *author == shared.membership.local()
-            || shared.membership.moderation().take_old(author, (time, envelope.body.lines()), paces, *began);
+            || shared.membership.moderation().admit_fetched(author, (time, envelope.body.lines()), author_rates, *began);
         let is_ignored = shared.membership.moderation().denies(author) || !may_send;
         let mut entry = Entry::of(&envelope, &header, id, data);
         let shown_ms = entry.shown_ms();
-        entry.said = match reported {
-            Some(said) => shared.clocks.date_by_age(said, shown_ms, *lasted),
+        entry.said = match reported_dating {
+            Some(dating) => shared.clocks.date_by_age(dating, shown_ms, *lasted),
             None => shared.clocks.date_by_time(shown_ms),
         };
         entry.arrived = shared.clocks.steady();
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
         // A line below the floor belongs to a forgotten part of the history, and may have been delivered
         // before. So it counts only as a retained value.
-        if is_last_only || shared.log.is_below_floor(room, &entry) {
+        if is_retained_only || shared.log.is_below_floor(room, &entry) {
             return Ok(!is_ignored && shared.log.append_retained(room, post, entry, &shared.clocks, cx));
         }
         if is_ignored {
@@ -221,7 +221,7 @@ impl Intake {
 
     /// Records a fetched message that this node cannot read now. A later *notice*, the room's state as its
     /// owners have signed it, may bring the key.
-    fn note_unread(
+    fn note_unreadable(
         &mut self,
         room: &Room,
         data: &[u8],
@@ -229,13 +229,13 @@ impl Intake {
         is_by_numbers: bool,
         shared: &mut Shared,
     ) {
-        if !self.unread.contains(room) {
-            self.unread.push(room.clone());
+        if !self.rooms_with_unreadable.contains(room) {
+            self.rooms_with_unreadable.push(room.clone());
         }
         // A neighbour that compares by numbers does not repeat the message, since the next exchange continues
         // after it.
         if !is_by_numbers {
-            remember_unwanted(room, data, peer, shared);
+            store_unreadable_id(room, data, peer, shared);
         }
     }
 }
@@ -259,8 +259,8 @@ fn open_fetched(
     let time = message.time();
     let header = message.header();
     // A retained value that was dropped may come back.
-    let was_here = shared.log.has_had(room, &message, &id);
-    if was_here && (!message.is_retained() || history.is_last(room, time, &id)) {
+    let was_known = shared.log.has_had(room, &message, &id);
+    if was_known && (!message.is_retained() || history.is_last(room, time, &id)) {
         if message.may_have_versions() && (!has_age || header.revision() > 0) {
             accept_version(room, data, shared, cx);
         }
@@ -273,19 +273,19 @@ fn open_fetched(
     }
     // In a private room, a member could encrypt another member's envelope again and again, each time with a
     // new ID.
-    let is_twin = !was_here && privacy.is_confidential(room) && history.has_of(room, time, &author);
-    if is_twin || !privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
+    let is_reencrypted_copy = !was_known && privacy.is_confidential(room) && history.has_of(room, time, &author);
+    if is_reencrypted_copy || !privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
         return Err(OpenError::Unreadable);
     }
     let envelope = message.verify_signature().map_err(|error| privacy.signature_error(room, error))?;
-    Ok(Some((envelope, header, is_old || was_here)))
+    Ok(Some((envelope, header, is_old || was_known)))
 }
 
 /// Notifies gossip of the message that was just fetched, since a copy may still arrive there and has to be
 /// forwarded.
 fn notify_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     let Ended { room, peer, envelopes, .. } = &received.ended;
-    let id = message_id(&envelopes[received.done]);
+    let id = message_id(&envelopes[received.validated_count]);
     cx.mesh.on_overtaken(&id, shared.clocks.now());
     if received.is_spreading
         && let Some(topic) = shared.membership.subscription(room)
@@ -296,7 +296,7 @@ fn notify_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
 
 /// Stores only the ID of an unreadable message, so that the neighbour does not send it again. A message whose
 /// key may yet arrive, through a merge of the owners' concurrent changes, is not recorded.
-fn remember_unwanted(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
+fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
     let keys = &shared.membership.privacy().keys;
     if keys.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
         && let Some(time) = keys.time_of(room, data)
@@ -310,13 +310,13 @@ fn remember_unwanted(room: &Room, data: &[u8], from: &PeerId, shared: &mut Share
 /// *Keepers* (nodes that store a room without reading it) and older nodes, which report no ages, send deleted
 /// lines along with their deletions. Returns `false` if no envelope was left to search.
 fn preview(received: &mut Received, shared: &Shared) -> bool {
-    let Received { ended, previewed, datings, replacements, .. } = received;
-    let unseen = (*previewed..datings.len()).filter(|at| datings[*at].is_none());
+    let Received { ended, previewed_count, datings, replacements, .. } = received;
+    let unseen = (*previewed_count..datings.len()).filter(|at| datings[*at].is_none());
     let read =
         |data: &[u8]| Some(shared.membership.privacy().read(&ended.room, data, Source::Memory).ok()?.0);
     let mut count = 0;
     for at in unseen.take(HISTORY_PER_TURN) {
-        *previewed = at + 1;
+        *previewed_count = at + 1;
         count += 1;
         let data = &ended.envelopes[at];
         let Some(header) = read(data).map(|message| message.header()) else { continue };
@@ -329,7 +329,7 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
         }
     }
     if count == 0 {
-        *previewed = datings.len();
+        *previewed_count = datings.len();
     }
     count > 0
 }
@@ -337,8 +337,8 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
 /// Applies a previewed replacement, if one is due before the next envelope. Returns whether one was.
 fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let room = &received.ended.room;
-    let next = &received.ended.envelopes[received.done];
-    let due = received.replacements.pop_if(|((time, _), _)| *time <= time_of(room, next, shared));
+    let next = &received.ended.envelopes[received.validated_count];
+    let due = received.replacements.pop_if(|((time, _), _)| *time <= claimed_time(room, next, shared));
     let Some((_, data)) = due else { return false };
     let changes = |log: &RoomLog| log.logged(room).map(|state| state.order.ledger.counts.changes);
     let before = changes(&shared.log);
@@ -348,7 +348,7 @@ fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Conte
 }
 
 /// Returns the timestamp that a message claims, without verifying it.
-fn time_of(room: &Room, data: &[u8], shared: &Shared) -> Timestamp {
+fn claimed_time(room: &Room, data: &[u8], shared: &Shared) -> Timestamp {
     let keys = &shared.membership.privacy().keys;
     if keys.has(room) { keys.time_of(room, data).unwrap_or_default() } else { envelope::time_of(data) }
 }

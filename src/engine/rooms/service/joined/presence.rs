@@ -31,7 +31,7 @@ pub(crate) struct Presence {
     /// neighbour is added.
     senders: Vec<PeerId>,
     /// When this node last sent a typing mark.
-    typing_sent: Option<Instant>,
+    last_typing_mark: Option<Instant>,
     /// This node's `--offline-after`.
     offline_after: Option<OfflineAfter>,
 }
@@ -66,7 +66,7 @@ impl Presence {
             members: Members::default(),
             announcer: Announcer::new(now),
             senders: Vec::new(),
-            typing_sent: None,
+            last_typing_mark: None,
             offline_after,
         }
     }
@@ -233,9 +233,9 @@ impl Presence {
 
     /// Records that the user is typing. Returns whether the rate limit allows a typing mark.
     pub(crate) fn on_own_typing(&mut self, now: Instant) -> bool {
-        let is_due = self.typing_sent.is_none_or(|last| now >= last + limits::ROOM_TYPING_SENT);
+        let is_due = self.last_typing_mark.is_none_or(|last| now >= last + limits::ROOM_TYPING_SENT);
         if is_due {
-            self.typing_sent = Some(now);
+            self.last_typing_mark = Some(now);
         }
         is_due
     }
@@ -254,14 +254,14 @@ impl Presence {
         time: Timestamp,
         now: Instant,
     ) {
-        let asked = self.members.own_time(mark.author, mark.time);
-        let is_believed = !mark.is_muted && asked.is_near(time, limits::MISSING_AGE);
+        let asked_at = self.members.own_time(mark.author, mark.time);
+        let is_believed = !mark.is_muted && asked_at.is_near(time, limits::MISSING_AGE);
         for peer in mark.missing {
             if peer == local {
                 self.announcer.hurry(now, self.members.answer_pause());
                 self.members.on_missed_by(mark.author);
             } else if is_believed {
-                self.members.on_asked(peer, Some((*mark.author, asked)), now);
+                self.members.on_asked(peer, Some((*mark.author, asked_at)), now);
             }
         }
     }

@@ -28,12 +28,12 @@ pub(crate) struct Admissions {
     paired: Vec<(RoomId, PeerId, Instant)>,
     /// Invitations from the configuration that have expired by this node's clock. Each joined room has at
     /// most one.
-    refused: Vec<(Room, Secret)>,
+    refused_as_expired: Vec<(Room, Secret)>,
 }
 
 impl Admissions {
     pub(super) fn new(local: PeerId) -> Self {
-        Admissions { local, paired: Vec::new(), refused: Vec::new() }
+        Admissions { local, paired: Vec::new(), refused_as_expired: Vec::new() }
     }
 
     /// Records that a pairing has just given `guest` an invitation.
@@ -45,7 +45,7 @@ impl Admissions {
     /// Returns the time against which this node checks its own invitation. Just after a pairing that time is
     /// 0, so that no invitation has expired.
     pub(crate) fn time_as_guest(&self, room: &RoomId, clocks: &Clocks) -> Timestamp {
-        if self.is_paired(room, &self.local, clocks.now()) { Timestamp::default() } else { clocks.time() }
+        if self.is_recently_paired(room, &self.local, clocks.now()) { Timestamp::default() } else { clocks.time() }
     }
 
     /// Returns the time against which a peer's invitation is checked. `proof` shows that invitation.
@@ -61,7 +61,7 @@ impl Admissions {
     ) -> Timestamp {
         if let Some(access) = access
             && let Some(proof) = proof
-            && self.is_paired(access.id(), guest, clocks.now())
+            && self.is_recently_paired(access.id(), guest, clocks.now())
             && !access.is_for_owner(proof)
         {
             return Timestamp::default();
@@ -71,8 +71,8 @@ impl Admissions {
 
     /// Remembers an invitation that was refused as expired, in place of the room's earlier one.
     pub(super) fn on_refused(&mut self, room: &Room, secret: &Secret) {
-        self.refused.retain(|(other, _)| other != room);
-        self.refused.push((room.clone(), secret.clone()));
+        self.refused_as_expired.retain(|(other, _)| other != room);
+        self.refused_as_expired.push((room.clone(), secret.clone()));
     }
 
     /// Takes the refused invitations that are valid at `time`, and forgets the ones that are no longer
@@ -82,15 +82,15 @@ impl Admissions {
         time: Timestamp,
         is_needed: &dyn Fn(&Room) -> bool,
     ) -> Vec<(Room, Secret)> {
-        self.refused.retain(|(room, _)| is_needed(room));
+        self.refused_as_expired.retain(|(room, _)| is_needed(room));
         // A clock that shows a time before the invitation was made is wrong, too.
         let is_valid =
             |secret: &Secret| (secret.issued.into()..secret.expires().into()).contains(&(time.ms() / 1000));
-        self.refused.extract_if(.., |(_, secret)| is_valid(secret)).collect()
+        self.refused_as_expired.extract_if(.., |(_, secret)| is_valid(secret)).collect()
     }
 
     /// Whether a pairing has given `guest` an invitation to the room so recently that it still counts as new.
-    fn is_paired(&self, room: &RoomId, guest: &PeerId, now: Instant) -> bool {
+    fn is_recently_paired(&self, room: &RoomId, guest: &PeerId, now: Instant) -> bool {
         features::PAIRING.is_built
             && self.paired.iter().any(|(id, peer, until)| id == room && peer == guest && now < *until)
     }

@@ -102,7 +102,7 @@ impl Membership {
 
     /// Whether this node is in a private room whose owners have yet to list it.
     pub(crate) fn is_newcomer(&self) -> bool {
-        self.order().iter().filter(|room| self.privacy.is_confidential(room)).any(|room| {
+        self.room_names().iter().filter(|room| self.privacy.is_confidential(room)).any(|room| {
             match self.privacy.keys.get(room) {
                 Some(access) => !access.lists(&self.local) && !access.is_ephemeral(),
                 None => self.privacy.keys.why_refused(room).is_none(),
@@ -166,18 +166,18 @@ impl Membership {
     }
 
     /// Whether a room was joined or left, or has a new notice, since the last call.
-    pub(crate) fn take_unreviewed(&mut self) -> bool {
-        self.privacy.take_unreviewed()
+    pub(crate) fn take_needs_fault_review(&mut self) -> bool {
+        self.privacy.take_needs_fault_review()
     }
 
     /// Reports the active faults of the joined rooms and of the clock.
     pub(crate) fn review_faults(&self, clocks: &Clocks, faults: &FaultList) {
         let mut closed = Vec::new();
         let mut full = Vec::new();
-        let mut doubted = Vec::new();
-        for room in self.order() {
+        let mut unverified_keys = Vec::new();
+        for room in self.room_names() {
             if let Some(access) = self.privacy.keys.get(room).filter(|access| access.doubts_recovery_key()) {
-                doubted.push((room.to_string(), why_doubted(room, access.recovery_key().is_some())));
+                unverified_keys.push((room.to_string(), describe_unverified_key(room, access.recovery_key().is_some())));
             }
             if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
@@ -199,7 +199,7 @@ impl Membership {
         }
         faults!(faults, Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
         faults!(faults, Kind::RoomFull).set_all(full);
-        faults!(faults, Kind::RecoveryKey).set_all(doubted);
+        faults!(faults, Kind::RecoveryKey).set_all(unverified_keys);
         let advice = |what| {
             format!(
                 "the clock of this machine {what}; invitations, browsers and the mainline DHT need the right date"
@@ -245,7 +245,7 @@ impl Membership {
 /// Describes the fault of a room whose recovery key is not verified. That key belongs to the *recovery code*,
 /// a secret that makes its holder an owner. `is_sealed` is set if the notice encrypts the room's key to the
 /// unverified key.
-fn why_doubted(room: &Room, is_sealed: bool) -> String {
+fn describe_unverified_key(room: &Room, is_sealed: bool) -> String {
     let harm = if is_sealed {
         "a stranger may be able to read the room"
     } else {

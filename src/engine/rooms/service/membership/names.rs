@@ -159,7 +159,7 @@ impl Names {
     /// else in any private room, or if the device was removed.
     #[inline]
     pub(super) fn person_of(&self, peer: &PeerId, joined: &JoinedRooms, privacy: &Privacy) -> Option<Nick> {
-        let rooms = joined.order();
+        let rooms = joined.names();
         let person = privacy.device_name(peer, rooms)?.person();
         let is_taken_in = |room| {
             privacy.is_private(room) && self.name_in(room, peer, person.clone(), joined, privacy).is_taken()
@@ -179,7 +179,7 @@ impl Names {
         if let Some(person) = self.person_of(peer, joined, privacy) {
             return person;
         }
-        for room in joined.order() {
+        for room in joined.names() {
             if !nick.is_taken() {
                 nick = self.name_in(room, peer, nick, joined, privacy);
             }
@@ -292,7 +292,7 @@ mod tests {
             Ok(())
         });
         renamed.expect("the node owns the room");
-        names.review_rosters(joined.order(), privacy);
+        names.review_rosters(joined.names(), privacy);
 
         let shown = names.name_in_any_room(local, nick("ada"), joined, privacy);
         assert!(shown.as_str() == "grace" && !shown.is_taken());

@@ -60,7 +60,7 @@ impl Membership {
     }
 
     /// Returns the person of a peer, or else `nick`, marked if it belongs to somebody else in any room.
-    pub(crate) fn marked(&self, peer: &PeerId, nick: Nick) -> Nick {
+    pub(crate) fn shown_name_in_any_room(&self, peer: &PeerId, nick: Nick) -> Nick {
         self.names.name_in_any_room(peer, nick, &self.joined, &self.privacy)
     }
 
@@ -88,13 +88,13 @@ impl Membership {
     /// Returns the roster name of a device in the first joined room that has one for it.
     #[inline]
     pub(crate) fn device_name(&self, peer: &PeerId) -> Option<&RosterName> {
-        self.privacy.device_name(peer, self.order())
+        self.privacy.device_name(peer, self.room_names())
     }
 
     /// Collects the roster names that nicknames must not imitate. Call it when the rooms or a roster may have
     /// changed.
     pub(crate) fn review_names(&mut self) {
-        self.names.review_rosters(self.joined.order(), &self.privacy);
+        self.names.review_rosters(self.joined.names(), &self.privacy);
     }
 
     /// Replaces the list of contacts, whose names the user has chosen.

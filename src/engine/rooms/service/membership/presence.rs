@@ -82,7 +82,7 @@ impl Membership {
                 mesh: self.subscription(room).map_or(0, |topic| mesh.mesh(topic).count()),
             }
         };
-        self.order().iter().map(info).collect()
+        self.room_names().iter().map(info).collect()
     }
 
     /// Handles a connected peer's subscription to a topic. In a private room, an unknown peer becomes a
@@ -124,7 +124,7 @@ impl Membership {
 
     /// Makes a peer a neighbour if it subscribes to the room's topic. Call it when the peer has proven that
     /// it is a member of a private room, or is back from a silence.
-    pub(crate) fn meet(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
+    pub(crate) fn promote_to_neighbour(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
         if let Some(state) = self.joined.get(room)
             && (self.privacy.is_confidential(room) || state.members().has_pulse(&peer))
             && !state.members().is_neighbour(&peer)
@@ -137,28 +137,28 @@ impl Membership {
     /// Records that this node is shutting down. Members whose connections close are then not reported as
     /// failed.
     pub(crate) fn on_ending(&mut self) {
-        self.is_ending = true;
+        self.is_shutting_down = true;
     }
 
     /// Handles the loss of the last connection to a peer. Returns the rooms in which that peer was the last
     /// neighbour.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool, clocks: &Clocks) -> Vec<Room> {
         self.privacy.keys.on_disconnected(peer);
-        let mut left = Vec::new();
-        let mut alone = Vec::new();
+        let mut rooms_it_left = Vec::new();
+        let mut rooms_without_neighbour = Vec::new();
         for (room, state) in self.joined.iter_mut() {
             if state.presence.on_disconnected(peer, was_in_mesh, clocks.now()) {
-                alone.push(room.clone());
+                rooms_without_neighbour.push(room.clone());
                 self.privacy.keys.on_alone(room, clocks.now());
             }
             if !state.members().has_neighbour() && state.members().member(peer).is_some() {
-                left.push(room.clone());
+                rooms_it_left.push(room.clone());
             }
         }
-        for room in left {
+        for room in rooms_it_left {
             self.remove_member(room, *peer, Departure::Failure, clocks);
         }
-        alone
+        rooms_without_neighbour
     }
 
     /// Updates the presence of a new message's author. `from` is the address of the peer that delivered the
@@ -186,7 +186,7 @@ impl Membership {
                 if let Some(presence) = self.presence_mut(room) {
                     presence.on_header(envelope, header, clocks.time());
                 }
-                self.meet(room, *author, clocks, cx);
+                self.promote_to_neighbour(room, *author, clocks, cx);
             }
             Body::Gone => {
                 if let Some(state) = self.joined.get(room) {
@@ -262,7 +262,7 @@ impl Membership {
     /// Records that the user is typing. Returns whether a typing mark is due.
     pub(crate) fn on_typing(&mut self, room: &Room, now: Instant) -> Result<bool, Refusal> {
         let state = self.joined.get_mut(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
-        Ok(self.has_typing && state.presence.on_own_typing(now))
+        Ok(self.is_typing_enabled && state.presence.on_own_typing(now))
     }
 
     /// Handles a mark, by which its author reports that it is typing, or asks whether the `missing` members
@@ -282,15 +282,15 @@ impl Membership {
         // Typing marks have their own rate limit, and do not count against the member's lines.
         if features::MAIL.is_built
             && kind == TYPING
-            && let Some(is_due) = state.presence.on_typing_mark(author, now)
+            && let Some(is_within_rate) = state.presence.on_typing_mark(author, now)
         {
-            if is_due && self.has_typing && !is_muted {
+            if is_within_rate && self.is_typing_enabled && !is_muted {
                 let nick = self.shown_name(room, author, Some(nick.clone()));
                 self.event_bus().emit(Event::RoomTyping { room: room.clone(), peer: *author, nick });
             }
-            return if is_due { Ok(()) } else { Err(Validation::Ignored) };
+            return if is_within_rate { Ok(()) } else { Err(Validation::Ignored) };
         }
-        if !self.moderation.take_rate(author, 1, now) {
+        if !self.moderation.admit_within_rate(author, 1, now) {
             return Err(Validation::Ignored);
         }
         let mark = MissingMark { author, time: header.shown(*time), missing, is_muted };
@@ -374,7 +374,7 @@ impl Membership {
             // Forget the members of private rooms that have only an ephemeral invitation, unless they are
             // online.
             for (room, state) in self.joined.iter() {
-                self.privacy.keys.release(room, &|peer| state.members().member(peer).is_some());
+                self.privacy.keys.forget_offline_ephemerals(room, &|peer| state.members().member(peer).is_some());
             }
             self.privacy.tidy(clocks);
         }
@@ -406,8 +406,8 @@ impl Membership {
                 self.privacy.keys.on_alone(&room, clocks.now());
             }
             // Forget the peer if it had only an ephemeral invitation.
-            self.privacy.keys.release(&room, &|other| *other != peer);
-            if !(self.is_ending && matches!(reason, Departure::Failure)) {
+            self.privacy.keys.forget_offline_ephemerals(&room, &|other| *other != peer);
+            if !(self.is_shutting_down && matches!(reason, Departure::Failure)) {
                 self.event_bus().emit(Event::MemberLeft { room, peer, nick, reason });
             }
         }

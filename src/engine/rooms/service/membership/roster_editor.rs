@@ -56,7 +56,7 @@ impl<'a> RosterEditor<'a> {
         let roster = self.membership.roster(room, self.clocks)?;
         let device = current_device(&roster, peer)?;
         if device.is_ephemeral {
-            self.membership.privacy.keys.owned(room)?;
+            self.membership.privacy.keys.owner_access(room)?;
             return Err(Refusal::Private(format!(
                 "{peer} is an ephemeral member, which has no entry in the roster that could hold the name '{name}'; name all \
                  holders of an invitation with 'warren invite --ephemeral --as NAME', or invite it as a lasting member"
@@ -102,11 +102,11 @@ impl<'a> RosterEditor<'a> {
                 }
             }
         }
-        self.membership.privacy.keys.owned(room)?;
+        self.membership.privacy.keys.owner_access(room)?;
         if let Some(owner) = peers.iter().find(|peer| access.is_other_owner(peer)) {
             // Removing an owner replaces the owners' shared key, which is possible only a limited number of
             // times.
-            if !self.membership.privacy.keys.may_succeed(room) {
+            if !self.membership.privacy.keys.may_replace_owner_key(room) {
                 return Err(Refusal::IsOwner(*owner));
             }
             check_versions(&self.membership.roster(room, self.clocks)?, peers, is_forced)?;
@@ -154,17 +154,17 @@ impl<'a> RosterEditor<'a> {
         self.membership.privacy.keys.make_code(room, self.clocks.tick())
     }
 
-    /// Returns the roster that [`Self::recover`] would produce. `devices` has the devices to remove, and then
-    /// the devices to keep.
+    /// Returns the roster that [`Self::recover`] would produce. `removed_and_kept` has the devices to remove,
+    /// and then the devices to keep.
     pub(crate) fn roster_after_recovery(
         &mut self,
         room: &Room,
         code: &RecoveryCode,
-        devices: [&[PeerId]; 2],
+        removed_and_kept: [&[PeerId]; 2],
     ) -> Result<Roster, Refusal> {
-        check_kept(&self.membership.roster(room, self.clocks)?, devices[1])?;
+        check_none_ephemeral(&self.membership.roster(room, self.clocks)?, removed_and_kept[1])?;
         let mut roster =
-            self.membership.privacy.keys.roster_after_recovery(room, code, devices, self.clocks.tick())?;
+            self.membership.privacy.keys.roster_after_recovery(room, code, removed_and_kept, self.clocks.tick())?;
         self.membership.add_presence(&mut roster);
         Ok(roster)
     }
@@ -192,7 +192,7 @@ impl<'a> RosterEditor<'a> {
         {
             return Err(Refusal::NotAMember(*wrong));
         }
-        check_kept(&roster, keep)?;
+        check_none_ephemeral(&roster, keep)?;
         check_versions(&roster, remove, is_forced)?;
         self.membership.privacy.keys.recover(room, code, [remove, keep], renews_code, self.clocks.tick())
     }
@@ -208,7 +208,7 @@ fn current_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, R
 }
 
 /// Fails if a recovery is asked to keep an ephemeral member, whose invitation every recovery closes.
-fn check_kept(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal> {
+fn check_none_ephemeral(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal> {
     match roster.devices.iter().find(|device| device.is_ephemeral && kept.contains(&device.peer)) {
         Some(Device { peer, .. }) => Err(Refusal::Private(format!(
             "{peer} is an ephemeral member, which a recovery cannot keep; leave it out of --keep, and give it a new invitation \
@@ -221,21 +221,21 @@ fn check_kept(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal> {
 /// Fails if some remaining devices are too old to follow a new key of the owners, unless the change
 /// `is_forced`.
 fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
-    let mut old = Vec::new();
+    let mut outdated_devices = Vec::new();
     for device in roster
         .devices
         .iter()
         .filter(|device| device.is_old && !device.is_removed && !removed.contains(&device.peer))
     {
         let name = device.name.as_ref().map(RosterName::whole).or(device.nick.as_ref());
-        old.push(name.map_or_else(|| device.peer.to_string(), ToString::to_string));
+        outdated_devices.push(name.map_or_else(|| device.peer.to_string(), ToString::to_string));
     }
-    if is_forced || old.is_empty() {
+    if is_forced || outdated_devices.is_empty() {
         return Ok(());
     }
     Err(Refusal::Private(format!(
         "these devices run warren 0.3 or earlier, and would stay in a room with the removed owner until they are upgraded: {}; \
          upgrade them first, or give --force",
-        old.join(", ")
+        outdated_devices.join(", ")
     )))
 }

@@ -34,7 +34,7 @@ impl Membership {
     /// Returns the rosters of the private rooms that this node is in and can read.
     pub(crate) fn rosters(&self, clocks: &Clocks) -> Vec<Roster> {
         let open = self
-            .order()
+            .room_names()
             .iter()
             .filter(|room| features::PRIVATE.is_built && self.privacy.keys.get(room).is_some());
         open.filter_map(|room| self.roster(room, clocks).ok()).collect()
@@ -48,13 +48,13 @@ impl Membership {
             let role = if access.is_owner() { Role::Owner } else { Role::Member };
             Some(if access.is_keeper() { Role::Keeper } else { role })
         };
-        self.order().iter().map(role).collect()
+        self.room_names().iter().map(role).collect()
     }
 
     /// Whether a private room that this node is in lists a peer, or has it as an *ephemeral* member: one that
     /// is never listed, and lasts only as long as its invitation.
     pub(crate) fn lists(&self, peer: &PeerId) -> bool {
-        self.privacy.lists(peer, self.order())
+        self.privacy.lists(peer, self.room_names())
     }
 
     /// Whether a permission that is given to `grantee`, which is one peer or all members of a room, applies
@@ -83,7 +83,7 @@ impl Membership {
     }
 
     /// Returns the name that a device currently has in a room's roster.
-    pub(crate) fn naming(&self, room: &Room, peer: PeerId) -> Option<Naming> {
+    pub(crate) fn current_naming(&self, room: &Room, peer: PeerId) -> Option<Naming> {
         let access = self.privacy.keys.get(room)?;
         Some(Naming { peer, room: *access.id(), name: access.name_of(&peer)?.clone() })
     }
@@ -91,7 +91,7 @@ impl Membership {
     /// Checks whether a device still has the name in `naming`. Only joined rooms count, since other rosters
     /// may be outdated.
     pub(crate) fn validity(&self, naming: &Naming) -> Validity {
-        let mut open = self.order().iter().filter_map(|room| self.privacy.keys.get(room));
+        let mut open = self.room_names().iter().filter_map(|room| self.privacy.keys.get(room));
         open.find(|access| *access.id() == naming.room)
             .map_or(Validity::Unknown, |access| access.validity(naming))
     }

@@ -27,7 +27,7 @@ use crate::{
         },
         rooms::{
             private::{OwnershipChange, PrivateEvent, PrivateRooms},
-            service::{Context, Stored, clocks::Clocks},
+            service::{Context, AwaitedFile, clocks::Clocks},
         },
     },
     net::{
@@ -84,9 +84,9 @@ impl Membership {
         match event {
             PrivateEvent::Opened => {
                 self.event_bus().emit(Event::RoomOpened(room.clone()));
-                self.on_key(&room, now, clocks, cx);
+                self.subscribe_to_current_topic(&room, now, clocks, cx);
             }
-            PrivateEvent::NewKey => self.on_key(&room, now, clocks, cx),
+            PrivateEvent::NewKey => self.subscribe_to_current_topic(&room, now, clocks, cx),
             // Messages may have waited until an owner lists this node.
             PrivateEvent::Changed => {
                 self.drop_removed(&room, clocks);
@@ -118,7 +118,7 @@ impl Membership {
     }
 
     /// Subscribes to the current topic of a private room that has just opened or has a new key.
-    fn on_key(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
+    fn subscribe_to_current_topic(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
         let Some(name) = self.privacy.keys.topic(room) else { return };
         let Some(state) = self.joined.get_mut(room) else { return };
         let has_moved = state.subscription.move_to(name.as_str(), &self.codecs, cx.mesh, now);
@@ -137,7 +137,7 @@ impl Membership {
         self.drop_removed(room, clocks);
         // Members need not prove anything to a keeper, so all subscribers are its neighbours at once.
         if let Some(topic) = topic
-            && self.privacy.is_kept(room)
+            && self.privacy.is_keeper_of(room)
         {
             let subscribers: Vec<PeerId> = cx.mesh.subscribers(topic).copied().collect();
             for peer in subscribers {
@@ -149,7 +149,7 @@ impl Membership {
     /// Removes the online members that a private room no longer admits. A keeper cannot check that.
     fn drop_removed(&mut self, room: &Room, clocks: &Clocks) {
         let Some(members) = self.members(room) else { return };
-        if self.privacy.is_kept(room) {
+        if self.privacy.is_keeper_of(room) {
             return;
         }
         let members: Vec<PeerId> = members.iter().map(|(peer, _)| *peer).collect();
@@ -175,24 +175,24 @@ impl Membership {
         self.privacy.keys.store().map(StateFile::written)
     }
 
-    /// Sends `result` to `requester` once the file `stored` is written, so that success means that the change
-    /// is stored.
+    /// Sends `result` to `requester` once `awaited_file` is written, so that success means that the change is
+    /// stored.
     pub(crate) fn answer_when_stored(
         &mut self,
-        stored: Stored,
+        awaited_file: AwaitedFile,
         result: Result<Answer, Refusal>,
         requester: Sender<Result<Answer, Refusal>>,
     ) {
         self.privacy.save_names();
-        let none = StateFile::default();
-        let file = match stored {
-            Stored::PrivateRooms => self.privacy.keys.store().unwrap_or(&none),
-            Stored::Muted => self.moderation.file(),
+        let no_file = StateFile::default();
+        let file = match awaited_file {
+            AwaitedFile::PrivateRooms => self.privacy.keys.store().unwrap_or(&no_file),
+            AwaitedFile::Muted => self.moderation.file(),
         };
         file.when_written(Box::new(move |failure| {
             // The client may be gone.
             let _ = requester.try_send(match failure {
-                Some(why) => not_stored(result, why),
+                Some(why) => answer_after_failed_write(result, why),
                 None => result,
             });
         }));
@@ -223,7 +223,7 @@ fn report_ownership_changes(keys: &mut PrivateRooms, event_bus: &EventBus) {
 
 /// Returns the answer to a command whose change is not on the disk. A new recovery code is returned anyway,
 /// with the reason for the failure.
-fn not_stored(mut result: Result<Answer, Refusal>, why: &str) -> Result<Answer, Refusal> {
+fn answer_after_failed_write(mut result: Result<Answer, Refusal>, why: &str) -> Result<Answer, Refusal> {
     if let Ok(Answer::Roster(answer)) = &mut result
         && let Some(answer) = answer.get_mut().and_then(Arc::get_mut)
         && let RosterChange::Code { failure, .. } = &mut answer.change

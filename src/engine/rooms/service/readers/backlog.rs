@@ -9,7 +9,7 @@ use crate::{
         features,
         model::{Message, Timestamp},
     },
-    engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::quote_within},
+    engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::fill_quotes_from_page},
 };
 
 /// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a
@@ -17,8 +17,8 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Backlog {
     messages: Vec<Message>,
-    /// Bytes of the messages that were added since the last [`Self::cut`].
-    bytes: usize,
+    /// Bytes of the messages that were added since the last [`Self::trim`].
+    bytes_since_trim: usize,
 }
 
 impl Backlog {
@@ -45,9 +45,9 @@ impl Backlog {
 
     /// Returns two lists: the chat, and all other messages.
     pub(super) fn finish(mut self, now: Timestamp) -> [Vec<Message>; 2] {
-        self.cut(now);
+        self.trim(now);
         if features::HAS_EDITING {
-            quote_within(&mut self.messages);
+            fill_quotes_from_page(&mut self.messages);
         }
         self.messages.into_iter().partition(|message| message.content.is_conversation()).into()
     }
@@ -56,36 +56,36 @@ impl Backlog {
     fn push_line(&mut self, message: &Message, now: Timestamp) {
         let at = self.messages.partition_point(|other| other.time_ms <= message.time_ms);
         self.messages.insert(at, message.clone());
-        self.bytes += size(message);
-        if self.bytes > limits::EARLIER_BYTES {
-            self.cut(now);
+        self.bytes_since_trim += size(message);
+        if self.bytes_since_trim > limits::EARLIER_BYTES {
+            self.trim(now);
         }
     }
 
     /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as
     /// many bytes.
-    fn cut(&mut self, now: Timestamp) {
-        // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how
-        // many retained values may still stay beyond those budgets.
+    fn trim(&mut self, now: Timestamp) {
+        // The byte budgets are for past chat, future chat, past data and future data. Up to
+        // `retained_allowance` retained values may stay beyond those budgets.
         let max_bytes = limits::EARLIER_BYTES;
-        let mut left = [max_bytes, max_bytes / 2, max_bytes, max_bytes / 2];
-        let mut last = RETAINED_SUBJECTS;
+        let mut budgets = [max_bytes, max_bytes / 2, max_bytes, max_bytes / 2];
+        let mut retained_allowance = RETAINED_SUBJECTS;
         self.messages.reverse();
         self.messages.retain(|message| {
             let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
-            let left = &mut left[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
-            *left = left.saturating_sub(size(message));
-            if *left > 0 {
+            let budget = &mut budgets[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
+            *budget = budget.saturating_sub(size(message));
+            if *budget > 0 {
                 return true;
             }
             if !message.content.data().is_some_and(|data| data.is_retained) {
                 return false;
             }
-            last = last.saturating_sub(1);
-            last > 0
+            retained_allowance = retained_allowance.saturating_sub(1);
+            retained_allowance > 0
         });
         self.messages.reverse();
-        self.bytes = 0;
+        self.bytes_since_trim = 0;
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
             has_more = offsets.start < wanted.end;
             break;
         }
-        let envelope = recall_envelope(&request.room, entry, shared);
+        let envelope = decode_envelope(&request.room, entry, shared);
         page.has_hole |= offsets.start > page.offsets.end || envelope.is_none();
         page.offsets.end = page.offsets.end.max(offsets.end);
         bytes += envelope.as_ref().map_or(0, |envelope| envelope.message.content.size());
@@ -62,7 +62,7 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
 }
 
 /// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
-fn recall_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
+fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
     let (offset, origin) = entry.offset?;
     let mut post = decode_post(&shared.membership.privacy().keys, room, entry, origin)?;
     present(room, &mut post, shared);

@@ -76,7 +76,7 @@ enum Next {
 
 impl Page {
     /// Returns the page with the entries that its query has found.
-    pub(super) fn filled(self, found: Found) -> Self {
+    pub(super) fn with_entries(self, found: Found) -> Self {
         Page { entries: found.entries.into(), has_more: found.next.is_some(), ..self }
     }
 
@@ -113,7 +113,7 @@ impl Readers {
         let mut queries = Vec::new();
         pages.retain(|page| page.reader.strong_count() > 0);
         shared.membership.event_bus().catch_up(&mut |feed, queue| {
-            let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
+            let page_index = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
             feed.give_first_gap(queue);
             let was_paused = feed.is_paused;
             let is_leaving =
@@ -128,7 +128,7 @@ impl Readers {
             let is_current = |page: &Page| {
                 !(page.is_detour && was_paused) || page.log_length > state.order.ledger.late_offset
             };
-            let mut next = match own.map(|at| pages.swap_remove(at)) {
+            let mut next = match page_index.map(|at| pages.swap_remove(at)) {
                 Some(page) if is_current(&page) => Next::Page(page),
                 _ => next_page(feed, &state.order, shared),
             };
@@ -159,7 +159,7 @@ impl Readers {
                 feed.is_waiting = false;
             }
         });
-        self.pages.push(page.filled(found));
+        self.pages.push(page.with_entries(found));
     }
 }
 
@@ -192,7 +192,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
         found.entries.truncate(count);
         found.next = found.entries.last().filter(|last| last.offsets().end < end).map(|last| last.time);
     }
-    Next::Page(Page::new(feed, end).filled(found))
+    Next::Page(Page::new(feed, end).with_entries(found))
 }
 
 /// Gives a reader the entries of a page. Returns what is left of the page, or the query for a detour.
@@ -217,16 +217,16 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             Some(start_point) => !start_point.is_resumed && offsets.start < start_point.mark().offset,
             None => matches!(entry.offset, Some((_, Origin::Earlier))),
         };
-        let is_gone = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
+        let is_skipped_as_expired = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
         let mark = if page.is_detour { bookmark } else { offsets.end };
-        let is_wanted = feed.wants(&line) && !is_gone;
+        let is_wanted = feed.wants(&line) && !is_skipped_as_expired;
         if is_wanted
             && offsets.end > bookmark
             && let Some((_, origin)) = entry.offset
             && let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, origin)
         {
             if !page.is_detour
-                && let Some(query) = detour(feed, entry, &order.ledger)
+                && let Some(query) = detour_query(feed, entry, &order.ledger)
             {
                 return Next::Query(
                     query,
@@ -351,9 +351,9 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
 }
 
-/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `read` is the
-/// offset for the follower's cursor.
-fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
+/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `cursor_offset`
+/// is the offset that the follower's cursor gets.
+fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, cursor_offset: u64, order: &Order, shared: &Shared) {
     for run in order.ledger.runs() {
         if let Some(unseen) = run.unseen
             && Some(unseen.offset) <= feed.bookmark
@@ -362,7 +362,7 @@ fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &O
             let mut first = presented_head(&feed.room, run, shared);
             first.place.number = unseen.lines;
             first.is_cut = run.end == End::Unknown && unseen.lines == run.next;
-            feed.tell_of_unseen_start(&first, read, shared.clocks.time(), queue);
+            feed.tell_of_unseen_start(&first, cursor_offset, shared.clocks.time(), queue);
         }
     }
 }
@@ -389,16 +389,16 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
 
 /// Returns the query for the unread lines that an entry's author wrote before the entry, but that were
 /// appended after it.
-fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
+fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let offsets = entry.offsets();
-    let (author, own) = entry.run();
+    let (author, entry_run) = entry.run();
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
     let is_done =
         feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
     if !feed.is_follower()
         || ledger.late_offset < offsets.end
         || is_done
-        || next_in(own) >= Some(entry.place.number)
+        || next_in(entry_run) >= Some(entry.place.number)
     {
         return None;
     }
@@ -408,19 +408,19 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         let by_age = run.said <= entry.said.at;
         // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age
         // agree on that.
-        id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
+        id == entry_run || ledger.run_order.precedes(author, id, entry_run).unwrap_or(id < entry_run && by_age)
     };
     let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
-    let fits = |is_own: bool| {
-        let runs = later_runs().filter(|run| (run.id().1 == own) == is_own && is_earlier(run));
+    let fits = |is_entry_run: bool| {
+        let runs = later_runs().filter(|run| (run.id().1 == entry_run) == is_entry_run && is_earlier(run));
         let end = runs.map(|run| run.end_offset).max();
         end.is_some_and(|end| keeps_positions(feed.cursor(), author, offsets.end..end, ledger))
     };
-    let own_fits = fits(true);
+    let entry_run_fits = fits(true);
     let others_fit = fits(false);
     for (_, run) in later_runs().filter(is_earlier).map(Run::id) {
-        let fits = if run == own { own_fits } else { others_fit };
-        let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
+        let fits = if run == entry_run { entry_run_fits } else { others_fit };
+        let numbers = next_in(run).unwrap_or(0)..if run == entry_run { entry.place.number } else { u32::MAX };
         if fits && !numbers.is_empty() {
             wants.push(Want { run: (author, run), numbers, is_chat: false, since: Steady::MIN });
         }
@@ -432,16 +432,16 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
 /// offsets. Otherwise a reader that resumes on the way would get the lines of a detour again where the log
 /// has them, so those lines are delivered late instead.
 fn keeps_positions(cursor: &Cursor, author: Author, offsets: Range<u64>, ledger: &Ledger) -> bool {
-    let mut own = 0;
-    let mut others = 0;
+    let mut author_positions = 0;
+    let mut other_positions = 0;
     for run in ledger.runs().filter(|run| run.end_offset > offsets.start) {
         // The gap for a crash takes a position, too.
         let positions = 1 + usize::from(run.end == End::Unknown);
         if run.id().0 != author {
-            others += positions;
+            other_positions += positions;
         } else if run.end_offset <= offsets.end {
-            own += positions;
+            author_positions += positions;
         }
     }
-    own < cursor.capacity_for(author, others)
+    author_positions < cursor.capacity_for(author, other_positions)
 }

@@ -49,7 +49,7 @@ pub(crate) fn list_retained(
     walk: Option<Walk>,
     shared: &mut Shared,
 ) -> Result<Retained, Refusal> {
-    let room = shared.membership.named(Some(room))?;
+    let room = shared.membership.resolve_room(Some(room))?;
     let mut messages = Vec::new();
     let Some(walk) = walk else { return Ok(Retained::Subjects(shared.log.history().subjects(&room))) };
     shared.want_history(&room);

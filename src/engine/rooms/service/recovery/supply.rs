@@ -41,7 +41,7 @@ impl Recovery {
     pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
         // A keeper stores a private room without its key. It cannot decrypt line numbers, so it sends no
         // request by numbers.
-        let is_keeper = shared.membership.privacy().is_kept(room);
+        let is_keeper = shared.membership.privacy().is_keeper_of(room);
         let order = if is_keeper { None } else { shared.log.logged(room).map(|state| &state.order) };
         let checkpoint = order.and_then(|order| order.ledger.checkpoint(peer));
         let request = order.map(|order| {

@@ -73,7 +73,7 @@ impl RoomLog {
             let room = stored.room.clone();
             let length = stored.length;
             // The members of a private room must not be sent the history of a public room of the same name.
-            if membership.is_founded(&room) && Ledger::was_public(&stored.state) {
+            if membership.knows_private_room(&room) && Ledger::was_public(&stored.state) {
                 store.archive.write(&room, Write::Forget, clocks.now());
                 continue;
             }

@@ -108,7 +108,7 @@ impl Sending {
             && !self.is_staging()
             && shared.membership.privacy().keys.is_confirmed(room)
             && !shared.clocks.hybrid().is_unsure();
-        if shared.membership.order().first() == Some(room)
+        if shared.membership.room_names().first() == Some(room)
             && is_ready
             && shared.membership.exclusion(room, &shared.clocks).is_none()
         {
@@ -117,7 +117,7 @@ impl Sending {
                 return shared.membership.report(format!("--publish failed: {}", Refusal::RecoveryCode));
             }
             for text in texts {
-                if let Err(why) = shared.membership.named(None) {
+                if let Err(why) = shared.membership.resolve_room(None) {
                     return shared.membership.report(format!("--publish failed: {why}"));
                 }
                 let checked = match self.target(room, shared) {

@@ -126,7 +126,7 @@ impl Sending {
         answer: Sender<Result<Answer, Refusal>>,
         shared: &Shared,
     ) {
-        let room = room.or(shared.membership.order().first().cloned());
+        let room = room.or(shared.membership.room_names().first().cloned());
         let Some(outbox) = self.outbox.get_mut() else { return };
         let latest = outbox
             .trays

@@ -146,7 +146,7 @@ impl Sending {
         answer: &Sender<Result<Answer, Refusal>>,
         shared: &mut Shared,
     ) -> Option<()> {
-        let room = shared.membership.named(request.room.clone()).ok()?;
+        let room = shared.membership.resolve_room(request.room.clone()).ok()?;
         let outbox = self.outbox.get()?;
         let fits = |line: &Line| request.name.fits_text(line.content.text().0);
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);

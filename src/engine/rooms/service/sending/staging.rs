@@ -145,7 +145,7 @@ impl Sending {
                     sealed.header.version
                 });
             let (publisher, mut target) = self.target(room, shared)?;
-            target.seen = seen;
+            target.version_to_exceed = seen;
             target.taken_ms = lines[..count].iter().map(|(_, taken_ms)| *taken_ms).collect();
             let Ok(Some(sealed)) = publisher.seal(&mut target, &body, None) else { break };
             target.run.place = sealed.header.place.after(count as u32);
@@ -173,7 +173,7 @@ impl Sending {
             let run = self.runs.get_mut(room)?;
             self.endings.end(run.place, shared.clocks.steady());
             run.place = SequenceNumber::default();
-            run.sealed = Timestamp::default();
+            run.latest_time = Timestamp::default();
             return None;
         }
         let is_current = topic == shared.membership.wire_name(room);
@@ -276,7 +276,7 @@ mod tests {
             ..BridgedLine::default()
         };
         let (data, _) = pack(&[(line.clone(), 0)]).expect("an envelope");
-        assert_eq!(BridgedLine::of(data.values().next().expect("a value"), &data), line);
+        assert_eq!(BridgedLine::from_value(data.values().next().expect("a value"), &data), line);
         assert!(data.position().is_none());
     }
 }

@@ -115,7 +115,7 @@ impl Family {
     pub(super) fn invite(&mut self, host: usize, role: Role, name: Option<&str>) -> Option<usize> {
         let (time, name) = (self.time(host), name.map(|name| name.parse().expect("a name")));
         let secret =
-            self.nodes[host].invite_on(&room(), role, name.as_ref(), Default::default(), time).ok()?;
+            self.nodes[host].invite_with_terms(&room(), role, name.as_ref(), Default::default(), time).ok()?;
         let at = self.add_node();
         self.nodes[at].redeem(&room(), &secret, time).expect("a new invitation");
         (self.secrets[at], self.sides[at]) = (Some(secret), self.sides[host]);

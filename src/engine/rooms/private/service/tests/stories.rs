@@ -89,7 +89,7 @@ impl Story {
             };
             story.removed.contains(at) || (0..=TRUSTEE).any(is_unknown)
         };
-        let has_owner = story.family.nodes.iter().any(|node| node.owned(&room()).is_ok());
+        let has_owner = story.family.nodes.iter().any(|node| node.owner_access(&room()).is_ok());
         if !has_owner && story.removers.iter().any(is_suspect) {
             story.recover();
             story.run(40);
@@ -99,7 +99,7 @@ impl Story {
 
     fn act(&mut self) {
         let (family, count) = (&self.family, self.family.nodes.len());
-        let owners: Vec<_> = (0..count).filter(|at| family.nodes[*at].owned(&room()).is_ok()).collect();
+        let owners: Vec<_> = (0..count).filter(|at| family.nodes[*at].owner_access(&room()).is_ok()).collect();
         let at = fastrand::usize(..count);
         let may_remove = |owner| {
             ![owner, TRUSTEE].contains(&at)

@@ -8,7 +8,7 @@ use crate::{
 
 fn invite(family: &mut Family, terms: Terms) -> Secret {
     let time = family.time(LAPTOP);
-    let secret = family.nodes[LAPTOP].invite_on(&room(), Role::Member, None, terms, time).ok();
+    let secret = family.nodes[LAPTOP].invite_with_terms(&room(), Role::Member, None, terms, time).ok();
     family.settle();
     let line = Invitation { room: room(), addrs: Vec::new(), secret }.to_string();
     line.parse::<Invitation>().expect("its own text").secret.expect("an owner")
