@@ -38,7 +38,7 @@ use crate::{
             file_rule, keep,
             mainline::MainlineConfig,
             path,
-            rooms::{Named, named_rooms},
+            rooms::{NamedRooms, named_rooms},
             service::{self, control, log_format},
             sites::web_hosts,
             state::{Kept, usual_state_dir},
@@ -184,7 +184,7 @@ fn check_node(
     let (mqtt, mqtt_files) = check_mqtt(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
-    let Named { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
+    let NamedRooms { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
     // These are the default listening addresses, on all interfaces.
     let everywhere = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
     let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
@@ -200,7 +200,7 @@ fn check_node(
         None
     };
     let web = if features::WEB.is_built { service::address("web", options.web.take(), 8080)? } else { None };
-    service::are_apart(metrics, web)?;
+    service::check_distinct_addresses(metrics, web)?;
     Ok(Config {
         stun_servers: stun_servers(&options.stun_server)?,
         web_origins: web_origins(&options.allow_origin)?,

@@ -294,10 +294,10 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
     config.name_notes = NameNotes::of(&config);
-    config.source.is_service = !config.stdin && !config.source.forbids_memory;
+    config.source.is_service = !config.stdin && !config.source.forbids_remembering;
     if features::HISTORY.is_built {
         // Decide what the node remembers across restarts.
-        config.settle_memory();
+        config.decide_what_to_remember();
     }
     let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
     // Record the paths of the key and the history for `warren backup`.
@@ -445,7 +445,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().granting(has_grants);
     let Some(kept) = &config.kept else { return handle };
-    let rights = token_rights::of(kept);
+    let rights = token_rights::load(kept);
     let is_limited = rights == TokenRights::Limited && !has_grants;
     if is_limited {
         logs::warn!(

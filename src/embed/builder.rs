@@ -26,7 +26,7 @@ use crate::{
             Config, IdentitySource, Kept,
             common::CommonSettings,
             keep,
-            limits::{HISTORY_AGE_LEAST, KEEP_DISK_LEAST},
+            limits::{HISTORY_AGE_LEAST, MIN_KEEP_DISK_BYTES},
             transports::everywhere,
         },
     },
@@ -284,10 +284,10 @@ impl Builder {
             .check(TransportSet::All, everywhere, Vec::new(), self.keep()?)
             .map_err(setting_error)?;
         if let Some(bytes) = self.disk_bytes
-            && bytes < KEEP_DISK_LEAST
+            && bytes < MIN_KEEP_DISK_BYTES
         {
             return Err(Error::invalid(format!(
-                "history_disk of {bytes} bytes is too small; give at least {KEEP_DISK_LEAST}"
+                "history_disk of {bytes} bytes is too small; give at least {MIN_KEEP_DISK_BYTES}"
             )));
         }
         let disk = DiskKeep {

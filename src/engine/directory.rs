@@ -186,7 +186,7 @@ impl<'a> Directory<'a> {
             let namings = namings?;
             return Ok(namings.first().map(|naming| naming.peer).map(|peer| (peer, namings)));
         };
-        let was_contact = contacts.once_called(word).is_some_and(|peer| peer != leaf.peer);
+        let was_contact = contacts.peer_by_former_name(word).is_some_and(|peer| peer != leaf.peer);
         if was_contact || self.rooms.rosters().iter().any(|roster| people::is_reserved(roster, word)) {
             return Err(reserved(word, &leaf));
         }

@@ -242,15 +242,15 @@ pub(crate) struct Config {
 
 impl Config {
     /// Whether the lobby is among the rooms because an option names it, and not by default.
-    pub(crate) fn names_lobby(&self) -> bool {
-        self.source.names_rooms && self.rooms.iter().any(is_lobby)
+    pub(crate) fn has_explicit_lobby(&self) -> bool {
+        self.source.has_explicit_rooms && self.rooms.iter().any(is_lobby)
     }
 
     /// Decides what the node remembers across restarts, once its files are known. At a terminal, it remembers
     /// by default, unless the options show that it runs for a single task.
-    pub(crate) fn settle_memory(&mut self) {
+    pub(crate) fn decide_what_to_remember(&mut self) {
         let is_for_chat = self.is_interactive && !self.is_relay && !self.plain && self.publish.is_empty();
-        self.remembers |= is_for_chat && !self.source.forbids_memory;
+        self.remembers |= is_for_chat && !self.source.forbids_remembering;
         if self.remembers && self.history.is_none() {
             self.history = self.kept.as_ref().map(|kept| kept.named("conversation"));
         }

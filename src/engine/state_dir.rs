@@ -50,15 +50,15 @@ pub(crate) fn open_directory(
         let _watch = watch(path);
         Disk::of(path);
     }
-    // `is_named` is whether the user has set the key file explicitly. Such a key has no fallback.
-    let (path, is_named) = match &config.identity {
+    // A key file that the user has set explicitly has no fallback.
+    let (path, is_explicit) = match &config.identity {
         IdentitySource::Seed(seed) => {
             logs::warn!(
                 "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
             );
             if let Some(kept) = &config.kept {
                 // Record which permissions the access token of the web page has.
-                token_rights::settle(kept, config.web.is_some(), &config.faults);
+                token_rights::store_if_missing(kept, config.web.is_some(), &config.faults);
             }
             return Ok((identity::from_seed(*seed), None));
         }
@@ -80,11 +80,11 @@ pub(crate) fn open_directory(
             files::remove_leftovers(path);
             if let Some(kept) = &config.kept {
                 remove_leftovers(kept);
-                token_rights::settle(kept, config.web.is_some(), &config.faults);
+                token_rights::store_if_missing(kept, config.web.is_some(), &config.faults);
             }
             return Ok((key, lock));
         }
-        Ok((_, Err(InUse))) if is_named => return Err(NoKey::InUse(path.display().to_string())),
+        Ok((_, Err(InUse))) if is_explicit => return Err(NoKey::InUse(path.display().to_string())),
         Ok((_, Err(InUse))) => report_temporary(
             &config.faults,
             format!(
@@ -99,7 +99,7 @@ pub(crate) fn open_directory(
         }
         // A machine whose disk is full or read-only can still take part in rooms.
         Err(e @ (IdentityError::Read(..) | IdentityError::Write(..)))
-            if !is_named && !config.needs_key_file =>
+            if !is_explicit && !config.needs_key_file =>
         {
             report_temporary(&config.faults, format!("{e}; using a temporary identity"));
         }
@@ -134,16 +134,16 @@ fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
         .any(|file| file.exists());
     let dir = dir_of(key);
     // The key's directory or its parent is empty, or both are missing.
-    let is_bare =
+    let looks_unmounted =
         !fs::read_dir(dir).or_else(|_| fs::read_dir(dir_of(dir))).is_ok_and(|mut all| all.next().is_some());
-    store::has_broken_link(key) || has_run && is_bare
+    store::has_broken_link(key) || has_run && looks_unmounted
 }
 
 /// The key that identifies the fault of a node that runs with a temporary identity.
-pub(crate) const TEMPORARY_KEY: &str = "temporary key";
+pub(crate) const TEMPORARY_IDENTITY_FAULT: &str = "temporary key";
 
 fn report_temporary(faults: &FaultList, why: String) {
-    faults!(faults, Kind::Identity).begin(&TEMPORARY_KEY, why);
+    faults!(faults, Kind::Identity).begin(&TEMPORARY_IDENTITY_FAULT, why);
 }
 
 /// Removes the temporary files that interrupted writes of state files have left behind.

@@ -126,7 +126,7 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                 }
             };
             let now = list.called(&name).map(|contact| contact.peer);
-            let once = list.once_called(&name);
+            let once = list.peer_by_former_name(&name);
             if now.or(once).is_none() && error.is_none() {
                 let place = if word == value.trim() { String::new() } else { format!("'{value}': ") };
                 let why = format!(

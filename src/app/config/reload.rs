@@ -41,7 +41,7 @@ impl ReadOptions {
         ConfigSource {
             file: given.config.as_deref().map(os_text::decode),
             is_reloadable: given.config.is_some() || given.mqtt.is_some() && has_mqtt_files,
-            names_rooms: !all.room.is_empty() || all.room_file.is_some(),
+            has_explicit_rooms: !all.room.is_empty() || all.room_file.is_some(),
             forbids_public_rooms: all.no_public_rooms,
             empty_file,
             skipped: all.skipped.clone(),
@@ -51,7 +51,7 @@ impl ReadOptions {
             } else {
                 Vec::new()
             },
-            forbids_memory: all.no_remember,
+            forbids_remembering: all.no_remember,
             // The temporary node of a command has the same options as a service, so the options do not tell
             // them apart. Only the code that starts a node can set this.
             is_service: false,

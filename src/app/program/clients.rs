@@ -263,7 +263,7 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     // The node remembers state, so it has the user's nickname. If it joins a room while it pairs with another
     // node, that room is available to a later `warren run`.
     config.history = None;
-    config.remembers = is_user && !config.source.forbids_memory;
+    config.remembers = is_user && !config.source.forbids_remembering;
     config.mail.is_off = true;
     config.proxy = Proxy::from_environment();
     logs::set(config.log);

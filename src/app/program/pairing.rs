@@ -43,7 +43,7 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     })?;
     other_node::check_persistent(&config).map_err(|other| fault(CtlError::Failed(other.to_string())))?;
     // Do not join the default public room, which the user has not asked for.
-    if !config.source.names_rooms {
+    if !config.source.has_explicit_rooms {
         config.rooms.clear();
     }
     // Insist on the key file, since pairing with a temporary identity would be useless.

@@ -227,7 +227,7 @@ impl Blobs {
     pub(super) fn tidy(&mut self, view: &View<'_>) {
         let opened = *self.opened.get_or_insert(view.rooms.clocks().steady());
         // The rooms in which this node has queued messages for absent members, each with the time since when.
-        let queues = Vec::from_iter(view.rooms.log().queues());
+        let queues = Vec::from_iter(view.rooms.log().expiring_queues());
         let local = Some(view.rooms.membership().local());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];

@@ -150,7 +150,7 @@ impl Paired {
             stem = "contact";
         }
         let is_free = |name: &Nick| {
-            self.list.called(name).is_none() && self.list.once_called(name).is_none_or(|other| other == *peer)
+            self.list.called(name).is_none() && self.list.peer_by_former_name(name).is_none_or(|other| other == *peer)
         };
         let numbered = |number| if number == 1 { stem.into() } else { format!("{stem}-{number}") };
         (1..1000_u32).find_map(|number| numbered(number).parse().ok().filter(is_free)).unwrap_or(nick.clone())
@@ -198,7 +198,7 @@ impl Paired {
                 Some(grant) => *grant = new,
                 None => self.list.rights.push(new),
             }
-            if self.list.lines_of_rights() > GRANTS {
+            if self.list.grant_line_count() > GRANTS {
                 self.list.rights = before;
                 return Err(Refusal::Contact("there are too many rights; withdraw some first".into()));
             }

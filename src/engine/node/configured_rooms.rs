@@ -54,7 +54,7 @@ impl RoomChanges {
 /// the place of the user's rooms.
 pub(super) fn lack_of_rooms(config: &Config, rooms: &Rooms) -> Option<String> {
     let file = config.source.empty_file.as_ref()?;
-    (config.source.names_rooms || rooms.membership().has_private()).then(|| format!("'{file}' names no room"))
+    (config.source.has_explicit_rooms || rooms.membership().has_private()).then(|| format!("'{file}' names no room"))
 }
 
 /// Returns the `wanted` rooms without those that `--no-public-rooms` forbids: the lobby and remembered public
@@ -65,7 +65,7 @@ pub(super) fn without_forbidden(wanted: &[Room], config: &Config, rooms: &mut Ro
     let mut allowed = Vec::new();
     for room in wanted {
         if !config.source.forbids_public_rooms
-            || config.source.names_rooms
+            || config.source.has_explicit_rooms
             || rooms.membership().is_private(room)
         {
             allowed.push(room.clone());
@@ -110,7 +110,7 @@ mod tests {
         let mut config = naming(&["den"]);
         config.source.forbids_public_rooms = true;
         assert!(without_forbidden(&config.rooms, &config, &mut rooms()).is_empty());
-        config.source.names_rooms = true;
+        config.source.has_explicit_rooms = true;
         assert_eq!(without_forbidden(&config.rooms, &config, &mut rooms()), config.rooms);
     }
 }

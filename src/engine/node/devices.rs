@@ -148,7 +148,7 @@ impl<'a> DeviceView<'a> {
         device.name = Some(name);
         device.is_local = true;
         device.version = Some(env!("CARGO_PKG_VERSION").into());
-        device.backlog = Some(self.rooms.log().reach(room).queued);
+        device.backlog = Some(self.rooms.log().extent(room).queued);
         for fault in self.faults.standing(Instant::now()) {
             device.faults.push(DeviceFault { kind: fault.kind.word().into(), text: fault.message });
         }
@@ -191,7 +191,7 @@ impl<'a> DeviceView<'a> {
         for device in &mut roster.devices {
             if device.is_local {
                 device.version = Some(env!("CARGO_PKG_VERSION").into());
-                device.backlog = Some(self.rooms.log().reach(room).queued);
+                device.backlog = Some(self.rooms.log().extent(room).queued);
             } else if let Some(version) = self.table.version(&device.peer) {
                 device.version = Some(version.into());
             }

@@ -50,7 +50,7 @@ impl Node {
     /// Joins the rooms that the options name. If they name none, it joins the remembered rooms, or else the
     /// lobby.
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
-        let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
+        let is_default = !config.rooms.is_empty() && !config.source.has_explicit_rooms;
         let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
         // An unattended node with private rooms must not fall back to the public lobby.
         let is_forgotten =
@@ -80,7 +80,7 @@ impl Node {
                 self.choices.remember_room(room, rooms);
             }
         }
-        let is_lobby_named = config.names_lobby() || self.choices.remembered().is_lobby_named();
+        let is_lobby_named = config.has_explicit_lobby() || self.choices.remembered().is_lobby_named();
         self.choices.set_lobby_named(is_lobby_named, &mut self.rooms);
         if config.nick.is_some() {
             self.choices.set_nick(config.nick.as_ref());
@@ -105,7 +105,7 @@ impl Node {
             if let Some(nick) = self.choices.remembered().nick() {
                 self.rooms.set_nick(nick);
             }
-            if !config.source.names_rooms {
+            if !config.source.has_explicit_rooms {
                 rooms.extend(without_forbidden(&self.choices.remembered().rooms(), config, &mut self.rooms));
             }
             self.choices.restore_mainline(&mut self.meeting, self.reloads.config());

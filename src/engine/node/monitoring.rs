@@ -178,7 +178,7 @@ mod tests {
     fn a_node_whose_file_of_rooms_is_empty_is_not_ready() {
         let mut config = config();
         config.source.empty_file = Some("rooms".into());
-        config.source.names_rooms = true;
+        config.source.has_explicit_rooms = true;
         let now = Instant::now();
         let result = Readiness::new(now).check(&config, &rooms(), &BootstrapPeers::new([], now), now);
         assert_eq!(result.err(), Some(Refusal::NotAdmitted("'rooms' names no room".into())));

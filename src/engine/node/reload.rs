@@ -276,8 +276,8 @@ impl Node {
                 self.on_mark(&inviter.0, inviter.1);
             }
         }
-        if new.names_lobby() != self.reloads.config().names_lobby() {
-            self.choices.set_lobby_named(new.names_lobby(), &mut self.rooms);
+        if new.has_explicit_lobby() != self.reloads.config().has_explicit_lobby() {
+            self.choices.set_lobby_named(new.has_explicit_lobby(), &mut self.rooms);
         }
         self.rooms.membership_mut().sort(&new.rooms);
     }

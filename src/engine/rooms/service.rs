@@ -269,7 +269,7 @@ impl Rooms {
                 self.references.note_large(&room, &appended.post, &self.shared);
                 self.outbound.with(|outbound| outbound.on_appended(&room, &appended, end, &mut self.shared));
                 self.readers.deliver(&room, appended, end, &self.shared, cx);
-                self.shared.review_commit(&room);
+                self.shared.hurry_commit_if_needed(&room);
             }
             LogEvent::Replaced { room, post, entry, is_latest } => {
                 self.references.note_replaced(&room, &entry);
@@ -288,14 +288,14 @@ impl Rooms {
                 self.recovery.on_neighbour(&room, peer, is_spare, self.shared.clocks.now(), &mut self.shared)
             }
             MemberEvent::MayPublish(room) => {
-                self.sending.publish_first(&room, &mut self.shared, cx);
+                self.sending.publish_configured_texts(&room, &mut self.shared, cx);
                 self.sending.retry(&mut self.shared, cx);
             }
             MemberEvent::NewKey(room) => self.sending.reseal(&room, &mut self.shared),
             MemberEvent::NewNotice(room) => {
                 // The room's new signed state may have keys for messages that were unreadable so far.
                 if self.intake.take_unread(&room) {
-                    self.shared.compare_anew(&room);
+                    self.shared.compare_from_start(&room);
                 }
             }
             MemberEvent::Goodbye { room, peer, was_reader } => {
@@ -317,7 +317,7 @@ impl Rooms {
                     readers::answer_log_request(&request, &found, &self.shared)
                 }
                 Requester::Input(answer) if features::CONTROL.is_built => {
-                    self.shared.log.answer_input(!found.entries.is_empty(), &answer)
+                    self.shared.log.answer_input_check(!found.entries.is_empty(), &answer)
                 }
                 _ if !features::HISTORY.is_built => {}
                 Requester::Listing(listing, answer) => {
@@ -346,7 +346,7 @@ impl Rooms {
         let Shared { membership, log, exchanges, .. } = &mut self.shared;
         let private = async { StreamResult::Private(Box::new(membership.privacy_mut().keys.next().await)) };
         let woken = async {
-            future::or(future::or(log.disk_done(), self.recovery.errand_arrived()), self.sending.woken())
+            future::or(future::or(log.wait_for_disk_result(), self.recovery.errand_arrived()), self.sending.wait_for_event())
                 .await;
             // `StreamResult` is public and cannot get variants for these wake-ups, so `on_stream` and `poll`
             // always check for their causes.
@@ -392,7 +392,7 @@ impl Rooms {
         if received.is_done() {
             self.on_validated(&received);
         } else {
-            self.recovery.push_received(received);
+            self.recovery.queue_for_validation(received);
         }
         self.route(cx);
     }
@@ -400,14 +400,14 @@ impl Rooms {
     /// Completes an exchange whose envelopes have all been validated.
     fn on_validated(&mut self, received: &Received) {
         if let Some(has_served) = self.recovery.on_validated(received, &mut self.shared) {
-            self.sending.note_exchanged(&received.ended, has_served, &self.shared);
+            self.sending.apply_exchange_as_receipt(&received.ended, has_served, &self.shared);
         }
     }
 
     /// Serves an *errand*: a request for data of the log from the task of an exchange.
     fn on_errand(&mut self, errand: DataRequest) {
         if let Need::Wants(runs) = &errand.need {
-            self.sending.note_listed(&errand.room, &errand.peer, runs, &self.shared);
+            self.sending.confirm_listed_lines(&errand.room, &errand.peer, runs, &self.shared);
         }
         // The neighbour takes the exchange as proof that this node has its lines, and may then drop them from
         // its outbox and its queue. So the lines must be stored soon.
@@ -438,7 +438,7 @@ impl Rooms {
         self.recovery.on_lost(peer);
         for room in self.shared.membership.on_lost(peer, was_in_mesh, &self.shared.clocks) {
             self.shared.exchanges.on_alone(&room);
-            self.shared.log.in_order(&room, Order::unsettle, &self.shared.clocks);
+            self.shared.log.with_ordering_stage(&room, Order::unsettle, &self.shared.clocks);
         }
     }
 
@@ -490,7 +490,7 @@ impl Rooms {
         self.readers.poll(&mut self.shared);
         self.route_answers();
         for room in &rooms {
-            self.sending.poll_doubts(room, &mut self.shared, cx);
+            self.sending.poll_missing_members(room, &mut self.shared, cx);
             self.sending.repeat_lone(room, &mut self.shared, cx);
         }
         self.sending.poll(now, &mut self.shared, cx);
@@ -520,11 +520,11 @@ impl Rooms {
         self.route(cx);
         self.shared.log.report_evictions(self.shared.clocks.now());
         self.recovery.poll_regular(cx.stats, &mut self.shared);
-        let steps = if self.shared.log.is_behind() { 0 } else { HISTORY_PER_TURN };
+        let steps = if self.shared.log.is_disk_behind() { 0 } else { HISTORY_PER_TURN };
         for _ in 0..steps {
             if let Some(received) = self.recovery.take_validated(&self.shared) {
                 self.on_validated(&received);
-            } else if let Some(received) = self.recovery.first_received() {
+            } else if let Some(received) = self.recovery.oldest_unvalidated() {
                 self.intake.take_fetched(received, &mut self.shared, cx);
             } else {
                 break;

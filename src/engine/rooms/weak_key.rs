@@ -9,7 +9,7 @@ use libp2p::identity::PublicKey;
 /// The eight points of small order by their `y`, with the lowest byte first: 0, 1, -1 and two others, and the
 /// encodings of 0 and 1 as `p` and `p + 1`. The highest bit is the sign of `x`. Source: libsodium,
 /// `ge25519_has_small_order`.
-const POINTS: [[u8; 32]; 7] = [
+const SMALL_ORDER_POINTS: [[u8; 32]; 7] = [
     [0; 32],
     sparse(0x01, 0, 0),
     [
@@ -38,7 +38,7 @@ pub(super) fn is_weak(key: &PublicKey) -> bool {
     key.clone().try_into_ed25519().is_ok_and(|key| {
         let mut bytes = key.to_bytes();
         bytes[31] &= 0x7f;
-        POINTS.contains(&bytes)
+        SMALL_ORDER_POINTS.contains(&bytes)
     })
 }
 
@@ -53,7 +53,7 @@ mod tests {
     fn anybody_can_sign_for_these_keys_and_they_are_refused() {
         let mut signature = [0; 64];
         signature[0] = 1;
-        for point in POINTS {
+        for point in SMALL_ORDER_POINTS {
             for sign in [0, 0x80] {
                 let mut bytes = point;
                 bytes[31] |= sign;

@@ -40,20 +40,20 @@ pub(crate) fn addresses(
 /// Strips the peer ID from a direct address. Users copy addresses from a node's output, where they end with
 /// that ID.
 pub(super) fn without_peer(addr: &Multiaddr) -> Multiaddr {
-    let is_before = |part: &Protocol<'_>| !matches!(part, Protocol::P2p(_) | Protocol::P2pCircuit);
-    if scope::is_circuit(addr) { addr.clone() } else { addr.iter().take_while(is_before).collect() }
+    let is_transport_part = |part: &Protocol<'_>| !matches!(part, Protocol::P2p(_) | Protocol::P2pCircuit);
+    if scope::is_circuit(addr) { addr.clone() } else { addr.iter().take_while(is_transport_part).collect() }
 }
 
 /// Checks that a node with these transports can listen at an address.
-pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(), &'static str> {
+pub(super) fn check_listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(), &'static str> {
     let mut parts = addr.iter();
     let host = Host::read(&mut parts);
     if host.as_ref().is_some_and(Host::lacks_zone) {
-        return Err(NO_ZONE);
+        return Err(MISSING_ZONE_REASON);
     }
     let is_ip = host.is_some();
     match (parts.next(), parts.next(), parts.next()) {
-        _ if is_for_browsers(addr) => Err(SAME_PORT),
+        _ if is_for_browsers(addr) => Err(BROWSER_TRANSPORT_REASON),
         (Some(Protocol::Tcp(_)), None, _) if is_ip && transports.has_tcp() => Ok(()),
         (Some(Protocol::Tcp(_)), None, _) if is_ip => Err("--quic-only allows no TCP"),
         (Some(Protocol::Udp(_)), Some(Protocol::QuicV1), None) if is_ip && transports.has_quic() => Ok(()),
@@ -68,11 +68,11 @@ pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(
 }
 
 /// The reason for rejecting an address of a browser transport, which shares the port of TCP or QUIC.
-const SAME_PORT: &str = "leave out /ws or /webtransport: each port serves browsers, too; only the --external of a relay can end with /tcp/PORT/wss";
+const BROWSER_TRANSPORT_REASON: &str = "leave out /ws or /webtransport: each port serves browsers, too; only the --external of a relay can end with /tcp/PORT/wss";
 
 /// The reason for rejecting a link-local address without an interface. Such an address means a different
 /// machine on each link.
-const NO_ZONE: &str = "its interface is missing: /ip6zone/eth0/ip6/fe80::1/... names it";
+const MISSING_ZONE_REASON: &str = "its interface is missing: /ip6zone/eth0/ip6/fe80::1/... names it";
 
 pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
     scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
@@ -81,10 +81,10 @@ pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
 /// Checks that an address can be dialled at all, directly or through a relay. Both `--bootstrap` and
 /// `connect` use this check.
 pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
-    let is_before = |part: &Protocol<'_>| *part != Protocol::P2pCircuit;
-    let first: Multiaddr = addr.iter().take_while(is_before).collect();
-    direct(&first)?;
-    let mut parts = addr.iter().skip_while(is_before);
+    let is_before_circuit = |part: &Protocol<'_>| *part != Protocol::P2pCircuit;
+    let first: Multiaddr = addr.iter().take_while(is_before_circuit).collect();
+    check_direct(&first)?;
+    let mut parts = addr.iter().skip_while(is_before_circuit);
     match (parts.next(), parts.next(), parts.next()) {
         (None, ..) => Ok(()),
         (_, Some(Protocol::P2p(_)), None) if scope::relay_of(addr).is_some() => Ok(()),
@@ -93,7 +93,7 @@ pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
 }
 
 /// Checks that an address belongs to one machine, and can be dialled without a relay.
-fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
+fn check_direct(addr: &Multiaddr) -> Result<(), &'static str> {
     let mut parts = addr.iter();
     match addr.iter().next() {
         Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_))
@@ -109,7 +109,7 @@ fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
             };
         }
         _ => match Host::read(&mut parts) {
-            Some(host) if host.lacks_zone() => return Err(NO_ZONE),
+            Some(host) if host.lacks_zone() => return Err(MISSING_ZONE_REASON),
             Some(Host { ip: IpAddr::V4(ip), .. }) if ip.is_unspecified() => {
                 return Err("0.0.0.0 is not the address of a machine");
             }
@@ -141,15 +141,15 @@ fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
 pub(crate) fn external(addr: &Multiaddr) -> Result<(), &'static str> {
     match addr.iter().next() {
         Some(Protocol::Ip6zone(_)) => Err("other machines do not know this interface"),
-        _ if is_for_browsers(addr) => Err(SAME_PORT),
-        _ => direct(addr),
+        _ if is_for_browsers(addr) => Err(BROWSER_TRANSPORT_REASON),
+        _ => check_direct(addr),
     }
 }
 
 /// Parses the values of `--relay`, each of which has to end with the relay's peer ID.
 pub(super) fn relays(values: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, ConfigError> {
     let with_peer = |addr: &Multiaddr| match addr.iter().last() {
-        Some(Protocol::P2p(_)) => direct(addr),
+        Some(Protocol::P2p(_)) => check_direct(addr),
         _ => Err("it must end with /p2p/PEER: without the peer ID, another machine could pose as the relay"),
     };
     let addrs = addresses("relay", values, &with_peer)?;

@@ -11,7 +11,7 @@ use crate::{
     },
     engine::settings::{
         Config, ConfigError, ControlSocket, IdentitySource, MailConfig, MainlineConfig,
-        addresses::{addresses, dialable, external, is_loopback, listenable, relays, without_peer},
+        addresses::{addresses, dialable, external, is_loopback, check_listenable, relays, without_peer},
         error::NotBuilt,
         rooms::named_rooms,
     },
@@ -57,24 +57,24 @@ impl CommonSettings {
     /// Checks the settings, and returns the configuration of a node without files, rooms and frontends.
     /// `keep` limits the age and the size of its history.
     ///
-    /// The node listens at the addresses `everywhere` unless `listen` is set. `invited` are the addresses
-    /// from its invitations, which are added to the bootstrap peers.
+    /// The node listens at `default_listen` unless `listen` is set. `invited` are the addresses from its
+    /// invitations, which are added to the bootstrap peers.
     pub(crate) fn check(
         &self,
         transports: TransportSet,
-        everywhere: Vec<Multiaddr>,
+        default_listen: Vec<Multiaddr>,
         invited: Vec<Multiaddr>,
         keep: Keep,
     ) -> Result<Config, ConfigError> {
         let mail = MailConfig::new(self.mailbox.as_slice(), &self.mailbox_for, self.no_typing)?;
-        let named = addresses("listen", &self.listen, &|addr| listenable(&without_peer(addr), transports))?;
-        let listen = if named.is_empty() { everywhere } else { named.iter().map(without_peer).collect() };
+        let explicit_listen = addresses("listen", &self.listen, &|addr| check_listenable(&without_peer(addr), transports))?;
+        let listen = if explicit_listen.is_empty() { default_listen } else { explicit_listen.iter().map(without_peer).collect() };
         // Peers on the network cannot dial a node that listens on the loopback interface only.
         let is_on_network = !listen.iter().all(is_loopback);
         let bootstrap = addresses("bootstrap", &self.bootstrap, &dialable)?;
         Ok(Config {
             listen,
-            is_listen_named: !named.is_empty(),
+            is_listen_named: !explicit_listen.is_empty(),
             transports,
             invited: invited.iter().filter(|addr| !bootstrap.contains(addr)).cloned().collect(),
             bootstrap: [bootstrap, invited, mail.mailbox.as_slice().to_vec()].concat(),

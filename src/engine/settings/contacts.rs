@@ -95,14 +95,14 @@ impl ContactList {
         let mut list = ContactList::default();
         let mut is_damaged = false;
         let text = crate::base::text_input::decode(bytes);
-        let last = text.split('\n').count();
+        let last_line_number = text.split('\n').count();
         for (number, line) in
             crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEADER.trim_end())
         {
             // A last line without a line end may be truncated. If it grants to `room NAME`, it may then name
             // the wrong room. Any other line is complete if it can be parsed.
-            let is_read = !(number == last && line.contains(" room ")) && list.add_line(line).is_some();
-            let why = match (is_read, number == last) {
+            let is_read = !(number == last_line_number && line.contains(" room ")) && list.add_line(line).is_some();
+            let why = match (is_read, number == last_line_number) {
                 (true, false) => continue,
                 (true, true) => "has no line end, so the file may be cut short",
                 (false, true) => "has no line end, and is left out",
@@ -119,7 +119,7 @@ impl ContactList {
         let mut text = String::from(HEADER);
         for Contact { name, peer, secret, addrs } in &self.contacts {
             text += &format!("contact {name} {peer} {}", base64::encode_url(secret));
-            for addr in addrs.iter().filter(|addr| is_word(addr)) {
+            for addr in addrs.iter().filter(|addr| fits_in_one_word(addr)) {
                 text += &format!(" {addr}");
             }
             text.push('\n');
@@ -139,7 +139,7 @@ impl ContactList {
     }
 
     /// Returns how many lines of the file the permissions take.
-    pub(crate) fn lines_of_rights(&self) -> usize {
+    pub(crate) fn grant_line_count(&self) -> usize {
         self.rights.iter().map(|grant| grant.namings.len().max(1)).sum()
     }
 
@@ -158,7 +158,7 @@ impl ContactList {
     }
 
     /// Returns the peer that most recently gave up a name that looks like `name`.
-    pub(crate) fn once_called(&self, name: &Nick) -> Option<PeerId> {
+    pub(crate) fn peer_by_former_name(&self, name: &Nick) -> Option<PeerId> {
         let look = look_of(name);
         self.former.iter().rfind(|(other, _)| look_of(other) == look).map(|(_, peer)| *peer)
     }
@@ -169,11 +169,11 @@ impl ContactList {
         let line = line.split_once(" # ").map_or(line, |(before, _)| before.trim_end());
         let (kind, rest) = line.split_once(' ')?;
         let (word, rest) = rest.split_once(' ')?;
-        if kind == "allow" && self.lines_of_rights() < limits::GRANTS {
+        if kind == "allow" && self.grant_line_count() < limits::GRANTS {
             self.rights.push(Grant::new(rest.parse().ok()?, word.parse().ok()?, Vec::new()));
             return Some(());
         }
-        if kind == "named" && self.lines_of_rights() < limits::GRANTS {
+        if kind == "named" && self.grant_line_count() < limits::GRANTS {
             let naming = Naming::parse(rest)?;
             let right = word.parse().ok()?;
             let to = Grantee::Peer(naming.peer);
@@ -192,7 +192,7 @@ impl ContactList {
                 let secret = base64::decode_url(words.next()?)?.try_into().ok()?;
                 let addrs = words
                     .filter_map(|addr| addr.parse().ok())
-                    .filter(is_word)
+                    .filter(fits_in_one_word)
                     .take(limits::CONTACT_ADDRESSES);
                 self.contacts.push(Contact { name, peer, secret, addrs: addrs.collect() });
             }
@@ -214,9 +214,9 @@ pub(crate) fn name(word: &str) -> Result<Nick, String> {
         return Ok(name);
     }
     let word = word.chars().take(PEER_ID_CHARS).collect::<String>();
-    let most = NICK_BYTES;
+    let max_bytes = NICK_BYTES;
     Err(format!(
-        "'{word}' cannot be the name of a contact: use one word of up to {most} letters, digits and -_."
+        "'{word}' cannot be the name of a contact: use one word of up to {max_bytes} letters, digits and -_."
     ))
 }
 
@@ -258,7 +258,7 @@ impl fmt::Display for Right {
 
 /// Whether an address can be written as one word of a line. An empty text is a valid address, and a host name
 /// may contain any character.
-fn is_word(addr: &Multiaddr) -> bool {
+fn fits_in_one_word(addr: &Multiaddr) -> bool {
     !addr.is_empty() && !addr.to_string().contains(|c: char| c.is_whitespace() || c.is_control())
 }
 

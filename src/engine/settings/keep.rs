@@ -16,7 +16,7 @@ use crate::{
 
 /// The default of `--keep-bytes` is the machine's memory divided by this. A router with 128 MB gets the
 /// minimum, 4 MB.
-const HISTORY_MEMORY_SHARE: u64 = 32;
+const HISTORY_MEMORY_DIVISOR: u64 = 32;
 
 /// Parses `--keep` and `--keep-bytes`.
 pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
@@ -37,7 +37,7 @@ pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, Confi
 
 /// Parses `--keep-disk`.
 pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
-    spelling::size(value, 0).filter(|bytes| *bytes >= limits::KEEP_DISK_LEAST).ok_or_else(|| {
+    spelling::size(value, 0).filter(|bytes| *bytes >= limits::MIN_KEEP_DISK_BYTES).ok_or_else(|| {
         let why = format!("'{value}' is not a size from 1M, as 500M or 20G{}", spelling::ambiguity(value));
         // The variants of `ConfigError` are fixed since version 0.2, and this one accepts any sentence.
         ConfigError::Grant { option: "keep-disk", why }
@@ -49,7 +49,7 @@ pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
 fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     let Machine { total, limit } = Machine::read(read);
     // The shifts round down to whole MiB.
-    let share = (total.min(limit) / HISTORY_MEMORY_SHARE) >> 20 << 20;
+    let share = (total.min(limit) / HISTORY_MEMORY_DIVISOR) >> 20 << 20;
     share.clamp(limits::HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
 }
 

@@ -15,7 +15,7 @@ pub const HISTORY_BYTES: usize = 4 * 1024 * 1024;
 pub const HISTORY_AGE_LEAST: Duration = HISTORY_YOUNG;
 
 /// Minimum value of `--keep-disk`. Less would not hold a database with its journal.
-pub(crate) const KEEP_DISK_LEAST: u64 = 1024 * 1024;
+pub(crate) const MIN_KEEP_DISK_BYTES: u64 = 1024 * 1024;
 
 /// Maximum size of the MQTT server's password file, and of its other files. That allows 20,000 users with the
 /// long salts of mosquitto 2.1.

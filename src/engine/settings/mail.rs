@@ -37,7 +37,7 @@ impl MailConfig {
         }
         at_most("mailbox-for", mailbox_for.len(), limits::MAILBOX_OWNERS)?;
         Ok(MailConfig {
-            mailbox: addresses("mailbox", mailbox, &announceable)?.pop(),
+            mailbox: addresses("mailbox", mailbox, &check_announceable)?.pop(),
             owners: peers("mailbox-for", mailbox_for)?,
             has_typing: !no_typing,
             is_off: false,
@@ -51,7 +51,7 @@ impl MailConfig {
 }
 
 /// Checks that the address of a mailbox can be announced to other peers, and dialled by them.
-fn announceable(addr: &Multiaddr) -> Result<(), &'static str> {
+fn check_announceable(addr: &Multiaddr) -> Result<(), &'static str> {
     match peer_of(addr) {
         None => {
             Err("it must end with /p2p/PEER: without the peer ID, another machine could pose as the mailbox")

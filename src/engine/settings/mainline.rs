@@ -3,7 +3,7 @@
 use crate::net::server_name::ServerName;
 
 /// Public hosts that introduce newcomers to the DHT.
-const BUILT_IN: [(&str, u16); 3] =
+const BUILT_IN_HOSTS: [(&str, u16); 3] =
     [("dht.libtorrent.org", 25401), ("dht.transmissionbt.com", 6881), ("router.bt.ouinet.work", 6881)];
 
 /// The values of `--mainline` and `--mainline-node`.
@@ -19,7 +19,7 @@ pub(crate) struct MainlineConfig {
 impl MainlineConfig {
     /// Returns the default: the DHT is off, and uses the built-in hosts if the user turns it on.
     pub(crate) fn off() -> Self {
-        let hosts = BUILT_IN.map(|(host, port)| ServerName { host: host.into(), port });
+        let hosts = BUILT_IN_HOSTS.map(|(host, port)| ServerName { host: host.into(), port });
         MainlineConfig { is_on: false, hosts: hosts.into() }
     }
 }

@@ -41,21 +41,21 @@ pub(crate) struct NameNotes {
 impl NameNotes {
     /// Returns the paths of the notes for a node with this configuration.
     pub(crate) fn of(config: &Config) -> Self {
-        let Some(Ok(keys)) = config.private_rooms.as_ref().map(path::absolute) else {
+        let Some(Ok(keys_file)) = config.private_rooms.as_ref().map(path::absolute) else {
             return Self::default();
         };
-        let is_in = |dir: &Path| keys == dir.join("private-rooms");
+        let is_in = |dir: &Path| keys_file == dir.join("private-rooms");
         // Commands look in these directories anyway, so a node there needs no note in the home directory.
-        let is_found = home_state_dir().is_some_and(|dir| is_in(&dir))
+        let is_in_searched_dir = home_state_dir().is_some_and(|dir| is_in(&dir))
             || SERVICE_STATE_DIRS.iter().any(|dir| is_in(dir.as_ref()));
-        let name = base64::encode_url(&sha256(keys.as_os_str().as_bytes()));
+        let name = base64::encode_url(&sha256(keys_file.as_os_str().as_bytes()));
         let in_home = match Self::dir() {
-            Some(dir) if !is_found && has_own_home() => Some(dir.join(name)),
+            Some(dir) if !is_in_searched_dir && has_own_home() => Some(dir.join(name)),
             _ => None,
         };
         let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
-        // Whether the note in the home directory would outlast a state in the temporary directory.
-        let is_outlasted = is_temporary(&keys) && !in_home.as_ref().is_some_and(is_temporary);
+        // A note that would outlast a state in the temporary directory becomes a link into that state.
+        let would_outlast_state = is_temporary(&keys_file) && !in_home.as_ref().is_some_and(is_temporary);
         let beside_socket = match &config.control {
             _ if !features::CONTROL.is_built => None,
             ControlSocket::At(path) | ControlSocket::Usual(path) => {
@@ -66,7 +66,7 @@ impl NameNotes {
         let usual = usual_state_dir().filter(|dir| config.source.leaves_state_to_user && !is_in(dir));
         NameNotes {
             in_home,
-            link_target: is_outlasted.then(|| Self::beside(&keys)),
+            link_target: would_outlast_state.then(|| Self::beside(&keys_file)),
             beside_socket,
             inherited: usual.map(|dir| Self::beside(&dir.join("private-rooms"))),
         }

@@ -9,7 +9,7 @@ use crate::base::model::{Invitation, Room, Secret, limits};
 
 /// The rooms that an option names, and what their invitations contain.
 #[derive(Default)]
-pub(crate) struct Named {
+pub(crate) struct NamedRooms {
     pub(crate) rooms: Vec<Room>,
     /// The addresses of members, from the invitations.
     pub(crate) invited: Vec<Multiaddr>,
@@ -21,8 +21,8 @@ pub(crate) struct Named {
 }
 
 /// Parses room names and invitations, and drops duplicate rooms. Without `values`, it uses `default`.
-pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {
-    let mut named = Named::default();
+pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<NamedRooms, ConfigError> {
+    let mut named = NamedRooms::default();
     let names: Vec<&str> =
         if values.is_empty() { default.to_vec() } else { values.iter().map(String::as_str).collect() };
     for name in names {

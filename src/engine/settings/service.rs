@@ -40,11 +40,11 @@ pub(crate) fn control(
 /// Returns the directories in which a client looks for a control socket, in the order of the search.
 pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
     // cron and sudo do not pass `XDG_RUNTIME_DIR` on, so its usual value is tried if it is unset.
-    let of_login = std::env::var_os("XDG_RUNTIME_DIR")
+    let login_dir = std::env::var_os("XDG_RUNTIME_DIR")
         .is_none()
         .then(|| format!("/run/user/{}/warren", rustix::process::getuid().as_raw()).into());
-    let of_state = usual_state_dir().filter(|dir| dir.join("control").exists());
-    [runtime_dir(), of_login, of_state, Some("/run/warren".into()), Some("/var/run/warren".into())]
+    let state_dir = usual_state_dir().filter(|dir| dir.join("control").exists());
+    [runtime_dir(), login_dir, state_dir, Some("/run/warren".into()), Some("/var/run/warren".into())]
         .into_iter()
         .flatten()
 }
@@ -53,10 +53,10 @@ pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
 /// or else `warren` in the user's runtime directory.
 fn runtime_dir() -> Option<PathBuf> {
     let absolute = |dir: &PathBuf| dir.is_absolute();
-    let of_service = std::env::var_os("RUNTIME_DIRECTORY")
+    let service_dir = std::env::var_os("RUNTIME_DIRECTORY")
         .and_then(|dirs| std::env::split_paths(&dirs).next().filter(absolute));
-    let of_user = || std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(absolute);
-    of_service.or_else(|| of_user().filter(|dir| dir.is_dir()).map(|dir| dir.join("warren")))
+    let user_dir = || std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(absolute);
+    service_dir.or_else(|| user_dir().filter(|dir| dir.is_dir()).map(|dir| dir.join("warren")))
 }
 
 /// Parses an IP address and port to listen at. `example` is the port that the error message suggests.
@@ -72,7 +72,7 @@ pub(crate) fn address(
 
 /// Checks that the web page and the metrics have different addresses, since they are meant for different
 /// readers.
-pub(crate) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) -> Result<(), ConfigError> {
+pub(crate) fn check_distinct_addresses(metrics: Option<SocketAddr>, web: Option<SocketAddr>) -> Result<(), ConfigError> {
     match web.filter(|web| metrics == Some(*web) && web.port() > 0) {
         Some(addr) => Err(ConfigError::OneAddress(addr)),
         None => Ok(()),

@@ -20,14 +20,14 @@ impl WebHost {
     fn parse(value: &str) -> Option<Self> {
         let value = spelling::keyword(value);
         let value = value.strip_suffix('/').unwrap_or(&value);
-        let (authority, usual) = match value.split_once("://") {
+        let (authority, default_port) = match value.split_once("://") {
             Some(("https", rest)) => (rest, Some(443)),
             Some(("http", rest)) => (rest, Some(80)),
             _ => (value, None),
         };
         let (name, port) = match authority.rsplit_once(':') {
-            Some((name, port)) if usual.is_some() && !port.ends_with(']') => (name, Some(port.parse().ok()?)),
-            _ => (authority, usual),
+            Some((name, port)) if default_port.is_some() && !port.ends_with(']') => (name, Some(port.parse().ok()?)),
+            _ => (authority, default_port),
         };
         let is_label = |label: &str| {
             !label.is_empty()
@@ -37,7 +37,7 @@ impl WebHost {
             Some(rest) => format!("[{}]", IpAddr::V6(rest.strip_suffix(']')?.parse::<Ipv6Addr>().ok()?)),
             None => name.split('.').all(is_label).then(|| name.into())?,
         };
-        (port != Some(0)).then_some(WebHost { name, is_https: usual == Some(443), port })
+        (port != Some(0)).then_some(WebHost { name, is_https: default_port == Some(443), port })
     }
 }
 

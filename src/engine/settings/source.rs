@@ -9,7 +9,7 @@ use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 
 /// The key of the fault (a problem that the node reports while it lasts) that says that the node's program
 /// was replaced or deleted since its start.
-pub(crate) const REPLACED_PROGRAM: &str = "program";
+pub(crate) const REPLACED_PROGRAM_FAULT: &str = "program";
 
 /// Information about the options behind a node's `Config`. The default is for a node that is embedded in
 /// another program.
@@ -22,7 +22,7 @@ pub struct ConfigSource {
     /// Whether a reload has something to read: a configuration file, or the files of the MQTT server.
     pub(crate) is_reloadable: bool,
     /// Whether the user has set the rooms explicitly, so that they are not just the default room.
-    pub(crate) names_rooms: bool,
+    pub(crate) has_explicit_rooms: bool,
     /// Whether the node joins private rooms only.
     pub(crate) forbids_public_rooms: bool,
     /// The file that should name the node's rooms, if it is empty and no option names a room.
@@ -36,7 +36,7 @@ pub struct ConfigSource {
     /// ::1. Each has the port, and the peers that may reach it.
     pub(crate) ipv4_grants: Vec<(Service, Grantee)>,
     /// Whether the node remembers nothing for its next start, even at a terminal.
-    pub(crate) forbids_memory: bool,
+    pub(crate) forbids_remembering: bool,
     /// Whether the node runs until a signal stops it, and rejoins the rooms that it has joined by pairing.
     pub(crate) is_service: bool,
     /// Whether the user's default configuration file decides where the state is, since the command line does

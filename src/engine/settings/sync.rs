@@ -23,7 +23,7 @@ pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
 
 /// Whether a directory, which need not exist yet, is on raw flash or on a router's overlay. This does not
 /// access other disks, since they may hang.
-pub(crate) fn wears_flash(dir: &Path) -> bool {
+pub(crate) fn is_on_raw_flash(dir: &Path) -> bool {
     let mounts = MountTable::read();
     path::absolute(dir).is_ok_and(|dir| mounts.disk(&mounts.resolve(&dir, is_flash)).is_some_and(is_flash))
 }

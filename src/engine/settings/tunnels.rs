@@ -100,8 +100,8 @@ impl ForwardRule {
         let mut rules: Vec<Self> = Vec::new();
         if features::FORWARD.is_built {
             parse_each("forward", values, &mut |value| {
-                let wrong = || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
-                let [local, peer, port] = Self::parts(value).ok_or_else(wrong)?;
+                let syntax_error = || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
+                let [local, peer, port] = Self::parts(value).ok_or_else(syntax_error)?;
                 let ([listen, port], is_localhost) = Port::ends(local, port)?;
                 if listen.addr.port() == 0 || rules.iter().any(|rule| rule.listen == listen) {
                     return Err(format!("'{value}' needs a local port of its own"));
@@ -109,7 +109,7 @@ impl ForwardRule {
                 rules.push(ForwardRule {
                     listen,
                     is_localhost,
-                    peer: spelling::peer(peer).ok_or_else(wrong)?,
+                    peer: spelling::peer(peer).ok_or_else(syntax_error)?,
                     port,
                 });
                 Ok(())
@@ -172,10 +172,10 @@ impl Service {
         let is_valid = name.len() <= limits::SERVICE_NAME_BYTES
             && name.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        let most = limits::SERVICE_NAME_BYTES;
+        let max_bytes = limits::SERVICE_NAME_BYTES;
         if !is_valid {
             return Err(format!(
-                "'{name}' is not the name of a service: up to {most} letters, digits and -_., a letter first"
+                "'{name}' is not the name of a service: up to {max_bytes} letters, digits and -_., a letter first"
             ));
         }
         Ok(Service::Named(name.into()))

@@ -42,19 +42,19 @@ impl TokenRights {
 }
 
 /// Files that version 0.2 did not write. If one exists, the token has already had the permissions of 0.3.
-const LATER_FILES: [&str; 5] =
+const FILES_SINCE_0_3: [&str; 5] =
     ["contacts", "remembered", "private-rooms.names", "history.typed", "mqtt-sessions"];
 
 /// Stores the token's permissions unless they are stored already, and reports a damaged file. This must run
 /// before the node writes any other file. `has_page` is whether the node serves the page, and so will create
 /// a missing token.
-pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
+pub(super) fn store_if_missing(kept: &Kept, has_page: bool, faults: &FaultList) {
     let needs_write = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
-    if needs_write && let Err(e) = files::write_atomically(&path(kept), of(kept).text()) {
+    if needs_write && let Err(e) = files::write_atomically(&path(kept), load(kept).text()) {
         logs::info!("'{}' cannot be written: {e}; the next start tries again", path(kept).display());
     }
     // A file in the format of a later version does not count as damaged.
-    let is_damaged = |bytes: Vec<u8>| bytes != of(kept).text() && !store::is_later(&bytes);
+    let is_damaged = |bytes: Vec<u8>| bytes != load(kept).text() && !store::is_later(&bytes);
     if has_page
         && !needs_write
         && store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)
@@ -70,12 +70,12 @@ pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
 
 /// Returns the permissions of the existing token, or of the one that the node will create. `kept` has the
 /// paths of the node's state files.
-pub(crate) fn of(kept: &Kept) -> TokenRights {
+pub(crate) fn load(kept: &Kept) -> TokenRights {
     if !store::exists(&kept.web_token) {
         return TokenRights::Editing;
     }
     if !store::exists(&path(kept)) {
-        let is_later = LATER_FILES.iter().any(|name| store::exists(&kept.named(name)));
+        let is_later = FILES_SINCE_0_3.iter().any(|name| store::exists(&kept.named(name)));
         return if is_later { TokenRights::Granting } else { TokenRights::Limited };
     }
     // A file that cannot be read gives the fewest permissions.

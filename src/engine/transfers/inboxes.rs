@@ -22,14 +22,14 @@ use crate::base::{
 #[derive(Clone)]
 pub(super) struct Inboxes {
     /// The record of where each inbox's disk was last mounted.
-    note: Arc<Mutex<MountNote>>,
+    mount_points: Arc<Mutex<MountNote>>,
     faults: FaultList,
 }
 
 impl Inboxes {
-    /// `note` is the path of the file that records where the inboxes' disks are mounted.
-    pub(super) fn new(note: Option<PathBuf>, faults: &FaultList) -> Self {
-        Inboxes { note: Arc::new(Mutex::new(MountNote::read(note))), faults: faults.clone() }
+    /// `path` names the file that records where the inboxes' disks are mounted.
+    pub(super) fn new(path: Option<PathBuf>, faults: &FaultList) -> Self {
+        Inboxes { mount_points: Arc::new(Mutex::new(MountNote::read(path))), faults: faults.clone() }
     }
 
     /// Fails if a directory is empty or missing because its disk is not mounted. That raises a fault until
@@ -41,7 +41,7 @@ impl Inboxes {
             let owned = dir.to_owned();
             let is_missing = move || inboxes.find_disk(&owned).is_err();
             faults!(self.faults, Kind::Unavailable).shown(true).begin_while(
-                &subject(dir),
+                &fault_subject(dir),
                 message,
                 is_missing,
             );
@@ -50,20 +50,20 @@ impl Inboxes {
 
     /// Clears the fault of a directory that no rule for incoming files uses any more. This does not block.
     pub(super) fn forget(&self, dir: &Path) {
-        faults!(self.faults, Kind::Unavailable).end(&subject(dir));
+        faults!(self.faults, Kind::Unavailable).end(&fault_subject(dir));
     }
 
     /// Fails if a directory's disk is missing, and otherwise records its mount point.
     fn find_disk(&self, dir: &Path) -> io::Result<()> {
         let has_files = fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some());
-        let mut note = self.note.lock();
-        if !has_files && let Some(point) = note.surely_missing_disk(dir)? {
+        let mut mount_points = self.mount_points.lock();
+        if !has_files && let Some(point) = mount_points.surely_missing_disk(dir)? {
             return Err(io::Error::other(format!(
                 "its disk is missing; mount that at '{}', or put any file into the directory to do without",
                 point.display()
             )));
         }
-        note.update(dir, &self.faults);
+        mount_points.update(dir, &self.faults);
         Ok(())
     }
 
@@ -85,6 +85,6 @@ impl Inboxes {
 
 /// Returns the subject of the fault for a missing disk. The path alone cannot serve, because it is already
 /// the subject of the fault for a disk that hangs.
-fn subject(dir: &Path) -> String {
+fn fault_subject(dir: &Path) -> String {
     format!("disk of {}", dir.display())
 }

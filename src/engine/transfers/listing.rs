@@ -85,11 +85,11 @@ pub(super) fn open(record: &mut Record) -> io::Result<(Packer, Exceptions)> {
     }
 }
 
-/// Writes the list to `file`. Before each write to the disk, `check_room` is called with the size so far.
+/// Writes the list to `file`. Before each write to the disk, `check_size` is called with the size so far.
 fn write(
     record: &mut Record,
     file: &File,
-    check_room: &dyn Fn(u64) -> io::Result<()>,
+    check_size: &dyn Fn(u64) -> io::Result<()>,
 ) -> io::Result<Summary> {
     let mut walk = Walk::new(&record.source())?;
     let mut output = BufWriter::new(file);
@@ -100,7 +100,7 @@ fn write(
         let bytes = summary.add(&head);
         length += bytes.len() as u64;
         if output.buffer().len() + bytes.len() > output.capacity() {
-            check_room(length)?;
+            check_size(length)?;
         }
         output.write_all(&bytes)?;
     }

@@ -8,11 +8,11 @@
 //! are the entries that were left out or renamed. The first ones are *named* in a text, and the others are
 //! only counted. The *record* is the saved state of the transfer.
 //!
-//! A checkpoint is written once everything before it is synced. It has [`CHECKPOINT`], and six big-endian
-//! numbers of 8 bytes. The first is the offset. The others are the state of the [`Unpacker`]: the bytes
-//! written, the length of the head, the reason to drop the file or 0, the count of unnamed exceptions, and
-//! the length of the named ones. Then follow the head, the named exceptions, and what has arrived of the next
-//! piece. Version 1 has only the first three numbers.
+//! A checkpoint is written once everything before it is synced. It has [`CHECKPOINT_MAGIC`], and six
+//! big-endian numbers of 8 bytes. The first is the offset. The others are the state of the [`Unpacker`]: the
+//! bytes written, the length of the head, the reason to drop the file or 0, the count of unnamed exceptions,
+//! and the length of the named ones. Then follow the head, the named exceptions, and what has arrived of the
+//! next piece. Version 1 has only the first three numbers.
 
 use std::{
     fs::{self, File},
@@ -56,9 +56,9 @@ const FILE_SPARE_INODES: u64 = 20_000;
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
 
 /// The first line of a checkpoint.
-const CHECKPOINT: &[u8] = b"warren folder 2\n";
+const CHECKPOINT_MAGIC: &[u8] = b"warren folder 2\n";
 /// The first line of a checkpoint of version 1, which is still read.
-const CHECKPOINT_1: &[u8] = b"warren folder 1\n";
+const CHECKPOINT_MAGIC_V1: &[u8] = b"warren folder 1\n";
 
 /// An incompletely received file or folder.
 pub(super) struct PartialFile {
@@ -69,11 +69,11 @@ pub(super) struct PartialFile {
     size: u64,
     /// The permission bits that the group gets: those that it has on the directory if that is setgid, and
     /// otherwise none.
-    group: u32,
+    group_mode: u32,
     /// The number of bytes that are verified and written. Only whole pieces count.
     pub(super) offset: u64,
     /// The number of bytes of the next piece that are in the worker's buffer, and not verified yet.
-    pub(super) begun: usize,
+    pub(super) unverified_bytes: usize,
 }
 
 /// What is being received, with the file that allows it to be resumed.
@@ -91,12 +91,12 @@ impl PartialFile {
         let dir = os_text::decode(record.dir());
         files::make_private_dir(&dir)?;
         let mode = fs::metadata(dir)?.mode();
-        let group = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
+        let group_mode = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
         let path = record.hidden_path("part");
         let resume_path = record.hidden_path("hashes");
         let size = record.transfer.size;
         let mut offset = 0;
-        let mut begun = 0;
+        let mut unverified_bytes = 0;
         let (data, contents) = if record.traits.kind.is_archive() {
             let checkpoint = match store::read(&resume_path, 2 * PIECE) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -104,13 +104,13 @@ impl PartialFile {
             };
             let mut unpacker = Box::<Unpacker>::default();
             // A user may have removed the folder, and left its checkpoint.
-            if let Some((restored, restored_offset, restored_begun)) =
+            if let Some((restored, restored_offset, restored_unverified_bytes)) =
                 read_checkpoint(&checkpoint, size, buffer)
                 && store::exists(&path)
             {
                 *unpacker = restored;
                 offset = restored_offset;
-                begun = restored_begun;
+                unverified_bytes = restored_unverified_bytes;
             } else {
                 // Without a checkpoint, leftovers are useless. Usually there are none, and if they cannot be
                 // removed, the next call fails.
@@ -131,7 +131,7 @@ impl PartialFile {
         } else {
             (create(&path)?, Contents::File(create(&resume_path)?))
         };
-        let mut part = PartialFile { data, contents, size, group, offset, begun };
+        let mut part = PartialFile { data, contents, size, group_mode, offset, unverified_bytes };
         part.restore(buffer)?;
         check_space(&part.data, size - part.offset)?;
         Ok(part)
@@ -150,7 +150,7 @@ impl PartialFile {
             let count = (length - self.offset).min(PIECE) as usize;
             let is_read = self.data.read_exact_at(&mut data[..count], self.offset).is_ok();
             if is_read && count < data.len() {
-                self.begun = count;
+                self.unverified_bytes = count;
                 break;
             }
             if !is_read
@@ -179,23 +179,23 @@ impl PartialFile {
                 unpacker::write_behind(&self.data, data, self.offset)?;
             }
             Contents::Archive(unpacker, _) => {
-                unpacker.write_piece(&self.data, self.group, data, marks)?;
+                unpacker.write_piece(&self.data, self.group_mode, data, marks)?;
                 // An earlier attempt cannot have written anything beyond the next checkpoint.
                 unpacker.is_resuming &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
         self.offset += data.len() as u64;
-        self.begun = 0;
+        self.unverified_bytes = 0;
         Ok(())
     }
 
-    /// Makes all verified pieces survive a power cut, and saves `begun`, the beginning of the next piece.
-    pub(super) fn sync(&self, begun: &[u8]) -> io::Result<()> {
+    /// Makes all verified pieces survive a power cut, and saves what has arrived of the next piece.
+    pub(super) fn sync(&self, piece_start: &[u8]) -> io::Result<()> {
         match &self.contents {
             Contents::File(_) => {
                 durable::sync(&self.data)?;
                 memory::drop_cached(&self.data);
-                self.data.write_all_at(begun, self.offset)
+                self.data.write_all_at(piece_start, self.offset)
             }
             Contents::Archive(unpacker, path) => {
                 durable::sync_file_system(&self.data)?;
@@ -208,7 +208,7 @@ impl PartialFile {
                 let numbers = numbers.map(u64::to_be_bytes);
                 files::write_atomically(
                     path,
-                    &[CHECKPOINT, numbers.as_flattened(), head, named.as_bytes(), begun].concat(),
+                    &[CHECKPOINT_MAGIC, numbers.as_flattened(), head, named.as_bytes(), piece_start].concat(),
                 )
             }
         }
@@ -219,7 +219,7 @@ impl PartialFile {
         if matches!(&self.contents, Contents::Archive(unpacker, _) if !unpacker.head.is_empty()) {
             return Err(wire::malformed());
         }
-        unpacker::apply_traits(&self.data, record.traits, self.group);
+        unpacker::apply_traits(&self.data, record.traits, self.group_mode);
         self.sync(&[])?;
         let part = record.hidden_path("part");
         let dir = record.dir().to_owned();
@@ -263,9 +263,9 @@ impl PartialFile {
 /// Parses a checkpoint. Returns the unpacker's state, the offset, and how many bytes of the next piece were
 /// copied to `buffer`, or `None` if the checkpoint is damaged.
 pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
-    let (mut rest, count) = match bytes.strip_prefix(CHECKPOINT) {
+    let (mut rest, count) = match bytes.strip_prefix(CHECKPOINT_MAGIC) {
         Some(rest) => (rest, 6),
-        None => (bytes.strip_prefix(CHECKPOINT_1)?, 3),
+        None => (bytes.strip_prefix(CHECKPOINT_MAGIC_V1)?, 3),
     };
     let mut numbers = [0; 6];
     let mut unpacker = Unpacker::default();
@@ -298,24 +298,24 @@ fn rename(
     dir: &str,
     name: &str,
     is_folder: bool,
-    before: &mut dyn FnMut(&str),
+    before_attempt: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
-    match rename_to(from, dir, name, is_folder, before) {
+    match rename_to(from, dir, name, is_folder, before_attempt) {
         Err(e) if Errno::from_io_error(&e).is_some_and(placer::is_name_error) => {
-            rename_to(from, dir, &name::plain(name), is_folder, before)
+            rename_to(from, dir, &name::plain(name), is_folder, before_attempt)
         }
         result => result,
     }
 }
 
-/// Moves `from` to `name` in `dir`, or to `name-2.ext` and so on, so that nothing is replaced. `before` is
-/// called with the new path before each attempt.
+/// Moves `from` to `name` in `dir`, or to `name-2.ext` and so on, so that nothing is replaced.
+/// `before_attempt` is called with each new path.
 fn rename_to(
     from: &Path,
     dir: &str,
     name: &str,
     is_folder: bool,
-    before: &mut dyn FnMut(&str),
+    before_attempt: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
     let parts = if is_folder { (name, "") } else { name::split(name) };
     for attempt in 1..=FILE_NAME_TRIES {
@@ -324,7 +324,7 @@ fn rename_to(
         if fs::symlink_metadata(&path).is_ok() {
             continue;
         }
-        before(&text);
+        before_attempt(&text);
         return match rustix::fs::renameat_with(CWD, from, CWD, &path, RenameFlags::NOREPLACE) {
             Err(Errno::EXIST) => continue,
             // NFS and old kernels do not support the flag, so the name is reserved first.
@@ -359,9 +359,9 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
 /// Fails unless the file system of `file` has space for `bytes` more, and some space and inodes to spare.
 pub(super) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     let system = rustix::fs::fstatvfs(file)?;
-    let [all, free] = [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));
+    let [total_bytes, free] = [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));
     // Some file systems report no size.
-    let fits = all == 0 || free.saturating_sub(limits::FILE_SPARE_BYTES.min(all / 10)) >= bytes;
+    let fits = total_bytes == 0 || free.saturating_sub(limits::FILE_SPARE_BYTES.min(total_bytes / 10)) >= bytes;
     let has_inodes = system.f_ffree >= FILE_SPARE_INODES.min(system.f_files / 10);
     if fits && has_inodes { Ok(()) } else { Err(Errno::NOSPC.into()) }
 }

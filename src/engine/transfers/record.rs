@@ -116,7 +116,7 @@ impl Record {
     fn is_in_place(&self) -> bool {
         let path = os_text::decode(&self.transfer.path);
         // On FAT, a power cut between the rename and the sync leaves an empty entry.
-        let is_whole = || {
+        let has_contents = || {
             if self.traits.kind.is_archive() {
                 fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some_and(|entry| entry.is_ok()))
             } else {
@@ -130,7 +130,7 @@ impl Record {
         if !self.hidden_path("hashes").exists() {
             return true;
         }
-        if !is_whole() || File::open(&path).and_then(|file| durable::settle(&file, &path)).is_err() {
+        if !has_contents() || File::open(&path).and_then(|file| durable::settle(&file, &path)).is_err() {
             return false;
         }
         self.clean();
@@ -213,7 +213,7 @@ impl Record {
         let name = os_text::shown(&self.file);
         let path = os_text::decode(&self.file);
         let _watch = Watch::new(&path, faults!(self.faults, faults::Kind::Unavailable));
-        let written = check_state(&path).and_then(|()| files::write_atomically(&path, &bytes));
+        let written = check_state_dir(&path).and_then(|()| files::write_atomically(&path, &bytes));
         let Err(e) = written else {
             faults.end(&name);
             return None;
@@ -335,7 +335,7 @@ impl Record {
 
 /// Fails if the state directory of a record is missing or empty, as it is below a mount point without its
 /// disk.
-fn check_state(record: &Path) -> io::Result<()> {
+fn check_state_dir(record: &Path) -> io::Result<()> {
     let mut files = fs::read_dir(durable::dir_of(durable::dir_of(record)))?;
     files.next().map(drop).ok_or_else(|| io::Error::other("the state directory is gone"))
 }

@@ -57,10 +57,10 @@ use crate::{
     },
 };
 
-const NO_STATE: &str = "this node has no state directory for the file; start it with --state-dir";
+const NO_STATE_DIR: &str = "this node has no state directory for the file; start it with --state-dir";
 
 /// The rate limit for a peer's new offers that need acceptance.
-const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::FILE_OFFER_INTERVAL };
+const OFFER_RATE: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::FILE_OFFER_INTERVAL };
 
 /// All file transfers of a node.
 pub(crate) struct Transfers {
@@ -77,7 +77,7 @@ pub(crate) struct Transfers {
     pending: PendingRecords,
     /// Inbound streams of permitted peers whose offers are being read or refused.
     callers: Vec<(PeerId, Wait)>,
-    /// Each peer's bucket for [`OFFERS`].
+    /// Each peer's bucket for [`OFFER_RATE`].
     offer_buckets: FlatMap<PeerId, Bucket>,
     /// Cloned for each worker, whose reports arrive in `reports`.
     reporter: Sender<Box<Report>>,
@@ -175,21 +175,21 @@ impl Transfers {
     pub(crate) fn repeat_offers(&mut self, rooms: &Rooms) {
         let is_waiting = |slot: &&mut Slot| slot.record.transfer.is_inbound && slot.state() == State::Offered;
         for slot in self.slots.iter_mut().filter(is_waiting) {
-            slot.shown = None;
+            slot.reported_state = None;
         }
         self.advance(rooms);
     }
 
     /// Cancels the inbound transfers from `grantee` (a peer, or the members of a private room) that are past
-    /// acceptance, unless a rule still accepts them automatically. With `is_all`, cancels all transfers from
-    /// and to `grantee`.
-    pub(crate) fn cancel(&mut self, grantee: &Grantee, is_all: bool, rooms: &Rooms) {
+    /// acceptance, unless a rule still accepts them automatically. With `cancels_all`, cancels all transfers
+    /// from and to `grantee`.
+    pub(crate) fn cancel(&mut self, grantee: &Grantee, cancels_all: bool, rooms: &Rooms) {
         for slot in &mut self.slots {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
             let is_automatic =
                 find_rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
             let has_lost_permission = is_inbound && state != State::Offered && !is_automatic;
-            if (is_all || has_lost_permission) && rooms.membership().includes(grantee, &peer) {
+            if (cancels_all || has_lost_permission) && rooms.membership().includes(grantee, &peer) {
                 slot.end(State::Cancelled, "");
             }
         }
@@ -250,11 +250,11 @@ impl Transfers {
                     slot.abort_stream();
                     slot.job = Some(Job::MovePieces(read.0, version));
                 }
-                Err(verdict) => self.callers.push((peer, slot::end_with(read.0, verdict.with_text("")))),
+                Err(verdict) => self.callers.push((peer, slot::reply_and_close(read.0, verdict.with_text("")))),
             },
             Event::Report(report) => {
                 let slot = &mut self.slots[report.slot];
-                if report.is_last {
+                if report.is_finished {
                     slot.worker = None;
                     if report.is_unsaved {
                         slot.next_save = Some(Delay::new(STORE_RETRY_MOST));
@@ -268,13 +268,13 @@ impl Transfers {
             }
             Event::Changed => {}
         }
-        self.name_leaves(directory);
+        self.set_leaf_nicks(directory);
         self.advance(rooms);
     }
 
     /// Sets the nicknames of leaves in their transfers. A *leaf* is a node that is linked to one member
     /// without being a member itself, so the rooms do not know its name.
-    fn name_leaves(&mut self, directory: &Directory<'_>) {
+    fn set_leaf_nicks(&mut self, directory: &Directory<'_>) {
         for slot in &mut self.slots {
             slot.record.transfer.nick = directory.leaf_name(&slot.record.transfer.peer);
         }
@@ -283,11 +283,11 @@ impl Transfers {
     /// Handles a new inbound stream. Nothing is read from a peer that may not offer files, and no state is
     /// kept for it.
     fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
-        let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
+        let streams_of_peer = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
         if find_rule(&self.rules, &peer, 0, rooms).is_none() {
             logs::debug!("refused a file from {peer}, which --allow-files does not name");
             OfferStatus::NotAllowed.end(stream);
-        } else if own >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
+        } else if streams_of_peer >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
             OfferStatus::Busy.end(stream);
         } else {
             let read = async move {
@@ -302,7 +302,7 @@ impl Transfers {
     /// Returns the slot of an offered transfer, which is added if it is new, or else the verdict that refuses
     /// the offer.
     fn on_offer(&mut self, peer: PeerId, offer: Offer, rooms: &Rooms) -> Result<&mut Slot, OfferStatus> {
-        let is_meant = |Slot { record: Record { transfer, token, .. }, .. }: &Slot| {
+        let matches_offer = |Slot { record: Record { transfer, token, .. }, .. }: &Slot| {
             let is_same_file =
                 *token == offer.token && transfer.size == offer.size && transfer.name == offer.name;
             transfer.is_inbound && transfer.peer == peer && is_same_file
@@ -310,7 +310,7 @@ impl Transfers {
         if self.pending.is_checking(peer, offer.token) {
             return Err(OfferStatus::Busy);
         }
-        let known = self.slots.iter().position(is_meant);
+        let known = self.slots.iter().position(matches_offer);
         if offer.is_withdrawn {
             if let Some(index) = known {
                 self.slots[index].end(State::Cancelled, "by the peer");
@@ -328,14 +328,14 @@ impl Transfers {
         let dir = dir.or(self.dirs.as_ref().map(|[_, files]| files));
         let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
         let (state, cause) = match (dir, is_automatic) {
-            (None, _) => (State::Failed, NO_STATE),
+            (None, _) => (State::Failed, NO_STATE_DIR),
             (_, true) => (State::Waiting, ""),
             (_, false) => (State::Offered, ""),
         };
         let bucket = match state {
             State::Waiting => None,
             _ => Some(
-                OFFERS
+                OFFER_RATE
                     .take(self.offer_buckets.get(&peer).copied(), Instant::now())
                     .ok_or(OfferStatus::Busy)?,
             ),
@@ -358,7 +358,7 @@ impl Transfers {
         let mut open = 0;
         let mut with_peer = 0;
         let mut number = 1;
-        let mut free = None;
+        let mut replaceable = None;
         for (index, slot) in self.slots.iter().enumerate() {
             let transfer = &slot.record.transfer;
             number = transfer.number.saturating_add(1).max(number);
@@ -366,18 +366,18 @@ impl Transfers {
                 open += 1;
                 with_peer += usize::from(transfer.peer == peer);
             }
-            // The lowest `age` is replaced. For a peer with many transfers, its own come before all others.
+            // The lowest is replaced. For a peer with many transfers, its own come before all others.
             let is_protected = has_many && !is_of_peer(&slot);
-            let age = (is_protected, slot.changed, transfer.number);
-            if slot.is_free() && free.is_none_or(|(_, oldest)| age < oldest) {
-                free = Some((index, age));
+            let eviction_order = (is_protected, slot.last_change_number, transfer.number);
+            if slot.is_free() && replaceable.is_none_or(|(_, oldest)| eviction_order < oldest) {
+                replaceable = Some((index, eviction_order));
             }
         }
         if open >= limits::TRANSFERS_OPEN || with_peer >= limits::TRANSFERS_PER_PEER {
             return None;
         }
-        let has_room = self.slots.len() + self.pending.len() < limits::TRANSFERS;
-        let index = if has_room { self.slots.len() } else { free?.0 };
+        let has_space = self.slots.len() + self.pending.len() < limits::TRANSFERS;
+        let index = if has_space { self.slots.len() } else { replaceable?.0 };
         let Offer { token, size, name, traits, .. } = offer;
         let traits = traits.unwrap_or_default();
         let skipped = String::new();
@@ -427,7 +427,7 @@ impl Transfers {
         directory: &mut Directory<'_>,
     ) {
         let rooms = directory.rooms;
-        self.name_leaves(directory);
+        self.set_leaf_nicks(directory);
         match self.run(command, details, directory) {
             Ok(Some(slot)) if slot.state() == State::Preparing => slot.client = Some(client),
             Ok(Some(slot)) => reply(&client, Ok(Answer::Transfers(vec![describe(slot, rooms)]))),
@@ -462,7 +462,7 @@ impl Transfers {
                     .and_then(|slot| slot.on_command(command, details.has_more));
                 return done.map(Some).map_err(|why| Refusal::File(format!("transfer {number} {why}")));
             }
-            FileCommand::SendCopy { .. } if self.dirs.is_none() => return Err(refuse(NO_STATE)),
+            FileCommand::SendCopy { .. } if self.dirs.is_none() => return Err(refuse(NO_STATE_DIR)),
             FileCommand::SendCopy { peer, name, size } => {
                 (peer, name, if details.has_more { 0 } else { size }, String::new())
             }
@@ -481,10 +481,10 @@ impl Transfers {
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
         let index = self.add(directory.address(&peer)?, false, offer, path);
         let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;
-        self.name_leaves(directory);
+        self.set_leaf_nicks(directory);
         let slot = &mut self.slots[index];
         slot.job = Some(Job::Prepare(Vec::new(), details.has_more));
-        slot.is_growing = details.has_more;
+        slot.has_unknown_size = details.has_more;
         Ok(Some(slot))
     }
 
@@ -504,7 +504,7 @@ impl Transfers {
             {
                 self.slots[index].end(State::Failed, &format!("cannot start a thread: {e}"));
             }
-            self.show(index, rooms);
+            self.report_changes(index, rooms);
         }
     }
 
@@ -517,11 +517,11 @@ impl Transfers {
             Some((other, _)) => *other == lane,
             None => slot.record.transfer.number < number && slot.next_lane() == Some(lane),
         };
-        let most = match memory::usage(Instant::now()).map(|usage| usage.pressure()) {
+        let max_threads = match memory::usage(Instant::now()).map(|usage| usage.pressure()) {
             Some(Pressure::Full) if lane != Lane::Disk => 1,
             _ => limits::TRANSFER_THREADS,
         };
-        if self.slots.iter().filter(is_in_lane).count() >= most {
+        if self.slots.iter().filter(is_in_lane).count() >= max_threads {
             return Ok(());
         }
         let slot = &mut self.slots[index];
@@ -545,7 +545,7 @@ impl Transfers {
     }
 
     /// Answers the client that waits for a slot, and reports the slot's changes to the frontends.
-    fn show(&mut self, index: usize, rooms: &Rooms) {
+    fn report_changes(&mut self, index: usize, rooms: &Rooms) {
         let slot = &mut self.slots[index];
         let state = slot.state();
         let is_prepared = state != State::Preparing || slot.job.is_none() && slot.worker.is_none();
@@ -554,16 +554,16 @@ impl Transfers {
             if state == State::Failed {
                 reply(&client, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
                 // Other clients need not learn of a mistyped path, so the failure counts as shown.
-                slot.shown.get_or_insert(state);
+                slot.reported_state.get_or_insert(state);
             } else {
                 reply(&client, Ok(Answer::Transfers(vec![transfer])));
             }
         }
         let is_progress = std::mem::take(&mut slot.has_progress);
-        if is_prepared && (slot.shown != Some(state) || is_progress) {
-            slot.shown = Some(state);
+        if is_prepared && (slot.reported_state != Some(state) || is_progress) {
+            slot.reported_state = Some(state);
             self.changes += 1;
-            slot.changed = self.changes;
+            slot.last_change_number = self.changes;
             let transfer = Box::new(describe(slot, rooms));
             if !is_progress {
                 logs::info!(
@@ -599,12 +599,12 @@ fn find_rule<'a>(
     size: u64,
     rooms: &Rooms,
 ) -> Option<(Option<&'a String>, bool)> {
-    let mut is_named = false;
+    let mut has_rule = false;
     for rule in rules.iter().filter(|rule| rooms.membership().includes(&rule.from, peer)) {
         if size <= rule.most_bytes {
             return Some((rule.dir.as_ref(), rule.is_automatic));
         }
-        is_named = true;
+        has_rule = true;
     }
     let is_member = || {
         rooms
@@ -616,7 +616,7 @@ fn find_rule<'a>(
     let is_known =
         features::PAIRING.is_built && (rooms.membership().contact_name(peer).is_some() || is_member());
     let has_list = rules.iter().any(|rule| !rule.is_automatic);
-    (is_known && !is_named && !has_list && size <= FILE_BYTES).then_some((None, false))
+    (is_known && !has_rule && !has_list && size <= FILE_BYTES).then_some((None, false))
 }
 
 /// Returns a transfer as frontends show it, with the peer's name and with hints added to its cause.

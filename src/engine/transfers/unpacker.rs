@@ -50,7 +50,7 @@ impl Unpacker {
     pub(super) fn write_piece(
         &mut self,
         root: &File,
-        group: u32,
+        group_mode: u32,
         piece: &[u8],
         marks: &[Mark],
     ) -> io::Result<()> {
@@ -59,15 +59,15 @@ impl Unpacker {
             if at < done || at >= piece.len() {
                 return Err(malformed());
             }
-            self.write(root, group, &piece[done..at])?;
+            self.write(root, group_mode, &piece[done..at])?;
             self.drop_reason = Some(reason);
             done = at;
         }
-        self.write(root, group, &piece[done..])
+        self.write(root, group_mode, &piece[done..])
     }
 
-    /// Unpacks the next bytes of the archive below `root`. `group` is passed to [`apply_traits`].
-    pub(super) fn write(&mut self, root: &File, group: u32, mut bytes: &[u8]) -> io::Result<()> {
+    /// Unpacks the next bytes of the archive below `root`. `group_mode` is passed to [`apply_traits`].
+    pub(super) fn write(&mut self, root: &File, group_mode: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
             let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
             if length > FIXED_BYTES + FILE_PATH_BYTES {
@@ -93,7 +93,7 @@ impl Unpacker {
                         self.open_entry = Some(open_entry);
                         return Ok(());
                     }
-                    self.end_file(open_entry, &path, traits, group)?;
+                    self.end_file(open_entry, &path, traits, group_mode)?;
                 }
                 _ if size > 0 || self.drop_reason.is_some() => return Err(malformed()),
                 Entry::Present(FileMetadata { kind: Kind::Bundle, .. }) => return Err(malformed()),
@@ -105,10 +105,10 @@ impl Unpacker {
                         self.placer.forget_listings();
                     }
                     let open_entry = self.placer.open(root, &path, true, Created::Perhaps)?;
-                    self.note_name(&open_entry, &path);
+                    self.record_if_renamed(&open_entry, &path);
                 }
                 Entry::Present(traits) => {
-                    apply_traits(&self.placer.open(root, &path, true, Created::Yes)?.file, traits, group)
+                    apply_traits(&self.placer.open(root, &path, true, Created::Yes)?.file, traits, group_mode)
                 }
                 Entry::LeftOut(reason) => self.exceptions.on_left_out(&path, reason),
                 Entry::TakenBack(reason) => {
@@ -153,31 +153,31 @@ impl Unpacker {
         open_entry: OpenEntry,
         path: &[u8],
         traits: FileMetadata,
-        group: u32,
+        group_mode: u32,
     ) -> io::Result<()> {
         if let Some(reason) = self.drop_reason.take() {
             self.exceptions.on_left_out(path, reason);
             return open_entry.remove_file();
         }
-        apply_traits(&open_entry.file, traits, group);
-        self.note_name(&open_entry, path);
+        apply_traits(&open_entry.file, traits, group_mode);
+        self.record_if_renamed(&open_entry, path);
         Ok(())
     }
 
     /// Records an exception if the entry got a substitute name.
-    fn note_name(&mut self, open_entry: &OpenEntry, path: &[u8]) {
+    fn record_if_renamed(&mut self, open_entry: &OpenEntry, path: &[u8]) {
         if open_entry.is_renamed {
             self.exceptions.on_renamed(path, &open_entry.name);
         }
     }
 }
 
-/// Sets the time and the mode of a received file or folder. `group` has the permission bits that its group
-/// may get.
-pub(super) fn apply_traits(file: &File, traits: FileMetadata, group: u32) {
-    let most = if traits.kind == Kind::File { 0o660 } else { 0o770 };
+/// Sets the time and the mode of a received file or folder. `group_mode` has the permission bits that its
+/// group may get.
+pub(super) fn apply_traits(file: &File, traits: FileMetadata, group_mode: u32) {
+    let mode_mask = if traits.kind == Kind::File { 0o660 } else { 0o770 };
     // Errors are ignored: FAT has no modes, and the contents matter more.
-    let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group) & most));
+    let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group_mode) & mode_mask));
     if let Some(time) = traits.modified {
         let time =
             Timespec { tv_sec: time.div_euclid(1_000_000_000), tv_nsec: time.rem_euclid(1_000_000_000) as _ };

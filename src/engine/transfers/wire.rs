@@ -181,11 +181,11 @@ impl Reply {
         let verdict = known.get(usize::from(head[0])).copied().unwrap_or(Failed);
         let offset = number(&head[1..]);
         // The limit is doubled, because a count of further exceptions follows the named ones.
-        let most = 2 * EXCEPTIONS_BYTES;
-        let mut text = vec![0; if verdict == Partial { offset.min(most as u64) as usize } else { 0 }];
+        let max_bytes = 2 * EXCEPTIONS_BYTES;
+        let mut text = vec![0; if verdict == Partial { offset.min(max_bytes as u64) as usize } else { 0 }];
         stream.read_exact(&mut text).await?;
         let mut exceptions = printable(&text);
-        exceptions.truncate(exceptions.floor_char_boundary(most));
+        exceptions.truncate(exceptions.floor_char_boundary(max_bytes));
         Ok(Reply { verdict, offset, exceptions })
     }
 }

@@ -66,7 +66,7 @@ pub(crate) struct Report {
     /// The worker's copy of the record, or `None` if the job does not change the record.
     pub(super) record: Option<Record>,
     /// Whether the job has finished.
-    pub(super) is_last: bool,
+    pub(super) is_finished: bool,
     /// Whether the worker failed to save the record.
     pub(super) is_unsaved: bool,
 }
@@ -147,8 +147,8 @@ impl Worker {
             [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
         let record = &self.record;
         let has_pieces = if record.transfer.is_inbound {
-            let kept = if record.traits.kind.is_archive() { "hashes" } else { "part" };
-            fs::metadata(record.hidden_path(kept)).is_ok_and(|part| part.len() > 0)
+            let progress_file = if record.traits.kind.is_archive() { "hashes" } else { "part" };
+            fs::metadata(record.hidden_path(progress_file)).is_ok_and(|part| part.len() > 0)
         } else {
             record.has_begun && record.transfer.offset > 0
         };
@@ -181,7 +181,7 @@ impl Worker {
         // Listing a large folder takes long even on a healthy disk, so it is not watched.
         drop(watch);
         let mut notes = Vec::new();
-        let (size, modified) = if is_folder(record) {
+        let (size, modified) = if needs_packing(record) {
             let summary = listing::make(record)?;
             if !summary.exceptions.is_empty() {
                 notes.push(format!("{}{}", obstacle::OFFERED_PARTLY, summary.exceptions));
@@ -226,7 +226,7 @@ impl Worker {
             packer.advance(offset, &mut [])?;
         }
         while sent < size {
-            self.progress(sent);
+            self.report_progress(sent);
             let piece = wire::piece(buffer, offset, size);
             let watch = self.watch();
             source.read(&mut piece[HASH_BYTES..], offset, (size, modified))?;
@@ -271,13 +271,13 @@ impl Worker {
         drop(watch);
         if version == Version::One {
             // Version 1 resumes only between pieces, so the begun piece is discarded.
-            part.begun = 0;
+            part.unverified_bytes = 0;
         }
         let result = self.receive_pieces(stream, buffer, &mut part, version);
         let _watch = self.watch();
         if let Err(JobError::Interrupted(_)) = result {
             // Keep the incomplete piece, because a relay may cut every connection before a piece is complete.
-            part.sync(&buffer[HASH_BYTES..][..part.begun])?;
+            part.sync(&buffer[HASH_BYTES..][..part.unverified_bytes])?;
         }
         result?;
         part.finish(&mut self.record)?;
@@ -293,10 +293,10 @@ impl Worker {
         version: Version,
     ) -> Result<(), JobError> {
         let size = self.record.transfer.size;
-        let reply = OfferStatus::Send.encode(part.offset + part.begun as u64);
+        let reply = OfferStatus::Send.encode(part.offset + part.unverified_bytes as u64);
         stream.write_all(&reply).and_then(|()| stream.flush()).map_err(JobError::Interrupted)?;
         while part.offset < size {
-            self.progress(part.offset + part.begun as u64);
+            self.report_progress(part.offset + part.unverified_bytes as u64);
             let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
             let preface = match version {
                 Version::Three => Preface::read(stream).map_err(JobError::Interrupted)?,
@@ -305,14 +305,14 @@ impl Worker {
             stream.read_exact(hash).map_err(JobError::Interrupted)?;
             if preface.is_blank {
                 data.fill(0);
-                part.begun = data.len();
+                part.unverified_bytes = data.len();
             }
-            while part.begun < data.len() {
+            while part.unverified_bytes < data.len() {
                 // The stream returns an error at its end, never 0.
-                part.begun += stream.read(&mut data[part.begun..]).map_err(JobError::Interrupted)?;
+                part.unverified_bytes += stream.read(&mut data[part.unverified_bytes..]).map_err(JobError::Interrupted)?;
             }
             if *hash != sha256(&*data) {
-                part.begun = 0;
+                part.unverified_bytes = 0;
                 return Err(JobError::Interrupted(io::Error::other("a piece does not match its hash")));
             }
             let _watch = self.watch();
@@ -327,7 +327,7 @@ impl Worker {
     }
 
     /// Records the offset, and reports it unless the last report was too recent.
-    fn progress(&mut self, offset: u64) {
+    fn report_progress(&mut self, offset: u64) {
         self.record.transfer.offset = offset;
         let now = Instant::now();
         if now >= self.next_report {
@@ -337,12 +337,12 @@ impl Worker {
         }
     }
 
-    fn report(&self, record: Option<&Record>, is_last: bool) {
+    fn report(&self, record: Option<&Record>, is_finished: bool) {
         // The node may have shut down.
         let _ = self.reports.send_blocking(Box::new(Report {
             slot: self.slot,
             record: record.cloned(),
-            is_last,
+            is_finished,
             is_unsaved: self.is_unsaved,
         }));
     }
@@ -356,7 +356,7 @@ enum Source {
 
 impl Source {
     fn open(record: &mut Record, version: Version) -> io::Result<Self> {
-        if !is_folder(record) {
+        if !needs_packing(record) {
             return files::open(files::locked::check(&record.source())?).map(Source::File);
         }
         let (packer, exceptions) = listing::open(record)?;
@@ -377,7 +377,7 @@ impl Source {
 }
 
 /// Whether the node has to pack what it sends. An uploaded folder is an archive already.
-fn is_folder(record: &Record) -> bool {
+fn needs_packing(record: &Record) -> bool {
     record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
 }
 

@@ -95,7 +95,7 @@ pub(super) struct Tunnel {
     /// Since when the tunnel has had no working link.
     down_since: Option<Instant>,
     /// Set once the tunnel has ended: the deadline for the peer to receive the last frame.
-    ending: Option<Instant>,
+    end_deadline: Option<Instant>,
     timer: Delay,
 }
 
@@ -131,7 +131,7 @@ impl Tunnel {
             last_active: now,
             is_unused: Arc::default(),
             down_since: Some(now),
-            ending: None,
+            end_deadline: None,
             timer: Delay::never(),
         }
     }
@@ -178,7 +178,7 @@ impl Tunnel {
         if end.is_some_and(|end| end <= now) {
             return Err(Reason::TimedOut);
         }
-        let retry = self.opener.as_ref().and_then(|opener| opener.pause);
+        let retry = self.opener.as_ref().and_then(|opener| opener.retry_at);
         Ok([channels, trim, end, retry].into_iter().flatten().min())
     }
 
@@ -217,7 +217,7 @@ impl Tunnel {
     fn attach(&mut self, stream: Stream) {
         logs::debug!("the tunnel with {} has a new stream", self.peer);
         let link = self.link.insert(Link::new(stream, self.session.hello()));
-        link.opening = self.opener.as_ref().and_then(|opener| opener.express(&self.lease));
+        link.express_opening = self.opener.as_ref().and_then(|opener| opener.express(&self.lease));
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {
@@ -227,11 +227,11 @@ impl Tunnel {
 
     /// Writes to the link if the send queue is full. Returns whether it was full and now has space.
     fn write_full_queue(&mut self, cx: &mut Context<'_>) -> Result<bool, Reason> {
-        if self.session.log.queue_room() > 0 {
+        if self.session.log.queue_space() > 0 {
             return Ok(false);
         }
         self.poll_write(cx)?;
-        Ok(self.session.log.queue_room() > 0)
+        Ok(self.session.log.queue_space() > 0)
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {
@@ -281,8 +281,8 @@ impl Tunnel {
     /// Connects new channels, moves data, and removes closed channels. Returns the earliest deadline of the
     /// others.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
-        // Open the waiting channels that fit in the peer's limit. `is_crowded` is whether any still wait.
-        let (is_crowded, mut due) = self.session.admit(now);
+        // Open the waiting channels that fit in the peer's limit.
+        let (has_waiting_channels, mut due) = self.session.admit(now);
         // The number that addresses the peer's end in datagrams, if the peer accepts them outside the link.
         let (_, peer_tag) = self.session.tags();
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
@@ -296,13 +296,13 @@ impl Tunnel {
             carrier,
             ..
         } = self;
-        let held = total_memory.load(Ordering::Relaxed);
+        let total_bytes = total_memory.load(Ordering::Relaxed);
         let usage = memory::usage(now);
-        let free = limits::TUNNEL_BYTES.saturating_sub(held);
+        let free_bytes = limits::TUNNEL_BYTES.saturating_sub(total_bytes);
         // Both calls limit the flow-control windows: by the budget of all tunnels, and by the process's
         // memory.
-        log.set_free(free);
-        log.limit(memory::window(), held);
+        log.set_window_from_free_bytes(free_bytes);
+        log.limit(memory::window(), total_bytes);
         let mut gate = MemoryGate::new(usage, channels);
         // A flow is a channel that carries UDP datagrams.
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
@@ -321,7 +321,7 @@ impl Tunnel {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
-                let connected = connect(*peer, channel, permissions, free, now);
+                let connected = connect(*peer, channel, permissions, free_bytes, now);
                 logs::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
                 match connected {
                     Ok(connected) => *endpoint = Some(connected),
@@ -333,7 +333,7 @@ impl Tunnel {
                 channel.abort(reason, log);
             }
             let is_queued = is_up && channel.is_waiting();
-            let deadline = endpoint.deadline(channel, is_queued, is_crowded, now);
+            let deadline = endpoint.deadline(channel, is_queued, has_waiting_channels, now);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 channel.abort(if is_queued { Reason::Busy } else { Reason::TimedOut }, log);
             } else if endpoint.last_active + limits::TUNNEL_TRIM <= now {
@@ -351,7 +351,7 @@ impl Tunnel {
             due = due.into_iter().chain(deadline).min();
             true
         });
-        if is_crowded && channels.len() < count {
+        if has_waiting_channels && channels.len() < count {
             cx.waker().wake_by_ref();
         }
         // The first channel may have filled the log, so the channels take turns at being first.
@@ -382,7 +382,7 @@ impl Tunnel {
         }
         self.set_memory(0);
         self.session.log.end();
-        self.ending = Some(now + STREAM_PATIENCE);
+        self.end_deadline = Some(now + STREAM_PATIENCE);
     }
 }
 
@@ -392,13 +392,13 @@ impl Future for Tunnel {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let now = Instant::now();
         let mut due = None;
-        if self.ending.is_none() {
+        if self.end_deadline.is_none() {
             match self.step(now, cx) {
                 Ok(next) => due = next,
                 Err(reason) => self.end(reason, now, cx),
             }
         }
-        if let Some(end) = self.ending {
+        if let Some(end) = self.end_deadline {
             // The peer drops the stream when it has read the last frame.
             if self.poll_read(cx).and(self.poll_write(cx)).is_err() || self.link.is_none() || end <= now {
                 return Poll::Ready(());
@@ -413,13 +413,13 @@ impl Future for Tunnel {
     }
 }
 
-/// Connects a channel that the peer has opened to its local service. `free` is the memory that is left for
-/// all tunnels.
+/// Connects a channel that the peer has opened to its local service. `free_bytes` is the memory that is left
+/// for all tunnels.
 fn connect(
     peer: PeerId,
     channel: &Channel,
     permissions: &[Permission],
-    free: usize,
+    free_bytes: usize,
     now: Instant,
 ) -> Result<TunnelEnd, Reason> {
     let Permission { service, calls, includes_ipv6 } =
@@ -429,8 +429,8 @@ fn connect(
     }
     // A channel is *extra* if its service has many already. Extra channels are refused early, to leave some
     // memory and file descriptors for the first channels of each service.
-    let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
-    if free == 0 || channel.admission == Admission::Extra && is_scarce() {
+    let is_scarce = || free_bytes < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
+    if free_bytes == 0 || channel.admission == Admission::Extra && is_scarce() {
         return Err(Reason::Busy);
     }
     TunnelEnd::for_service(peer, service, calls.as_deref(), *includes_ipv6, now)

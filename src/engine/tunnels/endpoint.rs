@@ -163,12 +163,12 @@ impl TunnelEnd {
     ///
     /// A tunnel has a limited number of *places* for open channels. `is_queued` is whether the channel waits
     /// for a free place at a connected peer. The client of a port may wait like that for as long as it likes.
-    /// `is_crowded` is whether any channel of the tunnel waits for a place.
+    /// `has_waiting_channels` is whether any channel of the tunnel waits for a place.
     pub(super) fn deadline(
         &mut self,
         channel: &Channel,
         is_queued: bool,
-        is_crowded: bool,
+        has_waiting_channels: bool,
         now: Instant,
     ) -> Option<Instant> {
         if is_queued && matches!(self.service, Service::Port(_)) {
@@ -176,7 +176,7 @@ impl TunnelEnd {
         }
         let time = match (channel.is_accepted, self.is_udp()) {
             (false, _) => self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience),
-            (true, true) => self.idle_time(channel, is_crowded),
+            (true, true) => self.idle_time(channel, has_waiting_channels),
             (true, false) => channel.is_lingering().then_some(limits::TUNNEL_PATIENCE)?,
         };
         Some(self.last_active + time)
@@ -306,11 +306,11 @@ impl TunnelEnd {
         buffer: &mut [u8],
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
-        let room = channel.room(log).min(buffer.len());
-        if room == 0 {
+        let sendable_bytes = channel.room(log).min(buffer.len());
+        if sendable_bytes == 0 {
             return Poll::Pending;
         }
-        match ready!(self.socket.poll_read(cx, |socket| socket.as_ref().read(&mut buffer[..room]))) {
+        match ready!(self.socket.poll_read(cx, |socket| socket.as_ref().read(&mut buffer[..sendable_bytes]))) {
             Ok(0) if self.is_reset => return Poll::Ready(Err(Reason::Lost)),
             Ok(0) => channel.finish(log),
             Ok(length) => channel.send(&buffer[..length], log),

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Minimum interval between two log lines about the failures of one forward.
-const FORWARD_REPORT: Duration = Duration::from_secs(60);
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One forwarded port.
 pub(super) struct Forward {
@@ -35,7 +35,7 @@ pub(super) struct Forward {
     /// When to try binding again.
     retry: Delay,
     /// When a failure was last logged.
-    reported: Option<Instant>,
+    last_failure_logged: Option<Instant>,
     /// The list of the node's *faults*, the problems that it reports until their cause is gone.
     faults: FaultList,
 }
@@ -54,7 +54,7 @@ impl Forward {
                     rule: *rule,
                     listeners: Vec::new(),
                     retry,
-                    reported: None,
+                    last_failure_logged: None,
                     faults: faults.clone(),
                 };
                 forward.bind();
@@ -92,7 +92,7 @@ impl Forward {
             Ok(listeners) => {
                 logs::info!("forwarding {listen} to {port} at {peer}");
                 self.listeners = listeners;
-                self.reported = None;
+                self.last_failure_logged = None;
                 self.set_fault(None);
             }
             Err(refusal) => self.set_fault(Some(refusal.to_string())),
@@ -106,11 +106,11 @@ impl Forward {
         faults!(self.faults, Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
     }
 
-    /// Logs a failure, unless one was logged within `FORWARD_REPORT`.
+    /// Logs a failure, unless one was logged within `FAILURE_LOG_INTERVAL`.
     fn report(&mut self, why: &dyn std::fmt::Display) {
-        if self.reported.is_none_or(|at| at.elapsed() >= FORWARD_REPORT) {
+        if self.last_failure_logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
             logs::warn!("--forward {}: {why}", self.rule.listen);
-            self.reported = Some(Instant::now());
+            self.last_failure_logged = Some(Instant::now());
         }
     }
 }

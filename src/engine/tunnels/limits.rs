@@ -10,7 +10,7 @@ use crate::net::connections::limits::CONNECTIONS_LOW;
 
 /// Timeout for opening a channel while its peer is being searched for in BitTorrent's mainline DHT. A node
 /// that waits to be found there is found within a minute.
-pub(crate) const TUNNEL_SEEK: Duration = Duration::from_secs(60);
+pub(crate) const TUNNEL_SEEK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of tunnels that this node initiates, and of those that peers initiate. Each keeps a
 /// connection from being pruned.

@@ -37,13 +37,13 @@ type Opening = BoxFuture<'static, io::Result<Stream>>;
 pub(super) struct Link {
     stream: Stream,
     /// This end's hello, which is written first.
-    ours: PartialHello,
+    own_hello: PartialHello,
     /// The other end's hello, which is read first.
-    theirs: PartialHello,
+    peer_hello: PartialHello,
     /// The express stream, with the bytes of an incomplete copy that have arrived on it.
     express: Option<(Stream, Vec<u8>)>,
     /// At the initiator: opens the express stream, once the other end has answered on this link.
-    pub(super) opening: Option<Opening>,
+    pub(super) express_opening: Option<Opening>,
 }
 
 /// The hello of one end, which may be partly transferred.
@@ -51,7 +51,7 @@ pub(super) struct Link {
 struct PartialHello {
     bytes: TunnelHello,
     /// The number of bytes that have been written or read.
-    done: usize,
+    transferred_bytes: usize,
 }
 
 /// Why a link cannot be used any more.
@@ -72,8 +72,8 @@ impl Link {
     pub(super) fn new(mut stream: Stream, hello: TunnelHello) -> Self {
         // Give the stream a lower priority than the connection's other streams, and a larger window.
         mark_bulk(&mut stream);
-        let ours = PartialHello { bytes: hello, done: 0 };
-        Link { stream, ours, theirs: PartialHello::default(), express: None, opening: None }
+        let own_hello = PartialHello { bytes: hello, transferred_bytes: 0 };
+        Link { stream, own_hello, peer_hello: PartialHello::default(), express: None, express_opening: None }
     }
 
     pub(super) fn set_express(&mut self, stream: Stream) {
@@ -82,7 +82,7 @@ impl Link {
 
     /// Whether the other end has sent its hello.
     pub(super) fn is_up(&self) -> bool {
-        self.theirs.done == size_of::<TunnelHello>()
+        self.peer_hello.transferred_bytes == size_of::<TunnelHello>()
     }
 
     /// Passes a limited amount of received data to the session. It is ready only if the link fails.
@@ -95,13 +95,13 @@ impl Link {
         self.read_copies(session, buffer, cx);
         for _ in 0..TUNNEL_CALLS {
             let is_up = self.is_up();
-            let target = if is_up { &mut *buffer } else { &mut self.theirs.bytes[self.theirs.done..] };
+            let target = if is_up { &mut *buffer } else { &mut self.peer_hello.bytes[self.peer_hello.transferred_bytes..] };
             match ready!(Pin::new(&mut self.stream).poll_read(cx, target))? {
                 0 => return Poll::Ready(Err(LinkError::Broken)),
                 length if is_up => session.receive(&buffer[..length]).map_err(LinkError::Fatal)?,
                 length => {
-                    self.theirs.done += length;
-                    if self.is_up() && !session.on_hello(&self.theirs.bytes).map_err(LinkError::Fatal)? {
+                    self.peer_hello.transferred_bytes += length;
+                    if self.is_up() && !session.on_hello(&self.peer_hello.bytes).map_err(LinkError::Fatal)? {
                         return Poll::Ready(Err(LinkError::Broken));
                     }
                 }
@@ -126,12 +126,12 @@ impl Link {
     /// Writes the queued copies to the express stream. Without that stream, they are discarded.
     fn write_copies(&mut self, copies: &mut Vec<u8>, cx: &mut Context<'_>) {
         if self.is_up()
-            && let Some(opening) = &mut self.opening
-            && let Poll::Ready(opened) = opening.as_mut().poll(cx)
+            && let Some(express_opening) = &mut self.express_opening
+            && let Poll::Ready(opened) = express_opening.as_mut().poll(cx)
         {
             // This fails if the peer is too old to have the protocol.
             self.express = opened.ok().map(|stream| (stream, Vec::new()));
-            self.opening = None;
+            self.express_opening = None;
             cx.waker().wake_by_ref();
         }
         while !copies.is_empty() {
@@ -155,7 +155,7 @@ impl Link {
     ) -> Poll<Result<(), LinkError>> {
         self.write_copies(&mut log.copies, cx);
         loop {
-            let hello = &self.ours.bytes[self.ours.done..];
+            let hello = &self.own_hello.bytes[self.own_hello.transferred_bytes..];
             let bytes = if hello.is_empty() && self.is_up() { log.unwritten() } else { hello };
             if bytes.is_empty() {
                 return Pin::new(&mut self.stream).poll_flush(cx).map_err(LinkError::from);
@@ -164,12 +164,12 @@ impl Link {
                 0 => return Poll::Ready(Err(LinkError::Broken)),
                 length if hello.is_empty() => {
                     // The channels were not read while the queue was full, so poll them again.
-                    if log.queue_room() == 0 {
+                    if log.queue_space() == 0 {
                         cx.waker().wake_by_ref();
                     }
                     log.on_written(length);
                 }
-                length => self.ours.done += length,
+                length => self.own_hello.transferred_bytes += length,
             }
         }
     }
@@ -184,11 +184,11 @@ pub(super) struct Opener {
     pub(super) has_failed: bool,
     attempt: Option<Opening>,
     /// The earliest time for another attempt on the same connection.
-    pub(super) pause: Option<Instant>,
+    pub(super) retry_at: Option<Instant>,
 }
 
 impl Opener {
-    /// Returns the future for [`Link::opening`], on the connection of the latest stream.
+    /// Returns the future for [`Link::express_opening`], on the connection of the latest stream.
     pub(super) fn express(&self, lease: &Lease) -> Option<Opening> {
         Some(Box::pin(lease.open_on(self.connection?, EXPRESS)))
     }
@@ -200,8 +200,8 @@ impl Opener {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Stream, Reason>> {
-        self.pause.take_if(|pause| *pause <= now);
-        let is_retry = self.has_failed && self.pause.is_none() && self.attempt.is_none();
+        self.retry_at.take_if(|retry_at| *retry_at <= now);
+        let is_retry = self.has_failed && self.retry_at.is_none() && self.attempt.is_none();
         if let Some(best) = lease.connection(cx)
             && (self.connection != Some(best) || is_retry)
         {
@@ -212,7 +212,7 @@ impl Opener {
         let result = ready!(attempt.as_mut().poll(cx));
         self.attempt = None;
         self.has_failed = result.is_err();
-        self.pause = Some(now + limits::TUNNEL_REOPEN);
+        self.retry_at = Some(now + limits::TUNNEL_REOPEN);
         match result {
             Ok(stream) => Poll::Ready(Ok(stream)),
             Err(e) if e.kind() == io::ErrorKind::Unsupported => Poll::Ready(Err(Reason::Unsupported)),

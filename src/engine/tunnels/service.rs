@@ -62,14 +62,14 @@ pub(crate) struct Tunnels {
     /// The listener for express streams, on which copies of small writes overtake bulk data.
     express: Protocol<()>,
     tunnels: Vec<TunnelHandle>,
-    served: Vec<Served>,
+    served: Vec<ServedService>,
     forwards: Vec<Forward>,
     /// Carries UDP datagrams outside the tunnels' streams.
     carriers: Option<Arc<Carriers>>,
     /// The number of bytes that all tunnels hold.
     memory: Arc<AtomicUsize>,
     /// When to review the permissions again, because the members of private rooms may have changed.
-    review: Option<Instant>,
+    next_review: Option<Instant>,
     faults: FaultList,
 }
 
@@ -84,7 +84,7 @@ struct TunnelHandle {
 }
 
 /// A service that a frontend provides.
-struct Served {
+struct ServedService {
     service: Service,
     /// Who may use the service.
     from: Vec<Grantee>,
@@ -124,7 +124,7 @@ impl Tunnels {
             forwards: Vec::new(),
             carriers: if features::FORWARD.is_built { side.map(Side::carriers) } else { None },
             memory: Arc::default(),
-            review: None,
+            next_review: None,
             faults: faults.clone(),
         }
     }
@@ -240,16 +240,16 @@ impl Tunnels {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.review
+        self.next_review
     }
 
     /// Reviews the permissions if that is due, and otherwise schedules a review: any event of the node may
     /// have changed the members of a private room.
     pub(crate) fn poll(&mut self, rooms: &Rooms, now: Instant) {
-        if self.review.take_if(|due| *due <= now).is_some() {
+        if self.next_review.take_if(|due| *due <= now).is_some() {
             self.review(rooms);
         } else if self.tunnels.iter().any(|tunnel| !tunnel.is_initiator) {
-            self.review.get_or_insert(now + limits::TUNNEL_REVIEW);
+            self.next_review.get_or_insert(now + limits::TUNNEL_REVIEW);
         }
     }
 
@@ -264,7 +264,7 @@ impl Tunnels {
     /// Sets whether absent peers are searched for in the mainline DHT, in which case a new channel waits
     /// longer.
     pub(crate) fn set_seeking(&mut self, is_seeking: bool) {
-        self.initiator.patience = if is_seeking { limits::TUNNEL_SEEK } else { limits::TUNNEL_OPEN };
+        self.initiator.patience = if is_seeking { limits::TUNNEL_SEEK_TIMEOUT } else { limits::TUNNEL_OPEN };
     }
 
     /// Closes all tunnels and forwarded ports.
@@ -308,7 +308,7 @@ impl Tunnels {
                 return Err(Refusal::NotPrivate(room.clone()));
             }
         }
-        self.served.push(Served { service, from, namings, calls });
+        self.served.push(ServedService { service, from, namings, calls });
         self.review(rooms);
         Ok(Answer::Done)
     }
@@ -385,7 +385,7 @@ impl Tunnels {
         }
         // The latest frontend comes first. An earlier frontend of the same service may only be finishing its
         // channels, while its successor has other grantees.
-        for Served { service, from, namings, calls } in
+        for ServedService { service, from, namings, calls } in
             self.served.iter().rev().filter(|served| served.calls.is_used())
         {
             let lacks_name = namings
@@ -400,7 +400,7 @@ impl Tunnels {
 
     /// Sends each tunnel that a peer initiated its current permissions, and closes it if there are none.
     pub(crate) fn review(&mut self, rooms: &Rooms) {
-        for Served { from, namings, .. } in &mut self.served {
+        for ServedService { from, namings, .. } in &mut self.served {
             for ended in
                 namings.iter().filter(|naming| rooms.membership().validity(naming) == Validity::Ended)
             {
@@ -423,17 +423,17 @@ impl Tunnels {
     /// is reached.
     fn send(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
         self.tunnels.retain(|tunnel| !tunnel.inputs.is_closed());
-        let mut others = 0;
+        let mut other_tunnels = 0;
         for tunnel in self.tunnels.iter_mut().filter(|tunnel| tunnel.is_initiator == is_initiator) {
             if tunnel.peer == peer {
                 tunnel.is_unused.store(false, Ordering::Relaxed);
                 return tunnel.inputs.try_send(input).ok();
             }
-            others += 1;
+            other_tunnels += 1;
         }
         let is_fleet = matches!(input, TunnelInput::Open(Service::Control | Service::Metrics, _));
         let limit = if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS };
-        if others >= limit {
+        if other_tunnels >= limit {
             let is_unused = |tunnel: &TunnelHandle| is_initiator && tunnel.is_unused.load(Ordering::Relaxed);
             let unused = self.tunnels.iter().position(is_unused)?;
             self.tunnels.remove(unused);

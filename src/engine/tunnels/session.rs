@@ -104,7 +104,7 @@ pub(super) struct SendLog {
     /// How many of `bytes` have been written to the current stream.
     written: usize,
     /// The number of bytes added since the last request for an acknowledgement.
-    unpolled: usize,
+    bytes_since_ack_request: usize,
     /// The maximum window of the log and of each channel, which depends on the free memory.
     max_window: usize,
     /// The copies of small writes that wait for the [`express`] stream, on which they overtake bulk data.
@@ -282,17 +282,17 @@ impl<E> Session<E> {
 impl SendLog {
     /// Sets the maximum window from `free`, the bytes that are left for all tunnels. Large windows share the
     /// first half of the total, small ones the next quarter, and the rest is for new channels.
-    pub(super) fn set_free(&mut self, free: usize) {
+    pub(super) fn set_window_from_free_bytes(&mut self, free: usize) {
         self.max_window = (free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16)
             .max(free.saturating_sub(limits::TUNNEL_BYTES / 2))
             .clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
     }
 
     /// Lowers the maximum window to what the process can afford. `window` is the size of one window that its
-    /// memory allows, and all tunnels hold `held` bytes. Together they may hold two such windows, and beyond
+    /// memory allows, and all tunnels hold `total_bytes`. Together they may hold two such windows, and beyond
     /// that an eighth of one for each channel.
-    pub(super) fn limit(&mut self, window: usize, held: usize) {
-        let left = window.saturating_mul(2).saturating_sub(held).clamp(window / 8, window);
+    pub(super) fn limit(&mut self, window: usize, total_bytes: usize) {
+        let left = window.saturating_mul(2).saturating_sub(total_bytes).clamp(window / 8, window);
         self.max_window = self.max_window.min(left.max(limits::TUNNEL_WINDOW));
         release(&mut self.bytes, window);
     }
@@ -308,7 +308,7 @@ impl SendLog {
 
     /// Returns how many more bytes may be queued for the stream. The queue is short, because all later frames
     /// wait behind it.
-    pub(super) fn queue_room(&self) -> usize {
+    pub(super) fn queue_space(&self) -> usize {
         TUNNEL_QUEUE_BYTES.max(self.written / 4).saturating_sub(self.len() - self.written)
     }
 
@@ -319,7 +319,7 @@ impl SendLog {
 
     /// Returns the next bytes to write to the stream.
     pub(super) fn unwritten(&mut self) -> &[u8] {
-        if self.unpolled >= TUNNEL_STEP_BYTES.min(self.max_window / 4) {
+        if self.bytes_since_ack_request >= TUNNEL_STEP_BYTES.min(self.max_window / 4) {
             self.poll();
         }
         match self.bytes.as_slices() {
@@ -340,22 +340,22 @@ impl SendLog {
     /// Requests an acknowledgement, but only if that frees many bytes. Otherwise two ends would acknowledge
     /// each other for ever.
     fn poll(&mut self) {
-        if self.unpolled >= limits::TUNNEL_WINDOW / 4 {
+        if self.bytes_since_ack_request >= limits::TUNNEL_WINDOW / 4 {
             self.push(POLL, 0, 0);
-            self.unpolled = 0;
+            self.bytes_since_ack_request = 0;
         }
     }
 
     /// Drops the bytes up to the count `received`, which the other end has. Returns `false` and does nothing
-    /// if those would be more than `most`.
-    fn acknowledge(&mut self, received: u32, most: usize) -> bool {
+    /// if those would be more than `max_bytes`.
+    fn acknowledge(&mut self, received: u32, max_bytes: usize) -> bool {
         let new = received.wrapping_sub(self.acknowledged) as usize;
-        if new <= most {
+        if new <= max_bytes {
             self.bytes.drain(..new);
             self.acknowledged = received;
             self.written = self.written.saturating_sub(new);
         }
-        new <= most
+        new <= max_bytes
     }
 
     /// Queues the header of a frame.
@@ -373,7 +373,7 @@ impl SendLog {
 
     fn extend(&mut self, bytes: &[u8]) {
         append(&mut self.bytes, bytes);
-        self.unpolled += bytes.len();
+        self.bytes_since_ack_request += bytes.len();
     }
 }
 
@@ -386,13 +386,13 @@ impl Channel {
     /// Returns how many bytes may be sent now.
     pub(super) fn room(&self, log: &SendLog) -> usize {
         let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
-        let mut room = log.max_window.saturating_sub(log.len()).min(log.queue_room());
+        let mut sendable_bytes = log.max_window.saturating_sub(log.len()).min(log.queue_space());
         // A channel that sends little may exceed the limits by one small write, so that it is not held up by
         // the bulk data of other channels.
         if self.counters.is_sparse(log) && log.len() < log.max_window + log.max_window / 8 {
-            room = room.max(limits::TUNNEL_COPY_BYTES);
+            sendable_bytes = sendable_bytes.max(limits::TUNNEL_COPY_BYTES);
         }
-        if is_open { self.credit.min(room) } else { 0 }
+        if is_open { self.credit.min(sendable_bytes) } else { 0 }
     }
 
     /// Queues bytes for the other end. They must be no more than [`Self::room`] allows.

@@ -12,7 +12,7 @@ use crate::{
         limits::FILE_NAME_BYTES,
         model::limits::{MEMBERS, ROOMS},
     },
-    engine::{api::limits::SEND_LINES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK},
+    engine::{api::limits::SEND_LINES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK_TIMEOUT},
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
@@ -31,7 +31,7 @@ const _: () = assert!(CONTROL_TIMEOUT.as_secs() > PUBLISH_PATIENCE.as_secs());
 const _: () = assert!(DELIVERY.as_secs() < CONTROL_TIMEOUT.as_secs());
 
 /// How long a client waits for the node to open a channel or report a failure.
-pub(crate) const TUNNEL_ANSWER: Duration = Duration::from_secs(TUNNEL_SEEK.as_secs() + 10);
+pub(crate) const TUNNEL_ANSWER: Duration = Duration::from_secs(TUNNEL_SEEK_TIMEOUT.as_secs() + 10);
 
 const _: () = assert!(SEND_LINES_TIME.as_secs() + PUBLISH_PATIENCE.as_secs() < CONTROL_TIMEOUT.as_secs());
 

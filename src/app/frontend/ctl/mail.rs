@@ -34,7 +34,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     // If no node is running and the peer is a contact, a temporary node is started, and `is_own` is set.
     let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
     // A temporary node stops with this command, so always wait for the delivery in that case.
-    let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK));
+    let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK_TIMEOUT));
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
         answer => answer?,

@@ -54,9 +54,9 @@ use crate::{
     engine::{
         settings::{
             Config, ControlSocket, IdentitySource, Kept, name_notes::SERVICE_STATE_DIRS,
-            source::REPLACED_PROGRAM,
+            source::REPLACED_PROGRAM_FAULT,
         },
-        state_dir::TEMPORARY_KEY,
+        state_dir::TEMPORARY_IDENTITY_FAULT,
     },
     net::scope,
 };
@@ -211,7 +211,7 @@ fn relays(invitation: &Invitation) -> impl Iterator<Item = String> {
 /// Fails if the node has a temporary identity, which its status lists among its current problems (`faults`).
 /// Such a node would use up an invitation, and then forget it.
 fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
-    let fault = status.list("faults").iter().find(|fault| fault.text("subject") == TEMPORARY_KEY);
+    let fault = status.list("faults").iter().find(|fault| fault.text("subject") == TEMPORARY_IDENTITY_FAULT);
     fault.map_or(Ok(()), |fault| Err(CtlError::Failed(fault.text("message").into())))
 }
 
@@ -376,7 +376,7 @@ impl Setup {
         let needs_restart = has_new_unit
             || check_identity(&status).is_err()
             || service.kind != Kind::System && changes::has_other_key(&status, config)
-            || has_manager && (changes::has_fault(&status, REPLACED_PROGRAM) || service.is_outdated()?);
+            || has_manager && (changes::has_fault(&status, REPLACED_PROGRAM_FAULT) || service.is_outdated()?);
         match if needs_restart { Reload::NeedsRestart } else { changes::reload(&mut client)? } {
             Reload::Unchanged => {}
             Reload::Applied(options) => {

@@ -49,7 +49,7 @@ impl Server {
             self.tls = Some(tls);
             self.listener = Some(listener);
             self.reopening = None;
-            self.files.end_obstacle();
+            self.files.clear_obstacle();
             faults!(self.room.faults, Kind::NotListening).end(&SUBJECT);
             logs::info!("{SUBJECT} works now");
         }

@@ -13,7 +13,7 @@ use crate::{
         faults::{FaultList, Kind, faults},
         features, files,
     },
-    engine::settings::{Config, source::REPLACED_PROGRAM},
+    engine::settings::{Config, source::REPLACED_PROGRAM_FAULT},
 };
 
 /// The path that the program had at its start. `None` if the program is not watched, or the fault was
@@ -42,7 +42,7 @@ impl Executable {
                 path.display(),
                 remedy()
             );
-            faults!(faults, Kind::Configuration).begin(&REPLACED_PROGRAM, message);
+            faults!(faults, Kind::Configuration).begin(&REPLACED_PROGRAM_FAULT, message);
         }
     }
 }

@@ -158,7 +158,7 @@ impl Bridge<'_> {
         // nothing.
         let is_unstored = log.stored_length(room).is_none();
         if is_unstored && !log.has_failed() {
-            self.shared.log.commit_ledger(room, self.shared.clocks.now());
+            self.shared.log.schedule_ledger_commit(room, self.shared.clocks.now());
         }
         self.shared.check_queue(room).err().or(is_unstored.then_some("the node waits for its history's disk"))
     }
@@ -217,7 +217,7 @@ impl Bridge<'_> {
 
     /// Commits the ledger of a room at once. The receiver gets the result.
     pub(crate) fn store(&mut self, room: &Room) -> Receiver<Result<Answer, Refusal>> {
-        self.shared.log.store_ledger(room, self.shared.clocks.now())
+        self.shared.log.commit_ledger_now(room, self.shared.clocks.now())
     }
 
     /// Forgets the positions towards a removed leaf.
@@ -265,7 +265,7 @@ impl Bridge<'_> {
     /// Only a leaf's own lines never come back, so a leaf that does not sync need not wait for the disk.
     pub(crate) fn end(&self, room: &Room, is_leaf: bool) -> u64 {
         let log = &self.shared.log;
-        if is_leaf && (!log.is_synced() || log.has_failed()) {
+        if is_leaf && (!log.stores_before_acknowledging() || log.has_failed()) {
             self.ledger(room).map_or(0, |ledger| ledger.counts.length)
         } else {
             log.stored_length(room).unwrap_or(0)
@@ -335,7 +335,7 @@ impl Bridge<'_> {
         }
         if far.is_hub() {
             ledger.queued = ledger.queued.min(length.saturating_sub(offset));
-            self.shared.log.review_queue(&far.room);
+            self.shared.log.reset_queue_if_empty(&far.room);
         } else if crossing.due != due {
             crossing.due = due;
             self.store_soon(&far.room);
@@ -370,7 +370,7 @@ impl Bridge<'_> {
 
     /// Schedules a commit of a room's ledger, with a delay so that the changes of many leaves share it.
     fn store_soon(&mut self, room: &Room) {
-        self.shared.log.commit_ledger(room, self.shared.clocks.now() + limits::CROSSINGS_SAVE);
+        self.shared.log.schedule_ledger_commit(room, self.shared.clocks.now() + limits::CROSSINGS_SAVE);
     }
 }
 

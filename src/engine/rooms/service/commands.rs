@@ -291,8 +291,8 @@ impl Rooms {
         let joined = self.membership().order();
         joined
             .iter()
-            .chain(self.log().parked_queues())
-            .map(|room| (room.clone(), self.log().reach(room)))
+            .chain(self.log().left_rooms_with_queue())
+            .map(|room| (room.clone(), self.log().extent(room)))
             .collect()
     }
 
@@ -311,7 +311,7 @@ impl Rooms {
     /// Whether a message is older than the room's age limit. The claim's ID is zero if only the body is
     /// known.
     pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
-        self.clocks().steady() - claim.arrived > millis(self.log().age(room, claim.is_attachment))
+        self.clocks().steady() - claim.arrived > millis(self.log().max_age(room, claim.is_attachment))
     }
 
     /// Whether a message is the current retained value of its subject.

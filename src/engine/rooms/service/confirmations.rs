@@ -207,7 +207,7 @@ impl Confirmations {
                 _ if is_late || shared.clocks.now() >= lagging.active + limits::CONFIRM_PATIENCE => {
                     // A member waits longer than this before it gives up the lines that this node has
                     // dropped.
-                    let has_dropped = shared.log.reach(room).whole_since_ms > Some(lagging.from.ms());
+                    let has_dropped = shared.log.extent(room).whole_since_ms > Some(lagging.from.ms());
                     if has_dropped && lagging.state != State::Stalled {
                         "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
                     } else {

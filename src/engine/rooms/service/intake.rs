@@ -112,7 +112,7 @@ impl Intake {
         // signature.
         let is_known = |message: &Unverified| {
             self.replay.has(&message.author(), message.time())
-                || shared.log.has_had(room, message, &delivery.id)
+                || shared.log.has_received_before(room, message, &delivery.id)
         };
         let mut missing = Vec::new();
         let opened = match shared.membership.privacy().read(room, data, delivery.source) {
@@ -380,7 +380,7 @@ fn validate_kept(
     }
     if is_kept {
         let author = shared.membership.local();
-        shared.log.store_unread(room, Key::new(&author, time, id), Some(data), &shared.clocks);
+        shared.log.store_unreadable(room, Key::new(&author, time, id), Some(data), &shared.clocks);
     }
     Ok(None)
 }

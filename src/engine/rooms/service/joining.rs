@@ -21,7 +21,7 @@ use crate::{
 impl Rooms {
     /// Returns the number of this node's messages for a room that no other member has.
     pub(crate) fn only_copies(&self, room: &Room) -> u64 {
-        self.shared.log.reach(room).queued + self.sending.unsigned_lines(room) as u64
+        self.shared.log.extent(room).queued + self.sending.unsigned_lines(room) as u64
     }
 
     /// Joins a room in order to stay there. A visit to the room becomes a stay.
@@ -129,7 +129,7 @@ impl Rooms {
     /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does
     /// not own is forgotten when the user leaves it a second time.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let had_lines = self.sending.drop_lines(room, &self.shared);
+        let had_lines = self.sending.drop_outbox_lines(room, &self.shared);
         let mut result = self.part(room, cx);
         let is_forgotten = self.shared.membership.privacy_mut().forget(room, result.is_ok());
         if is_forgotten {
@@ -174,7 +174,7 @@ impl Rooms {
     /// that still wait for their authors' earlier lines.
     fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
         self.sending.end_run(room, &mut self.shared, cx);
-        self.shared.log.end_order(room, &self.shared.clocks);
+        self.shared.log.flush_ordering_stage(room, &self.shared.clocks);
         self.route(cx);
     }
 

@@ -200,7 +200,7 @@ impl Readers {
             .filter_map(|room| shared.log.logged(room))
             .filter(|state| !state.has_caught_up);
         let ends = behind
-            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_PATIENCE_MOST].map(|time| state.joined + time));
+            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_PATIENCE_MOST].map(|time| state.joined_at + time));
         self.pauses.values().copied().chain(ends.filter(|end| *end > shared.clocks.now())).min()
     }
 
@@ -247,7 +247,7 @@ impl Readers {
     /// Sends a room's backlog to the frontends, or drops it if this node only visits and wants no history.
     fn show_backlog(&mut self, room: &Room, shared: &Shared) {
         if let Some(backlog) = self.backlogs.remove(room)
-            && shared.log.logged(room).is_some_and(|state| state.has_history)
+            && shared.log.logged(room).is_some_and(|state| state.wants_history)
         {
             for messages in
                 backlog.finish(shared.clocks.time()).into_iter().filter(|messages| !messages.is_empty())
@@ -295,7 +295,7 @@ pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
 fn start_point(room: &Room, start: Start, shared: &mut Shared) -> Option<StartPoint> {
     let (start_point, wants_older) = shared.log.add_reader(room, start, &shared.clocks)?;
     if wants_older {
-        shared.compare_anew(room);
+        shared.compare_from_start(room);
     }
     Some(start_point)
 }

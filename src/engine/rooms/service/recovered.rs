@@ -38,7 +38,7 @@ use crate::{
 #[derive(Clone, Copy, Default)]
 pub(super) struct Fetch {
     /// How long the exchange that brought the line has taken.
-    pub(super) lasted: Steady,
+    pub(super) exchange_duration: Steady,
     /// Whether the neighbour that sent the line is its author.
     pub(super) is_from_author: bool,
     /// Whether gossip has already delivered the line, perhaps before this node left the room and came back.
@@ -51,22 +51,22 @@ pub(super) fn post_recovered(
     room: &Room,
     mut post: Post,
     entry: Entry,
-    Fetch { lasted, is_from_author, was_live }: Fetch,
+    Fetch { exchange_duration, is_from_author, was_live }: Fetch,
     shared: &mut Shared,
     cx: &mut Context<'_>,
 ) -> bool {
     let Some(state) = shared.log.logged(room) else { return false };
-    let since_join = shared.clocks.now() - state.joined;
+    let since_join = shared.clocks.now() - state.joined_at;
     let now = shared.clocks.time();
     let bytes = entry.size();
     // Run 0 means that the line has no number, so the ledger cannot tell whether it was delivered.
     let was_shown = post.place.run == 0 && post.time >= now.back(since_join) && was_live;
-    let young = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
-    let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
+    let max_young_age = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
+    let is_young = |extra_age: Steady| post.said.age(shared.clocks.steady() + extra_age) <= max_young_age;
     // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a
     // replay, so the author's timestamp has to fit too, unless the author itself has sent the line.
     if is_young(0) && is_only_late(&post, since_join, now, shared)
-        || post.said.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
+        || post.said.is_exact && is_young(exchange_duration) && (is_from_author || state.order.vouches_for(&post))
     {
         post.origin = Origin::Recovered;
     }
@@ -101,9 +101,9 @@ pub(super) fn accept_version(
     let author = message.author();
     let time = message.time();
     let header = message.header();
-    let was_here = shared.log.has_had(room, &message, &id);
+    let has_arrived_before = shared.log.has_received_before(room, &message, &id);
     if !message.may_have_versions()
-        || !was_here && header.revision() == 0
+        || !has_arrived_before && header.revision() == 0
         || shared.log.history().is_message(room, time, &id)
         || shared.membership.moderation().denies(&author)
         || !shared.membership.privacy().admitted(room, &author, admission.as_ref(), header.written(time))
@@ -123,7 +123,7 @@ pub(super) fn accept_version(
             cx.mesh.withdraw(&other.id);
         }
     }
-    if was_here {
+    if has_arrived_before {
         return Some(());
     }
     let is_within_rate = author == shared.membership.local()
@@ -141,14 +141,14 @@ fn is_only_late(post: &Post, since_join: Duration, now: Timestamp, shared: &Shar
     let since = if post.is_of_series() {
         now.back(since_join)
     } else {
-        now.back(HISTORY_YOUNG).max(latest_arrival(since_join, shared))
+        now.back(HISTORY_YOUNG).max(latest_join_time(since_join, shared))
     };
     (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
 }
 
 /// Returns the latest timestamp at which this node may have joined a room that it has been in for
 /// `since_join`. The node may have shown earlier messages before its restart.
-fn latest_arrival(since_join: Duration, shared: &Shared) -> Timestamp {
+fn latest_join_time(since_join: Duration, shared: &Shared) -> Timestamp {
     // A node that has taken its time from a peer may be a little behind.
     let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
     shared.clocks.time().back(since_join).ahead(lag)

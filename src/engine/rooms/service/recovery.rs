@@ -5,8 +5,8 @@
 //! An *exchange* is one stream on which two neighbours compare a *window*, which is a span of time. A *sweep*
 //! is the series of windows that covers a history. The *terms* of an exchange are the limits of a side, such
 //! as its budget. A *neighbour* is a connected member, and a *line* is one message. The *ordering stage*
-//! holds received lines until their authors' earlier lines have arrived. A *retained* value, or *last* value,
-//! is the current one of its subject.
+//! holds received lines until their authors' earlier lines have arrived. A *retained* value is the current
+//! one of its subject.
 
 mod supply;
 
@@ -59,10 +59,10 @@ const WITHHELD_RETRY: Duration = Duration::from_millis(100);
 
 /// Maximum number of exchanges that wait while [`is_withheld`] holds. A further peer is refused, and tries
 /// again.
-const WITHHELD_CALLS: usize = 16;
+const MAX_WITHHELD_EXCHANGES: usize = 16;
 
 /// An exchange that a peer has begun, and that this node has not answered yet.
-struct WithheldCall {
+struct WithheldExchange {
     room: Room,
     peer: PeerId,
     /// The peer's opening message and its stream. The mutex is never locked. It keeps the public type `Rooms`
@@ -72,23 +72,23 @@ struct WithheldCall {
 
 /// The exchanges that wait for an answer, for data or for validation, and the timer of regular comparisons.
 pub(super) struct Recovery {
-    withheld: Vec<WithheldCall>,
+    withheld: Vec<WithheldExchange>,
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
     received: VecDeque<Received>,
     /// The channel on which the tasks of exchanges ask for data from the log. Each task has at most one
     /// errand open.
     errands: (Sender<DataRequest>, Receiver<DataRequest>),
     /// The errand that has woken the node.
-    errand: Option<DataRequest>,
+    waking_errand: Option<DataRequest>,
     /// When the next regular comparison with a random neighbour is due.
-    due: Instant,
+    next_comparison: Instant,
     /// The count of sent and delivered messages when a regular comparison was last due. While the count stays
     /// the same, most comparisons are skipped.
-    compared: u32,
+    last_message_count: u32,
     /// The number of regular comparisons that were skipped in a row.
     idle_rounds: u8,
     /// When the latest neighbour arrived.
-    met: Instant,
+    last_neighbour_at: Instant,
     /// For each room, the earliest time at which new messages lead to another comparison with all neighbours.
     next_sweeps: FlatMap<Room, Instant>,
 }
@@ -99,11 +99,11 @@ impl Recovery {
             withheld: Vec::new(),
             received: VecDeque::new(),
             errands: async_channel::unbounded(),
-            errand: None,
-            due: now + HISTORY_INTERVAL,
-            compared: 0,
+            waking_errand: None,
+            next_comparison: now + HISTORY_INTERVAL,
+            last_message_count: 0,
             idle_rounds: 0,
-            met: now,
+            last_neighbour_at: now,
             next_sweeps: FlatMap::default(),
         }
     }
@@ -118,13 +118,13 @@ impl Recovery {
         now: Instant,
         shared: &mut Shared,
     ) {
-        self.met = now;
+        self.last_neighbour_at = now;
         if shared.log.history().is_on() {
-            let turn = if shared.membership.local() > peer { Duration::ZERO } else { HISTORY_SECOND };
+            let wait = if shared.membership.local() > peer { Duration::ZERO } else { HISTORY_SECOND };
             let mut sweep = Sweep::ALL;
-            let turn = if is_spare { turn + HISTORY_SPARE } else { turn };
+            let wait = if is_spare { wait + HISTORY_SPARE } else { wait };
             sweep.asked = is_spare.then_some(now);
-            shared.exchanges.sweep(room, peer, now + turn + delay(), sweep);
+            shared.exchanges.sweep(room, peer, now + wait + delay(), sweep);
         }
     }
 
@@ -151,11 +151,11 @@ impl Recovery {
 
     /// Waits until the task of an exchange sends an *errand*, which is a request for data of the log.
     pub(super) async fn errand_arrived(&mut self) {
-        self.errand = self.errands.1.recv().await.ok();
+        self.waking_errand = self.errands.1.recv().await.ok();
     }
 
     pub(super) fn next_errand(&mut self) -> Option<DataRequest> {
-        self.errand.take().or_else(|| self.errands.1.try_recv().ok())
+        self.waking_errand.take().or_else(|| self.errands.1.try_recv().ok())
     }
 
     /// Returns when an exchange, a validation or the regular comparison is due.
@@ -163,36 +163,36 @@ impl Recovery {
         if !shared.log.history().is_on() {
             return None;
         }
-        let received = (!self.received.is_empty() && !shared.log.is_behind()).then_some(now);
+        let received = (!self.received.is_empty() && !shared.log.is_disk_behind()).then_some(now);
         let exchanges =
             if self.received.len() < HISTORY_RECEIVED { shared.exchanges.next_timeout() } else { None };
         let released = self.withheld.iter().any(|call| !is_withheld(&call.room, shared)).then_some(now);
-        received.into_iter().chain(exchanges).chain(released).chain([self.due]).min()
+        received.into_iter().chain(exchanges).chain(released).chain([self.next_comparison]).min()
     }
 
     /// Expires messages and compares each room with some neighbour, if that is due.
     pub(super) fn poll_regular(&mut self, stats: &Stats, shared: &mut Shared) {
         let now = shared.clocks.now();
-        if now < self.due {
+        if now < self.next_comparison {
             return;
         }
-        self.due = now + HISTORY_INTERVAL;
+        self.next_comparison = now + HISTORY_INTERVAL;
         shared.log.expire(&shared.clocks);
-        if self.is_worth_comparing(stats.sent.wrapping_add(stats.delivered), now) {
+        if self.count_round_and_decide(stats.sent.wrapping_add(stats.delivered), now) {
             for (room, members) in shared.membership.iter() {
-                let any = fastrand::usize(..members.neighbours().max(1));
-                if let Some(peer) = members.iter_neighbours().nth(any) {
+                let random_index = fastrand::usize(..members.neighbours().max(1));
+                if let Some(peer) = members.iter_neighbours().nth(random_index) {
                     shared.exchanges.request(room, *peer, now + delay());
                 }
             }
         }
     }
 
-    /// Whether to make the regular comparison that is due. `messages` counts the messages sent and delivered
-    /// so far.
-    fn is_worth_comparing(&mut self, messages: u32, now: Instant) -> bool {
-        let is_idle = self.compared == messages && now > self.met + HISTORY_INTERVAL;
-        self.compared = messages;
+    /// Counts a round of the regular comparison, and returns whether to make it. An idle node skips most
+    /// rounds. `messages` counts the messages sent and delivered so far.
+    fn count_round_and_decide(&mut self, messages: u32, now: Instant) -> bool {
+        let is_idle = self.last_message_count == messages && now > self.last_neighbour_at + HISTORY_INTERVAL;
+        self.last_message_count = messages;
         self.idle_rounds = if is_idle { (self.idle_rounds + 1) % HISTORY_IDLE_ROUNDS } else { 0 };
         self.idle_rounds == 0
     }
@@ -211,13 +211,13 @@ impl Recovery {
         while self.received.len() < HISTORY_RECEIVED
             && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
         {
-            let is_there = shared.membership.joined().get(&room).is_some_and(|state| {
+            let is_peer_in_room = shared.membership.joined().get(&room).is_some_and(|state| {
                 // A mere subscriber counts too: in a private room, the exchange may be its proof of
                 // membership.
                 let mut subscribers = state.topic().into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members().is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
-            if is_there && is_withheld(&room, shared) {
+            if is_peer_in_room && is_withheld(&room, shared) {
                 shared.exchanges.schedule.postpone(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
                 continue;
             }
@@ -248,13 +248,13 @@ impl Recovery {
             };
             // A reduced window also bounds what is fetched. The window limits only this node's own messages,
             // and the neighbour may have as many bytes again that this node lacks.
-            let most = if halvings > 0 { window.step() } else { usize::MAX };
-            if is_there
+            let max_bytes = if halvings > 0 { window.step() } else { usize::MAX };
+            if is_peer_in_room
                 && let Some(offer) =
                     self.offer(&room, &peer, window, shared.membership.pass(&room, &peer), shared)
             {
                 cx.metrics.recalled(Recall::Asked);
-                let link = self.link(&room, &peer, most, shared);
+                let link = self.link(&room, &peer, max_bytes, shared);
                 shared.exchanges.begin_at(room, peer, (offer, Some(link)), shared.clocks.now());
                 continue;
             }
@@ -278,7 +278,7 @@ impl Recovery {
         {
             if is_withheld(&room, shared) {
                 let peer = caller.peer;
-                self.withhold(WithheldCall { room, peer, greeting: Mutex::new(event) }, shared);
+                self.withhold(WithheldExchange { room, peer, greeting: Mutex::new(event) }, shared);
                 return None;
             }
             offer = self.offer_for(&caller.peer, hello, room, pass, shared, cx);
@@ -288,12 +288,12 @@ impl Recovery {
     }
 
     /// Keeps a peer's exchange unanswered until [`is_withheld`] no longer holds.
-    fn withhold(&mut self, call: WithheldCall, shared: &mut Shared) {
+    fn withhold(&mut self, call: WithheldExchange, shared: &mut Shared) {
         // The peer has proved that it has the same key. The first such proof starts a bounded wait, after
         // which the key counts as confirmed.
         shared.membership.privacy_mut().keys.on_other_proof(&call.room, shared.clocks.now());
         self.withheld.retain(|other| other.peer != call.peer || other.room != call.room);
-        if self.withheld.len() < WITHHELD_CALLS {
+        if self.withheld.len() < MAX_WITHHELD_EXCHANGES {
             self.withheld.push(call);
         }
     }
@@ -319,7 +319,7 @@ impl Recovery {
         // absence it needs old chat, so a room that keeps its chat for ever offers all of it.
         if features::HISTORY.is_built
             && window.terms.is_none()
-            && shared.log.age(&room, true) == Duration::MAX
+            && shared.log.max_age(&room, true) == Duration::MAX
         {
             offer.since = shared.log.logged(&room)?.since(shared.clocks.time(), shared.clocks.now());
         }
@@ -344,22 +344,22 @@ impl Recovery {
         // Members with 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out the
         // period that a full history has dropped, or they would send those messages again.
         if state.order.ledger.checkpoint(peer).is_some()
-            && let Some(ms) = shared.log.reach(room).whole_since_ms
+            && let Some(ms) = shared.log.extent(room).whole_since_ms
         {
             since = since.max(Timestamp::from_ms(ms).min(time.back(HISTORY_YOUNG)));
         }
-        let has_last = state.has_history
+        let compares_retained = state.wants_history
             && !shared.membership.privacy().is_kept(room)
-            && self.has_last(room, &window, shared.clocks.now(), shared);
+            && self.compares_retained(room, &window, shared.clocks.now(), shared);
         let members = shared.membership.members(room)?;
         window.is_fetching = shared.exchanges.schedule.is_fetching(room);
         window.awaits_neighbour = state.order.awaits_neighbour(&|author| members.is_neighbour(author));
-        window.is_disk_away = shared.log.is_away() || shared.log.has_failed();
+        window.is_disk_away = shared.log.is_disk_away() || shared.log.has_failed();
         window.progress = state.order.progress(peer);
         Some(Offer {
             topic: shared.membership.privacy().topic(room)?,
             since,
-            own: Remembered::naming(window, has_last),
+            own: Remembered::naming(window, compares_retained),
             pass,
         })
     }
@@ -369,26 +369,26 @@ impl Recovery {
     /// A peer with 0.2 sends no terms, and compares all values at once. If there are many values, it keeps an
     /// unknown subset. The values are then compared only just after a neighbour has arrived, or each exchange
     /// would send the difference again.
-    fn has_last(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
+    fn compares_retained(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
         let has_few_values = shared.log.history().retained(room).len() <= RETAINED_SUBJECTS;
         window.terms.is_some()
-            || window.from == Timestamp::default() && (has_few_values || now < self.met + HISTORY_YOUNG)
+            || window.from == Timestamp::default() && (has_few_values || now < self.last_neighbour_at + HISTORY_YOUNG)
     }
 
     /// Queues the envelopes that an exchange has fetched, for their validation.
-    pub(super) fn push_received(&mut self, received: Received) {
+    pub(super) fn queue_for_validation(&mut self, received: Received) {
         let Ended { peer, room, envelopes, .. } = &received.ended;
         logs::debug!("{peer} sends {} messages of '{room}' from before", envelopes.len());
         self.received.push_back(received);
     }
 
     /// Whether fetched envelopes wait for their validation.
-    pub(super) fn has_received(&self) -> bool {
+    pub(super) fn has_unvalidated(&self) -> bool {
         !self.received.is_empty()
     }
 
     /// Returns the oldest exchange that waits for validation.
-    pub(super) fn first_received(&mut self) -> Option<&mut Received> {
+    pub(super) fn oldest_unvalidated(&mut self) -> Option<&mut Received> {
         self.received.front_mut()
     }
 
@@ -408,9 +408,9 @@ impl Recovery {
         let now = shared.clocks.now();
         let latest_old = (!has_news).then_some(latest);
         let members = shared.membership.members(room)?;
-        let has_served = shared.log.note_compared(ended, latest_old, &shared.clocks);
-        let is_last = shared.exchanges.schedule.on_ended(ended, latest_old, now);
-        shared.log.in_order(room, |order| update_order(order, received, is_last, now), &shared.clocks);
+        let has_sent_all_wanted = shared.log.record_exchange(ended, latest_old, &shared.clocks);
+        let is_sweep_finished = shared.exchanges.schedule.on_ended(ended, latest_old, now);
+        shared.log.with_ordering_stage(room, |order| update_order(order, received, is_sweep_finished, now), &shared.clocks);
         if has_news {
             // These sweeps are spaced out, so that frequent new messages do not keep the members comparing
             // all the time.
@@ -423,7 +423,7 @@ impl Recovery {
                 shared.exchanges.sweep(room, *neighbour, at + delay(), sweep);
             }
         }
-        Some(has_served)
+        Some(has_sent_all_wanted)
     }
 }
 
@@ -472,9 +472,9 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     }
     let neighbours = Neighbours { peers, is_exchanging: shared.exchanges.schedule.is_running(room), holders };
     if let Some(Some(question)) =
-        shared.log.in_order(room, |order| order.poll(&neighbours, now), &shared.clocks)
+        shared.log.with_ordering_stage(room, |order| order.poll(&neighbours, now), &shared.clocks)
     {
-        ask(room, question, shared);
+        ask_for_missing_lines(room, question, shared);
     }
 }
 
@@ -486,16 +486,16 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
     let has_receiver =
         || shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
     state.order.is_settled() && !schedule.has_work(room) && has_receiver()
-        || shared.clocks.now() >= state.joined + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room)
+        || shared.clocks.now() >= state.joined_at + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room)
 }
 
 /// Schedules exchanges with the neighbours that the ordering stage wants to ask for missing lines.
-fn ask(room: &Room, Question { peers, from, needed }: Question, shared: &mut Shared) {
+fn ask_for_missing_lines(room: &Room, Question { peers, from, needed }: Question, shared: &mut Shared) {
     logs::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
     let sweep = Sweep::awaited(from, needed);
-    for (place, peer) in (0..).zip(peers) {
+    for (position, peer) in (0..).zip(peers) {
         // The times are staggered, so that the peers are asked in the given order.
-        shared.exchanges.sweep(room, peer, shared.clocks.now() + limits::ORDER_TICK / 100 * place, sweep);
+        shared.exchanges.sweep(room, peer, shared.clocks.now() + limits::ORDER_TICK / 100 * position, sweep);
         if !shared.log.history().is_on() {
             on_no_answer(room, &peer, shared);
         }
@@ -505,7 +505,7 @@ fn ask(room: &Room, Question { peers, from, needed }: Question, shared: &mut Sha
 /// Makes the ordering stage stop waiting for a neighbour that cannot be asked.
 fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
     let now = shared.clocks.now();
-    shared.log.in_order(room, |order| order.on_answer(peer, now, false, now), &shared.clocks);
+    shared.log.with_ordering_stage(room, |order| order.on_answer(peer, now, false, now), &shared.clocks);
 }
 
 /// Returns this node's limits for an exchange.
@@ -515,9 +515,9 @@ fn own_terms(room: &Room, shared: &Shared) -> Terms {
     Terms { budget, is_keeper, since: Timestamp::default() }
 }
 
-/// Reports to the ordering stage how an exchange has ended. `is_last` is set if the neighbour has nothing
-/// more to send.
-fn update_order(order: &mut Order, received: &Received, is_last: bool, now: Instant) {
+/// Reports to the ordering stage how an exchange has ended. `is_sweep_finished` is set if the neighbour has
+/// nothing more to send.
+fn update_order(order: &mut Order, received: &Received, is_sweep_finished: bool, now: Instant) {
     let &Received { ref ended, latest, has_news, .. } = received;
     let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
     // An exchange that a peer begins must not prolong the wait for missing lines unless it brings something.
@@ -530,7 +530,7 @@ fn update_order(order: &mut Order, received: &Received, is_last: bool, now: Inst
         // A neighbour that sends lines unasked leaves out the unnumbered ones before them.
         order.on_fetched(latest, now);
     }
-    if is_last && ended.sweep.is_some() {
+    if is_sweep_finished && ended.sweep.is_some() {
         if ended.window.is_fetching {
             order.on_fetching();
         }

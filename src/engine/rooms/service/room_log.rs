@@ -193,7 +193,7 @@ impl RoomLog {
                 room,
                 (post.time, message.id),
                 (offset, post.origin),
-                is_reading(post),
+                is_deferrable(post),
                 clocks.now(),
             );
         }
@@ -227,7 +227,7 @@ impl RoomLog {
 
     /// Calls `handle` with the ordering stage of a room, and appends the posts that the stage then releases.
     /// Returns `None` if the room is not joined.
-    pub(super) fn in_order<T>(
+    pub(super) fn with_ordering_stage<T>(
         &mut self,
         room: &Room,
         handle: impl FnOnce(&mut Order) -> T,
@@ -279,12 +279,12 @@ impl RoomLog {
         cx: &mut Context<'_>,
     ) -> bool {
         entry.offset = self.rooms.get(room).map(|state| (state.order.ledger.counts.length, Origin::Earlier));
-        let is_last = self.retain(room, &entry, clocks.now());
-        if is_last {
+        let is_retained = self.retain(room, &entry, clocks.now());
+        if is_retained {
             cx.metrics.recalled(Recall::Recovered);
             self.append(room, Appended { is_late: true, ..post.into() }, clocks);
         }
-        is_last
+        is_retained
     }
 
     pub(super) fn next_log_event(&mut self) -> Option<LogEvent> {
@@ -324,7 +324,7 @@ impl RoomLog {
     }
 
     /// Stores a message that this node cannot read. Without `data`, records only that the message exists.
-    pub(super) fn store_unread(&mut self, room: &Room, key: Key<'_>, data: Option<&[u8]>, clocks: &Clocks) {
+    pub(super) fn store_unreadable(&mut self, room: &Room, key: Key<'_>, data: Option<&[u8]>, clocks: &Clocks) {
         let _entered = Account::History.enter();
         let mut entry = Entry::new(key, data.map(Into::into));
         entry.said = clocks.date_by_time(key.time.ms());
@@ -341,7 +341,7 @@ impl RoomLog {
             return false;
         }
         entry.arrived = clocks.steady();
-        let is_last = self.retain(room, &entry, now);
+        let is_retained = self.retain(room, &entry, now);
         // The disk write does not depend on `put`, which also refuses entries that the memory has just
         // dropped.
         let is_known = self.history.is_message(room, entry.time, &entry.id);
@@ -349,7 +349,7 @@ impl RoomLog {
         let has_no_post = post.is_none_or(|post| post.message.is_none());
         let mut is_written = false;
         if !is_known && let Some(store) = self.store_mut() {
-            let may_wait = post.is_some_and(is_reading);
+            let may_wait = post.is_some_and(is_deferrable);
             store.archive.write_or_defer(room, Write::Add(entry.clone()), may_wait, now);
             is_written = true;
         }
@@ -361,7 +361,7 @@ impl RoomLog {
             let offset = state.order.ledger.take_offsets(lines);
             self.set_offset(room, key, (offset, Origin::Earlier), false, now);
         }
-        is_new || is_last
+        is_new || is_retained
     }
 
     /// Records the offset of a stored message, and how the message has arrived. With `may_wait`, the commit
@@ -383,16 +383,16 @@ impl RoomLog {
     /// Retains a message if it becomes the current value of its subject. Returns whether it does.
     fn retain(&mut self, room: &Room, entry: &Entry, now: Instant) -> bool {
         let _entered = Account::History.enter();
-        let is_last = entry.subject != 0 && self.history.is_on() && self.history.retain(room, entry.clone());
+        let is_retained = entry.subject != 0 && self.history.is_on() && self.history.retain(room, entry.clone());
         if let Some(Some(store)) = self.store.get_mut() {
-            if is_last {
+            if is_retained {
                 store.archive.write(room, Write::Retain(entry.clone()), now);
             }
             for (room, subject) in self.history.released.drain(..) {
                 store.archive.write(&room, Write::Release(subject), now);
             }
         }
-        is_last
+        is_retained
     }
 
     /// Deletes a room's history from memory and disk.
@@ -446,7 +446,7 @@ impl RoomLog {
         let cutoff = steady - millis(self.keep().age);
         let confirmed = clocks.hybrid().is_confirmed().then(|| clocks.time());
         self.history.expire_arrived(cutoff, confirmed);
-        for (room, _) in self.queues().filter(|(_, since)| *since < cutoff) {
+        for (room, _) in self.expiring_queues().filter(|(_, since)| *since < cutoff) {
             let message =
                 format!("queued messages of '{room}' have expired before a member got them; raise --keep");
             faults!(self.faults, Kind::OverBudget).occur(&format_args!("queue of {room}"), message);
@@ -482,9 +482,9 @@ impl RoomLog {
         }
         // With a disk, the memory only caches messages, and the rest of the budget is reserved. Without one,
         // the runs beyond `RUNS` take their bytes from the budget.
-        let all = history.keep().bytes;
+        let budget_bytes = history.keep().bytes;
         history.reserved =
-            if archive.is_some() { all.saturating_sub(CACHE_BYTES) } else { (runs * RUN_BYTES).min(all / 2) };
+            if archive.is_some() { budget_bytes.saturating_sub(CACHE_BYTES) } else { (runs * RUN_BYTES).min(budget_bytes / 2) };
     }
 
     /// Returns when an ordering stage, the disk or the report of evictions needs a poll.
@@ -495,9 +495,9 @@ impl RoomLog {
     }
 }
 
-/// Whether a post is a *reading*, whose commit may wait: a small, numbered value that gossip has delivered,
+/// Whether the commit of a post may wait. That is so for a small, numbered value that gossip has delivered,
 /// and that is not retained.
-fn is_reading(post: &Post) -> bool {
+fn is_deferrable(post: &Post) -> bool {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     post.origin == Origin::Gossip
         && post.place.run != 0

@@ -79,7 +79,7 @@ impl Sending {
     pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams, shared: &Shared) -> Self {
         let mut endings =
             Endings::open(settings.runs_file.as_deref(), shared.clocks.steady(), &settings.faults);
-        endings.on_history_opened(shared.log.is_cut(), shared.clocks.steady());
+        endings.on_history_opened(shared.log.has_lost_commits(), shared.clocks.steady());
         Sending {
             publisher: Publisher::new(settings, key),
             runs: FlatMap::default(),
@@ -101,11 +101,11 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        self.send_linked(room, (lines, mode.reply.map(Draft::Reply)), mode, (client, answer), shared, cx);
+        self.send_with_draft(room, (lines, mode.reply.map(Draft::Reply)), mode, (client, answer), shared, cx);
     }
 
     /// Like `send_lines`, with a `draft` that names the line which the messages reply to or correct.
-    pub(super) fn send_linked(
+    pub(super) fn send_with_draft(
         &mut self,
         room: Option<Room>,
         (mut lines, draft): (Vec<Line>, Option<Draft>),
@@ -114,7 +114,7 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        let was_whole = self.break_chain(client);
+        let has_previous_finished = self.break_chain(client);
         let room = match admit_lines(room, mode, shared) {
             Ok(room) => room,
             Err(refusal) => {
@@ -124,18 +124,18 @@ impl Sending {
                 return reply_if_asked(answer, Err(refusal));
             }
         };
-        let is_dropped = mode.is_chained && !was_whole;
+        let is_dropped = mode.is_chained && !has_previous_finished;
         let mut refusal = None;
         if features::PRIVATE.is_built && !is_dropped {
             refusal = self.refuse_codes(&room, &mut lines, answer.is_some(), shared);
         }
         // `is_kept` marks text that a person has typed. The outbox keeps it until another member has it.
-        if features::OUTBOX.is_built && mode.is_kept && refusal.is_none() && may_keep(&room, &lines, shared) {
+        if features::OUTBOX.is_built && mode.is_kept && refusal.is_none() && may_use_outbox(&room, &lines, shared) {
             for (content, answer) in lines {
                 if let Some(answer) = answer {
                     let mut line = outbox::Line::new(Some(client), shared.clocks.time().ms(), content);
                     line.reply = mode.reply;
-                    self.keep_line(&room, line, answer, shared, cx);
+                    self.add_to_outbox(&room, line, answer, shared, cx);
                 }
             }
             return;
@@ -265,19 +265,19 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let Batch { room, client, is_queued, is_from_outbox, lines, draft, outgoing: kept, .. } = batch;
+        let Batch { room, client, is_queued, is_from_outbox, lines, draft, outgoing: waiting_envelope, .. } = batch;
         let give_up = shared.clocks.now() + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
         }
         // The reason why this node may not write in the private room, if there is one.
         let exclusion = shared.membership.exclusion(room, &shared.clocks);
-        let is_asking = self.writers.awaits_version(room, &lines[0].0, shared);
-        let may_resolve_soon = is_asking
+        let awaits_version = self.writers.awaits_version(room, &lines[0].0, shared);
+        let may_resolve_soon = awaits_version
             || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
         let (publisher, mut target) =
             self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
-        let outgoing = match kept.take() {
+        let outgoing = match waiting_envelope.take() {
             Some(outgoing) => publisher.refresh(&mut target, outgoing),
             None => {
                 let (body, count) = publisher.pack(&target, lines, draft.is_some());
@@ -292,14 +292,14 @@ impl Sending {
         // or for a change of the key. After a change the envelope is sealed again, since a removed device has
         // the old key.
         if may_resolve_soon && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
-            *kept = Some(outgoing);
+            *waiting_envelope = Some(outgoing);
             return Ok(());
         }
         if let Some(exclusion) = exclusion {
             return Err(Refusal::NotAdmitted(exclusion.why(room)));
         }
         if self.awaits_outbox(&outgoing, shared) {
-            *kept = Some(outgoing);
+            *waiting_envelope = Some(outgoing);
             return Ok(());
         }
         let (publisher, target) =
@@ -315,7 +315,7 @@ impl Sending {
                 queue(room, (*is_queued && !*is_from_outbox).then_some(*client), &outgoing, shared)
             }
             Err(error) if may_wait(&error, batch.is_impatient) && shared.clocks.now() < outgoing.give_up => {
-                *kept = Some(outgoing);
+                *waiting_envelope = Some(outgoing);
                 return Ok(());
             }
             // The message is of use at this node, and later members fetch it from the history.
@@ -397,13 +397,13 @@ impl Sending {
         // A node that only sends need not record that its run has begun, since a receiver confirms each of
         // its lines.
         if post.place.number == 0 && !shared.membership.visits().sends_only(room) {
-            self.endings.begin(room, &post, shared.log.is_synced());
+            self.endings.begin(room, &post, shared.log.stores_before_acknowledging());
         }
         if post.place.number == 0 {
             // The IDs of this node's own runs can be out of order, too. So the log is told of the new run,
             // and of the goodbyes, which say where the earlier runs have ended.
             let goodbyes = endings::goodbyes(&post, &sealed.header.endings);
-            shared.log.in_order(room, |order| order.note_runs(&post, &goodbyes), &shared.clocks);
+            shared.log.with_ordering_stage(room, |order| order.note_runs(&post, &goodbyes), &shared.clocks);
         }
         if let Some(run) = self.runs.get_mut(room) {
             run.place = post.place.after(post.lines);
@@ -415,8 +415,8 @@ impl Sending {
         // A retained value that is written without a neighbour is noted for `repeat_lone`. `taken` is empty
         // unless the lines have come from a hub or a leaf.
         let is_alone = self.writers.is_alone(room) && sealed.header.taken.is_empty();
-        let seen = self.writers.seen(room);
-        shared.log.note_written(room, &post, is_alone, seen, &shared.clocks);
+        let seen = self.writers.version_to_exceed(room);
+        shared.log.track_lone_value(room, &post, is_alone, seen, &shared.clocks);
         expect_acknowledgement(room, &post, shared, cx);
         shared.post(room, post, true, cx);
     }
@@ -443,7 +443,7 @@ impl Sending {
             echoes,
             run: self.runs.get_mut(room)?,
             endings: &mut self.endings,
-            seen: self.writers.seen(room),
+            seen: self.writers.version_to_exceed(room),
             taken_ms: Vec::new(),
             backlog: log.logged(room).map_or(0, |state| state.order.ledger.queued),
             steady: clocks.steady(),
@@ -455,7 +455,7 @@ impl Sending {
 
     /// Whether a message waits for a slow peer or a slow disk.
     pub(super) fn is_blocked(&self, shared: &Shared) -> bool {
-        self.publisher.batch.is_some() || shared.log.is_behind() || self.is_staging()
+        self.publisher.batch.is_some() || shared.log.is_disk_behind() || self.is_staging()
     }
 
     /// Whether lines from a hub or a leaf wait for their commit. No other line may be sealed meanwhile.
@@ -474,7 +474,7 @@ impl Sending {
     }
 
     /// Waits until a neighbour has sent a question or an answer about a version, or the outbox is written.
-    pub(super) async fn woken(&mut self) {
+    pub(super) async fn wait_for_event(&mut self) {
         future::or(self.writers.inquiry_arrived(), self.outbox.next(Outbox::written)).await;
     }
 
@@ -493,9 +493,9 @@ impl Sending {
         }
         // The count bounds the loop, since a value that is repeated while the node is alone returns to the
         // list.
-        for _ in 0..shared.log.lone_count(room) {
+        for _ in 0..shared.log.lone_value_count(room) {
             if self.publisher.batch.is_none()
-                && let Some((data, client)) = shared.log.take_lone(room, &shared.clocks)
+                && let Some((data, client)) = shared.log.take_lone_to_repeat(room, &shared.clocks)
             {
                 let lines = vec![(Content::Data(data), None)];
                 self.send_lines(Some(room.clone()), lines, SendMode::default(), (client, None), shared, cx);
@@ -549,7 +549,7 @@ fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Ro
 /// Whether messages can wait in the outbox. A keeper, which stores a private room without being able to read
 /// it, can never write. And the confirmation that a member has a line comes from comparing histories, so the
 /// node needs a history.
-fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
+fn may_use_outbox(room: &Room, lines: &[Line], shared: &Shared) -> bool {
     lines.iter().all(|(content, answer)| content.is_chat() && answer.is_some())
         && shared.check_queue(room).is_ok()
         && !shared.membership.privacy().is_kept(room)

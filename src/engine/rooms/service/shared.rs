@@ -58,8 +58,8 @@ impl Shared {
     /// Hurries the deferred commit of a room's small values to the disk, unless the commit can safely wait.
     /// It can wait if a member besides their author has the values too, and no reader is a *follower*. A
     /// follower keeps a cursor, a record of how far it has read, which would count the values.
-    pub(super) fn review_commit(&mut self, room: &Room) {
-        if self.log.is_synced() {
+    pub(super) fn hurry_commit_if_needed(&mut self, room: &Room) {
+        if self.log.stores_before_acknowledging() {
             let state = self.membership.joined().get(room);
             let mut may_wait =
                 state.is_some_and(|state| state.members().neighbours() > 1 + state.presence.senders().len());
@@ -95,14 +95,14 @@ impl Shared {
     pub(super) fn want_history(&mut self, room: &Room) -> bool {
         let is_new = self.log.begin_wanting_history(room);
         if is_new {
-            self.compare_anew(room);
+            self.compare_from_start(room);
         }
         is_new
     }
 
     /// Compares a room with all neighbours from the beginning, because this node wants messages that it has
     /// skipped.
-    pub(super) fn compare_anew(&mut self, room: &Room) {
+    pub(super) fn compare_from_start(&mut self, room: &Room) {
         self.log.rewind(room, &self.clocks);
         self.compare_room(room, self.clocks.now());
     }

@@ -43,11 +43,11 @@ use crate::{
 #[derive(Default)]
 pub(super) struct StrayEdits {
     /// The rooms to search, each with the shown time of the earliest line in question.
-    due: Vec<(Room, u64)>,
+    rooms_to_search: Vec<(Room, u64)>,
     /// The search that is running.
     search: Option<Box<Search>>,
     /// Whether the history has yet to answer the search's query.
-    is_asking: bool,
+    awaits_page: bool,
     /// The deletions for the latest page, which wait for the publisher.
     deletions: Vec<Change>,
 }
@@ -67,24 +67,24 @@ struct Search {
 impl StrayEdits {
     /// Schedules a search back to this node's line with the shown time `time_ms`.
     pub(super) fn suspect(&mut self, room: &Room, time_ms: u64) {
-        match self.due.iter_mut().find(|(other, _)| other == room) {
+        match self.rooms_to_search.iter_mut().find(|(other, _)| other == room) {
             Some((_, since_ms)) => *since_ms = time_ms.min(*since_ms),
-            None => self.due.push((room.clone(), time_ms)),
+            None => self.rooms_to_search.push((room.clone(), time_ms)),
         }
     }
 
     fn has_work(&self) -> bool {
-        !self.is_asking && (self.search.is_some() || !self.due.is_empty() || !self.deletions.is_empty())
+        !self.awaits_page && (self.search.is_some() || !self.rooms_to_search.is_empty() || !self.deletions.is_empty())
     }
 
     /// Returns the query for the next page, and begins the next search if none is running.
     fn next_query(&mut self) -> Option<(Room, Query)> {
         if self.search.is_none() {
-            let (room, since_ms) = self.due.pop()?;
+            let (room, since_ms) = self.rooms_to_search.pop()?;
             let before = (u64::MAX, Timestamp::END, [0; _]);
             self.search = Some(Box::new(Search { room, since_ms, before, edits: Vec::new() }));
         }
-        self.is_asking = true;
+        self.awaits_page = true;
         self.search
             .as_ref()
             .map(|search| (search.room.clone(), Query::Page { before: search.before, is_chat: true }))
@@ -104,7 +104,7 @@ impl StrayEdits {
         }
         let line = LineRef { id: links.original?, time_ms: envelope.time.shown_ms(header.lead) };
         let edits =
-            Vec::from_iter(search.edits.extract_if(.., |(of, _)| of.id == line.id).map(|(_, item)| item));
+            Vec::from_iter(search.edits.extract_if(.., |(edited_line, _)| edited_line.id == line.id).map(|(_, item)| item));
         if links.revision == DELETED {
             for items in edits.chunks(limits::EDITS.into()) {
                 self.deletions.push(Change::repeated_deletion(line, envelope, header, &items.concat()));
@@ -115,7 +115,7 @@ impl StrayEdits {
 
     /// Moves the search past a page, or finishes the search.
     fn on_page_end(&mut self, page: &Found) {
-        self.is_asking = false;
+        self.awaits_page = false;
         match (&mut self.search, page.next.and(page.entries.last())) {
             (Some(search), Some(last)) if last.shown_ms() >= search.since_ms => {
                 search.before = last.page_key()
@@ -127,7 +127,7 @@ impl StrayEdits {
     /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among
     /// them.
     pub(super) fn is_due(&self, sending: &Sending, recovery: &Recovery, shared: &Shared) -> bool {
-        features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_received()
+        features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_unvalidated()
     }
 
     /// Sends one deletion, or asks for one page.
@@ -138,9 +138,9 @@ impl StrayEdits {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        if !self.is_asking && !self.has_work() && !sending.is_blocked(shared) {
+        if !self.awaits_page && !self.has_work() && !sending.is_blocked(shared) {
             // The log stores the request for a search, so that it outlasts a crash. Clear that request.
-            shared.log.on_searched();
+            shared.log.on_stray_edits_searched();
         }
         if !self.is_due(sending, recovery, shared) {
             return;
@@ -150,7 +150,7 @@ impl StrayEdits {
             let lines = vec![(Content::Action(DELETION_TEXT.into()), None)];
             let mode = SendMode { is_queued: shared.check_queue(&room).is_ok(), ..SendMode::default() };
             let draft = Some(Draft::Correction(Box::new(change)));
-            sending.send_linked(Some(room), (lines, draft), mode, (NO_CLIENT, None), shared, cx);
+            sending.send_with_draft(Some(room), (lines, draft), mode, (NO_CLIENT, None), shared, cx);
         } else if let Some((room, query)) = self.next_query() {
             shared.log.query(&room, query, Requester::StrayEdits);
         }

@@ -35,15 +35,16 @@ pub(super) struct Writers {
 #[derive(Default)]
 struct Writer {
     /// The version that the value which is being sent has to exceed.
-    seen: Version,
+    version_to_exceed: Version,
     /// Since when this node has had neighbours in the room. `None` while it is alone.
-    met: Option<Instant>,
-    /// Whether this node has fetched the neighbours' retained values since `met`, and so needs no inquiry.
-    is_informed: bool,
+    connected_since: Option<Instant>,
+    /// Whether this node has fetched the neighbours' retained values since `connected_since`, and so needs no
+    /// inquiry.
+    has_fetched_values: bool,
     /// The latest inquiry.
     inquiry: Option<Inquiry>,
     /// Neighbours that gave no answer, and until when they are not asked again.
-    silent: Vec<(PeerId, Instant)>,
+    silent_peers: Vec<(PeerId, Instant)>,
 }
 
 /// A question to some neighbours for the version of one subject's retained value.
@@ -72,31 +73,32 @@ impl Writers {
     }
 
     /// Returns the version that the value which is being sent has to exceed.
-    pub(super) fn seen(&self, room: &Room) -> Version {
-        self.rooms.get(room).map_or_else(Version::default, |writer| writer.seen)
+    pub(super) fn version_to_exceed(&self, room: &Room) -> Version {
+        self.rooms.get(room).map_or_else(Version::default, |writer| writer.version_to_exceed)
     }
 
     /// Whether this node had no neighbour to learn values from at the latest [`Self::review`].
     pub(super) fn is_alone(&self, room: &Room) -> bool {
-        self.rooms.get(room).is_none_or(|writer| writer.met.is_none())
+        self.rooms.get(room).is_none_or(|writer| writer.connected_since.is_none())
     }
 
-    /// Updates [`Self::seen`] for a message. Returns whether the message has to wait for the neighbours'
-    /// answers.
+    /// Updates [`Self::version_to_exceed`] for a message. Returns whether the message has to wait for the
+    /// neighbours' answers.
     pub(super) fn awaits_version(&mut self, room: &Room, content: &Content, shared: &Shared) -> bool {
         let Some(data) = content.data().filter(|data| data.is_retained) else { return false };
         let subject = data.subject.hash();
         self.inquire(room, subject, shared);
         let Some(writer) = self.rooms.get_mut(room) else { return false };
-        writer.seen = shared.log.history().version(room, subject);
+        writer.version_to_exceed = shared.log.history().version(room, subject);
         let Some(inquiry) = writer.inquiry.as_ref().filter(|inquiry| inquiry.subject == subject) else {
             return false;
         };
-        writer.seen = writer.seen.max(inquiry.version);
+        writer.version_to_exceed = writer.version_to_exceed.max(inquiry.version);
         !inquiry.awaited.is_empty()
     }
 
-    /// Asks some neighbours for a subject's version, unless this node is informed or has just asked.
+    /// Asks some neighbours for a subject's version, unless this node has fetched their values or has just
+    /// asked.
     fn inquire(&mut self, room: &Room, subject: u64, shared: &Shared) {
         let Some(state) = shared.membership.joined().get(room) else { return };
         let Some(writer) = self.rooms.get_mut(room) else { return };
@@ -104,12 +106,12 @@ impl Writers {
         let until = now + limits::INQUIRY_PATIENCE;
         let is_recent =
             |inquiry: &Inquiry| inquiry.subject == subject && now < inquiry.began + limits::INQUIRY_VALID;
-        if writer.is_informed || writer.inquiry.as_ref().is_some_and(is_recent) {
+        if writer.has_fetched_values || writer.inquiry.as_ref().is_some_and(is_recent) {
             return;
         }
-        writer.silent.retain(|(_, until)| now < *until);
+        writer.silent_peers.retain(|(_, until)| now < *until);
         let may_know =
-            |peer: &PeerId| !state.is_sender(peer) && writer.silent.iter().all(|(other, _)| other != peer);
+            |peer: &PeerId| !state.is_sender(peer) && writer.silent_peers.iter().all(|(other, _)| other != peer);
         let peers: Vec<_> =
             state.members().iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
         if peers.is_empty() {
@@ -164,17 +166,17 @@ impl Writers {
         };
         let has_peer = shared.membership.receiving_neighbours(room) > 0
             || shared.membership.has_keeper(room) && has_receiver();
-        let has_lost_peers = !has_peer && writer.met.is_some();
+        let has_lost_peers = !has_peer && writer.connected_since.is_some();
         let now = shared.clocks.now();
-        writer.met = has_peer.then(|| writer.met.unwrap_or(now));
-        writer.is_informed = writer.met.is_some_and(|met| {
-            writer.is_informed
-                || state.has_history
+        writer.connected_since = has_peer.then(|| writer.connected_since.unwrap_or(now));
+        writer.has_fetched_values = writer.connected_since.is_some_and(|connected_since| {
+            writer.has_fetched_values
+                || state.wants_history
                     && shared.log.history().is_on()
                     && state.order.is_settled()
-                    && (!shared.exchanges.schedule.has_work(room) || now >= met + limits::HISTORY_TIMEOUT)
+                    && (!shared.exchanges.schedule.has_work(room) || now >= connected_since + limits::HISTORY_TIMEOUT)
         });
-        writer.is_informed || has_lost_peers
+        writer.has_fetched_values || has_lost_peers
     }
 
     /// Gives up an inquiry whose time is over. Returns whether there was one.
@@ -200,7 +202,7 @@ impl Writer {
                 inquiry.until = inquiry.until.min(now + limits::INQUIRY_GRACE);
             }
             Err(io::ErrorKind::Unsupported | io::ErrorKind::TimedOut) => {
-                self.silent.push((peer, now + limits::INQUIRY_PAUSE));
+                self.silent_peers.push((peer, now + limits::INQUIRY_PAUSE));
             }
             // The peer was busy or its connection has closed, so it may be asked again at once.
             Err(_) => {}
@@ -212,7 +214,7 @@ impl Writer {
         let is_overdue = |inquiry: &&mut Inquiry| inquiry.until <= now && !inquiry.awaited.is_empty();
         let Some(inquiry) = self.inquiry.as_mut().filter(is_overdue) else { return false };
         while let Some(peer) = inquiry.awaited.pop() {
-            self.silent.push((peer, now + limits::INQUIRY_PAUSE));
+            self.silent_peers.push((peer, now + limits::INQUIRY_PAUSE));
         }
         true
     }

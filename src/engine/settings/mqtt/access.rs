@@ -67,14 +67,14 @@ pub(crate) struct MqttFiles {
     hashes: Hashes,
     /// Why the certificate could not be used, until the server has one.
     obstacle: Arc<Mutex<Option<String>>>,
-    unread: Arc<Unread>,
+    pending: Arc<PendingAccess>,
 }
 
 /// The content that the server has not taken yet, and the waker of the server's task.
 #[derive(Default)]
-struct Unread {
+struct PendingAccess {
     access: Mutex<Option<MqttAccess>>,
-    server: AtomicWaker,
+    server_waker: AtomicWaker,
 }
 
 impl std::fmt::Debug for MqttFiles {
@@ -90,24 +90,24 @@ impl MqttFiles {
     /// starts. Other programs replace the certificate and may break it, and the node may be the only way to
     /// reach its machine for a repair.
     pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
-        let mut all = MqttFiles::default();
+        let mut mqtt_files = MqttFiles::default();
         let mut access = MqttAccess::default();
         if let Some(path) = paths.users {
-            read_file("mqtt-users", path, &mut all.hashes, |text| parse_users(&mut access, path, text))?;
+            read_file("mqtt-users", path, &mut mqtt_files.hashes, |text| parse_users(&mut access, path, text))?;
         }
         if let Some(path) = paths.acl {
-            read_file("mqtt-acl", path, &mut all.hashes, |text| parse_acl(&mut access, text))?;
+            read_file("mqtt-acl", path, &mut mqtt_files.hashes, |text| parse_acl(&mut access, text))?;
         }
         if let Some((cert, key)) = paths.cert.zip(paths.key) {
             let files = access.certificate.insert(CertificateFiles { cert: cert.into(), key: key.into() });
-            match files.read(&mut all.hashes) {
+            match files.read(&mut mqtt_files.hashes) {
                 Ok(tls) => access.tls = Some(tls),
-                Err(why) => *all.obstacle.lock() = Some(why),
+                Err(why) => *mqtt_files.obstacle.lock() = Some(why),
             }
         }
         let users = access.users.clone();
-        all.replace(Some(access));
-        Ok((all, users))
+        mqtt_files.replace(Some(access));
+        Ok((mqtt_files, users))
     }
 
     /// Returns why the server cannot use TLS, although it is configured to.
@@ -116,7 +116,7 @@ impl MqttFiles {
     }
 
     /// Clears the obstacle, once the server has a usable certificate.
-    pub(crate) fn end_obstacle(&self) {
+    pub(crate) fn clear_obstacle(&self) {
         *self.obstacle.lock() = None;
     }
 
@@ -129,19 +129,19 @@ impl MqttFiles {
         }
         self.hashes = new.hashes.clone();
         self.replace(new.replace(None));
-        self.unread.server.wake();
+        self.pending.server_waker.wake();
     }
 
     /// Returns the content of the files, once after each time that they were read. The task of `cx` is woken
     /// at the next reload.
     pub(crate) fn take(&self, cx: &Context<'_>) -> Option<MqttAccess> {
-        self.unread.server.register(cx.waker());
+        self.pending.server_waker.register(cx.waker());
         self.replace(None)
     }
 
     /// Sets the content that waits for the server, and returns the content that waited before.
     fn replace(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
-        std::mem::replace(&mut *self.unread.access.lock(), access)
+        std::mem::replace(&mut *self.pending.access.lock(), access)
     }
 }
 

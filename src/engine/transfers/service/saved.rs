@@ -145,7 +145,7 @@ fn slot_of(record: Record) -> Slot {
     if slot.state() == State::Preparing {
         slot.end(State::Failed, "a broken upload");
     }
-    slot.shown = Some(slot.state());
+    slot.reported_state = Some(slot.state());
     slot
 }
 

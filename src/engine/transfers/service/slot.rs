@@ -43,12 +43,12 @@ pub(super) struct Slot {
     /// When to save the record again after a failure.
     pub(super) next_save: Option<Delay>,
     /// The state that was last reported to frontends.
-    pub(super) shown: Option<State>,
+    pub(super) reported_state: Option<State>,
     /// Whether the offset has changed since it was last reported to frontends.
     pub(super) has_progress: bool,
     /// The service's count of changes when this slot last changed. The slot with the lowest count is reused
     /// first.
-    pub(super) changed: u64,
+    pub(super) last_change_number: u64,
     /// The job that waits for a thread. The job for an inbound stream also waits for acceptance.
     pub(super) job: Option<Job>,
     /// The lane of the running job, and a channel whose closing aborts the job's stream.
@@ -58,14 +58,14 @@ pub(super) struct Slot {
     /// What the slot waits for while it has no job to run.
     pub(super) wait: Option<Wait>,
     /// Whether this is an upload whose size is not known yet.
-    pub(super) is_growing: bool,
+    pub(super) has_unknown_size: bool,
     /// A handle that keeps the connection to the peer open. At the sender, it also makes the node dial the
     /// peer.
     pub(super) lease: Option<Arc<Lease>>,
     /// The pause before the next offer.
     pause: Duration,
     /// The offset that the receiver last asked for.
-    confirmed: u64,
+    confirmed_offset: u64,
 }
 
 /// A kind of job. Each kind has its own [`limits::TRANSFER_THREADS`], so that no job waits for one of another
@@ -114,7 +114,7 @@ pub(super) fn wait(
 
 /// Writes a reply and closes the stream. This is a future, because on a busy connection even a few bytes have
 /// to wait.
-pub(super) fn end_with(mut stream: Stream, reply: Vec<u8>) -> Wait {
+pub(super) fn reply_and_close(mut stream: Stream, reply: Vec<u8>) -> Wait {
     let write = async move {
         stream.write_all(&reply).await?;
         stream.close().await.map(|()| StreamProgress::Ended)
@@ -128,17 +128,17 @@ impl Slot {
             record,
             is_unsaved: false,
             next_save: None,
-            shown: None,
+            reported_state: None,
             has_progress: false,
-            changed: 0,
+            last_change_number: 0,
             job: None,
             worker: None,
             client: None,
             wait: None,
-            is_growing: false,
+            has_unknown_size: false,
             lease: None,
             pause: Duration::ZERO,
-            confirmed: 0,
+            confirmed_offset: 0,
         }
     }
 
@@ -196,16 +196,16 @@ impl Slot {
                 if state != State::Preparing {
                     return Err(CommandError::NotUploading);
                 }
-                if self.client.is_some() || !self.is_growing && bytes.len() as u64 > size - offset {
+                if self.client.is_some() || !self.has_unknown_size && bytes.len() as u64 > size - offset {
                     // Later bytes would be written at the wrong offset.
                     self.end(State::Failed, "a broken upload");
                     return Err(CommandError::BrokenUpload);
                 }
-                if self.is_growing {
+                if self.has_unknown_size {
                     self.record.transfer.size = offset + bytes.len() as u64;
-                    self.is_growing = has_more;
+                    self.has_unknown_size = has_more;
                 }
-                self.job = Some(Job::Prepare(bytes, self.is_growing));
+                self.job = Some(Job::Prepare(bytes, self.has_unknown_size));
             }
             _ => self.end(State::Cancelled, ""),
         }
@@ -261,8 +261,8 @@ impl Slot {
         if verdict != OfferStatus::Send || offset > size {
             return self.on_verdict(verdict, &reply.exceptions);
         }
-        let has_advanced = offset > self.confirmed;
-        self.confirmed = offset;
+        let has_advanced = offset > self.confirmed_offset;
+        self.confirmed_offset = offset;
         if has_advanced || !self.record.has_begun {
             // The transfer makes progress. The next interruption may only be a relay's limit, and no reason
             // to pause.
@@ -301,7 +301,7 @@ impl Slot {
         if state.has_ended() {
             let job = self.job.take();
             if is_inbound && let Some(Job::MovePieces(stream, _)) = job {
-                self.wait = Some(end_with(stream, self.record.verdict()));
+                self.wait = Some(reply_and_close(stream, self.record.verdict()));
             }
             return None;
         }

@@ -31,28 +31,28 @@ use crate::engine::{
 
 /// How long datagrams may wait to be sent before they are dropped. Some waiting is needed, because a
 /// channel's initial flow-control window takes a round trip to grow.
-const UDP_QUEUE: Duration = Duration::from_millis(200);
+const UDP_QUEUE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Idle timeout of an extra flow whose latest datagram was an answer, while other channels wait for a place.
-const UDP_ANSWERED: Duration = Duration::from_millis(100);
+const ANSWERED_FLOW_IDLE: Duration = Duration::from_millis(100);
 
 /// Idle timeout of an extra flow that may still get an answer, while other channels wait for a place.
-const UDP_UNANSWERED: Duration = Duration::from_secs(2);
+const UNANSWERED_FLOW_IDLE: Duration = Duration::from_secs(2);
 
 /// Idle timeout of a flow to port 53. Resolvers give up after 5 s; see RFC 4787, REQ-5a.
 const DNS_FLOW_IDLE: Duration = Duration::from_secs(10);
 
 /// Number of QUIC datagrams that a flow may still send while its connection is full, so that a flood does not
 /// starve other flows.
-const UDP_ALLOWANCE: u8 = 4;
+const DATAGRAMS_WHILE_FULL: u8 = 4;
 
 /// The state of a channel that carries datagrams.
 #[derive(Default)]
 pub(super) struct Flow {
     /// The part of a datagram that has arrived through the byte stream, with its length prefix.
-    arriving: Vec<u8>,
+    partial_inbound: Vec<u8>,
     /// The part of a datagram that waits for credit to enter the byte stream.
-    leaving: Vec<u8>,
+    partial_outbound: Vec<u8>,
     /// Since when datagrams have been waiting in the socket.
     waiting_since: Option<Instant>,
     /// The number of datagrams that were sent although the QUIC route is full.
@@ -64,7 +64,7 @@ pub(super) struct Flow {
 impl TunnelEnd {
     /// Returns the number of bytes in partial datagrams.
     pub(in crate::engine::tunnels) fn memory(&self) -> usize {
-        self.flow.arriving.len() + self.flow.leaving.len()
+        self.flow.partial_inbound.len() + self.flow.partial_outbound.len()
     }
 
     /// Handles a datagram that has arrived outside the stream. It may have overtaken the frame that accepts
@@ -81,12 +81,12 @@ impl TunnelEnd {
         }
     }
 
-    /// Returns how long the flow lasts without a datagram. `is_crowded` is whether other channels wait for a
-    /// place.
-    pub(super) fn idle_time(&self, channel: &Channel, is_crowded: bool) -> Duration {
-        match (&self.service, is_crowded && channel.admission == Admission::Extra) {
-            (_, true) if self.flow.is_answered => UDP_ANSWERED,
-            (_, true) => UDP_UNANSWERED,
+    /// Returns how long the flow lasts without a datagram. An extra flow ends early while other channels wait
+    /// for a place.
+    pub(super) fn idle_time(&self, channel: &Channel, has_waiting_channels: bool) -> Duration {
+        match (&self.service, has_waiting_channels && channel.admission == Admission::Extra) {
+            (_, true) if self.flow.is_answered => ANSWERED_FLOW_IDLE,
+            (_, true) => UNANSWERED_FLOW_IDLE,
             (Service::Port(port), _) if port.addr.port() == 53 => DNS_FLOW_IDLE,
             _ => limits::UDP_FLOW_IDLE,
         }
@@ -100,13 +100,13 @@ impl TunnelEnd {
         log: &mut SendLog,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
-        let length = self.flow.arriving.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
-        let missing = 2 + usize::from(length) - self.flow.arriving.len();
+        let length = self.flow.partial_inbound.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
+        let missing = 2 + usize::from(length) - self.flow.partial_inbound.len();
         if missing == 0 {
-            let datagram = std::mem::take(&mut self.flow.arriving);
+            let datagram = std::mem::take(&mut self.flow.partial_inbound);
             let sent = self.deliver(&datagram[2..], cx);
             if sent.is_pending() {
-                self.flow.arriving = datagram;
+                self.flow.partial_inbound = datagram;
             }
             return sent;
         }
@@ -114,7 +114,7 @@ impl TunnelEnd {
         if part == 0 {
             return Poll::Pending;
         }
-        self.flow.arriving.extend_from_slice(&channel.unread()[..part]);
+        self.flow.partial_inbound.extend_from_slice(&channel.unread()[..part]);
         channel.consume(part, log);
         Poll::Ready(())
     }
@@ -141,15 +141,15 @@ impl TunnelEnd {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
-        let room = channel.room(log);
+        let sendable_bytes = channel.room(log);
         let flow = &mut self.flow;
-        if room > 0 && !flow.leaving.is_empty() {
-            let (sent, rest) = flow.leaving.split_at(room.min(flow.leaving.len()));
+        if sendable_bytes > 0 && !flow.partial_outbound.is_empty() {
+            let (sent, rest) = flow.partial_outbound.split_at(sendable_bytes.min(flow.partial_outbound.len()));
             channel.send(sent, log);
-            flow.leaving = rest.to_vec();
+            flow.partial_outbound = rest.to_vec();
             return Poll::Ready(Ok(()));
         }
-        if flow.waiting_since.take_if(|since| *since + UDP_QUEUE <= now).is_some() {
+        if flow.waiting_since.take_if(|since| *since + UDP_QUEUE_TIMEOUT <= now).is_some() {
             // Drop the datagrams that have waited too long. A socket holds a few hundred.
             for _ in 0..PORT_SENDERS {
                 if self.socket.get_ref().as_ref().read(&mut [0]).is_err() {
@@ -158,12 +158,12 @@ impl TunnelEnd {
             }
         }
         // While no datagram can be sent, only peek, to learn whether any are waiting.
-        let is_blocked = !flow.leaving.is_empty()
+        let is_blocked = !flow.partial_outbound.is_empty()
             || channel.reset.is_some()
             || resources
                 .route
                 .as_ref()
-                .map_or(room == 0, |route| route.is_full && flow.sent_while_full >= UDP_ALLOWANCE);
+                .map_or(sendable_bytes == 0, |route| route.is_full && flow.sent_while_full >= DATAGRAMS_WHILE_FULL);
         let (flags, buffer) = if is_blocked {
             (RecvFlags::PEEK, &mut [][..])
         } else {
@@ -194,7 +194,7 @@ impl TunnelEnd {
             is_sent = route.send(&[&channel.id.to_be_bytes(), datagram].concat(), cx);
         }
         if !is_sent {
-            flow.leaving = [&(length as u16).to_be_bytes(), datagram].concat();
+            flow.partial_outbound = [&(length as u16).to_be_bytes(), datagram].concat();
         }
         Poll::Ready(Ok(()))
     }

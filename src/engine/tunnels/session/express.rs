@@ -27,7 +27,7 @@ const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
 const HEADER_BYTES: usize = 16;
 
 /// A channel is sparse while it sends less than one in this many of the tunnel's bytes.
-const SPARSE_PART: usize = 16;
+const SPARSE_DIVISOR: usize = 16;
 
 /// A channel's counters for copies. Counts of bytes wrap.
 #[derive(Default)]
@@ -36,18 +36,18 @@ pub(super) struct CopyCounters {
     sent: u32,
     /// The position of the log's end after the channel's latest data.
     position: u32,
-    /// How many bytes the channel had sent at that position beyond the share that [`SPARSE_PART`] allows.
+    /// How many bytes the channel had sent at that position beyond the share that [`SPARSE_DIVISOR`] allows.
     excess: usize,
     /// The number of bytes received on either stream.
     received: u32,
     /// How many of those bytes have arrived only as copies so far.
-    ahead: usize,
+    copy_only_bytes: usize,
 }
 
 impl CopyCounters {
     /// Returns the current excess, which shrinks as the tunnel sends more bytes.
     fn excess(&self, log: &SendLog) -> usize {
-        self.excess.saturating_sub(log.position().wrapping_sub(self.position) as usize / SPARSE_PART)
+        self.excess.saturating_sub(log.position().wrapping_sub(self.position) as usize / SPARSE_DIVISOR)
     }
 
     pub(super) fn is_sparse(&self, log: &SendLog) -> bool {
@@ -56,8 +56,8 @@ impl CopyCounters {
 
     /// Counts bytes from the main stream, and returns those that have not arrived as a copy already.
     pub(super) fn on_data<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
-        let (known, new) = bytes.split_at(self.ahead.min(bytes.len()));
-        self.ahead -= known.len();
+        let (known, new) = bytes.split_at(self.copy_only_bytes.min(bytes.len()));
+        self.copy_only_bytes -= known.len();
         self.received = self.received.wrapping_add(new.len() as u32);
         new
     }
@@ -101,7 +101,7 @@ impl<E> Session<E> {
                 && channel.take(data).is_ok()
             {
                 channel.counters.received = channel.counters.received.wrapping_add(length as u32);
-                channel.counters.ahead += length;
+                channel.counters.copy_only_bytes += length;
             }
         }
         bytes.drain(..bytes.len() - rest.len());

@@ -47,7 +47,7 @@ pub fn tunnel(script: &[u8]) {
             }
             10 => {
                 now += Duration::from_millis(count as u64);
-                session.log.set_free(limits::TUNNEL_BYTES / 255 * usize::from(kind));
+                session.log.set_window_from_free_bytes(limits::TUNNEL_BYTES / 255 * usize::from(kind));
                 session.trim();
             }
             _ => {

@@ -29,10 +29,10 @@ pub(super) const EXTRA_WINDOW: usize = 2048;
 
 /// The windows of extra channels grow only while the free memory allows other channels a window of this many
 /// bytes.
-const EXTRA_SHARE: usize = 512 * 1024;
+const EXTRA_GROWTH_MIN_WINDOW: usize = 512 * 1024;
 
 /// A service gets a further place only while it has fewer than this many times the places that are left.
-const SHARE: usize = 16;
+const FREE_PLACES_FACTOR: usize = 16;
 
 /// What one end knows about the places of both ends.
 #[derive(Default)]
@@ -93,8 +93,8 @@ impl<E> Session<E> {
         let Session { channels, places, log, .. } = self;
         let mut retries = if places.retry.take_if(|at| *at <= now).is_some() { SERVICE_CHANNELS } else { 0 };
         let taken = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
-        let most = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
-        let mut left = most.saturating_sub(taken);
+        let max_channels = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
+        let mut left = max_channels.saturating_sub(taken);
         // The index of one channel of each service that gets no more places in this call.
         let mut blocked = Vec::new();
         for at in 0..channels.len() {
@@ -110,7 +110,7 @@ impl<E> Session<E> {
                     let open_count =
                         channels.iter().filter(|(other, _)| !other.is_waiting() && is_same(other)).count();
                     let is_extra = open_count >= SERVICE_CHANNELS;
-                    if open_count >= SHARE * left || is_extra && !places.is_known {
+                    if open_count >= FREE_PLACES_FACTOR * left || is_extra && !places.is_known {
                         blocked.push(at);
                         continue;
                     }
@@ -168,7 +168,7 @@ impl Channel {
 
     /// Returns the channel's current maximum window.
     pub(super) fn max_window(&self, log: &SendLog) -> usize {
-        if log.max_window < EXTRA_SHARE && self.min_window < limits::TUNNEL_WINDOW {
+        if log.max_window < EXTRA_GROWTH_MIN_WINDOW && self.min_window < limits::TUNNEL_WINDOW {
             self.min_window
         } else {
             log.max_window

@@ -84,7 +84,7 @@ fn a_channel_that_is_not_read_holds_up_no_other() {
 #[test]
 fn an_idle_channel_gives_its_window_back() {
     let (mut a, mut b) = pair(1);
-    b.log.set_free(limits::TUNNEL_BYTES);
+    b.log.set_window_from_free_bytes(limits::TUNNEL_BYTES);
     for _ in 0..150 {
         send(&mut a, 0, usize::MAX);
         settle(&mut a, &mut b);
@@ -166,7 +166,7 @@ proptest! {
     #[test]
     fn copies_change_nothing_but_the_time_of_arrival(steps in prop::collection::vec((0..9, 0..13_u32, any::<usize>()), 0..300)) {
         let (mut a, mut b) = pair(2);
-        a.log.set_free(limits::TUNNEL_BYTES);
+        a.log.set_window_from_free_bytes(limits::TUNNEL_BYTES);
         let (mut sent, mut received) = (Vec::new(), Vec::new());
         for (step, bits, random) in steps {
             let size = random % (1 << bits);
@@ -202,7 +202,7 @@ proptest! {
                 2 | 3 => b.receive(&take(&mut a, size)).expect("valid"),
                 4 => a.receive(&take(&mut b, size)).expect("valid"),
                 5 => received.extend(read(&mut b, 0)),
-                6 => [&mut a, &mut b][random % 2].log.set_free(size * 1000),
+                6 => [&mut a, &mut b][random % 2].log.set_window_from_free_bytes(size * 1000),
                 7 => a.channels[0].0.trim(&mut a.log),
                 _ => {
                     drop([take(&mut a, size), take(&mut b, size)]);

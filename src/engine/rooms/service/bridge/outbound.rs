@@ -124,7 +124,7 @@ impl Outbound {
             }
         }
         if lost > 0 || has_command {
-            shared.log.commit_ledger(room, shared.clocks.now());
+            shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
     }
 
@@ -187,7 +187,7 @@ impl Outbound {
         }
         let hole = offset..next.map_or(page.offsets.end, |entry| entry.offsets().start).min(offsets.end);
         // A disk that is out of reach may still have the lines.
-        if shared.log.is_away() && Some(offset) < shared.log.stored_length(&far.room) {
+        if shared.log.is_disk_away() && Some(offset) < shared.log.stored_length(&far.room) {
             self.page = None;
             return Read::End;
         }

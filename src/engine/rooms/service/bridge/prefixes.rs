@@ -89,7 +89,7 @@ impl PrefixTracker {
                 prefixes.add(key);
             }
             prefixes.on_searched(found.next.and(found.entries.last()).map(|last| last.offsets().end));
-            shared.log.commit_ledger(room, shared.clocks.now() + limits::CROSSINGS_SAVE);
+            shared.log.schedule_ledger_commit(room, shared.clocks.now() + limits::CROSSINGS_SAVE);
         }
         self.track(room, shared)
     }
@@ -124,7 +124,7 @@ fn used<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
 
 /// Whether queries see the whole history.
 fn is_readable(shared: &Shared) -> bool {
-    !shared.log.is_away() && !shared.log.has_failed()
+    !shared.log.is_disk_away() && !shared.log.has_failed()
 }
 
 /// Returns the prefixes that a member's post uses, and that a leaf could have as its name. Chat, the messages

@@ -212,7 +212,7 @@ impl Intake {
         }
         shared.log.post_endings(room, &post, &header.endings, &shared.clocks);
         let source = Fetch {
-            lasted: *lasted,
+            exchange_duration: *lasted,
             is_from_author: post.author == *peer,
             was_live: self.has_seen(&post.author, post.time),
         };
@@ -259,7 +259,7 @@ fn open_fetched(
     let time = message.time();
     let header = message.header();
     // A retained value that was dropped may come back.
-    let was_here = shared.log.has_had(room, &message, &id);
+    let was_here = shared.log.has_received_before(room, &message, &id);
     if was_here && (!message.is_retained() || history.is_last(room, time, &id)) {
         if message.may_have_versions() && (!has_age || header.revision() > 0) {
             accept_version(room, data, shared, cx);
@@ -302,7 +302,7 @@ fn remember_unwanted(room: &Room, data: &[u8], from: &PeerId, shared: &mut Share
         && let Some(time) = keys.time_of(room, data)
         && !shared.clocks.is_future(time)
     {
-        shared.log.store_unread(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
+        shared.log.store_unreadable(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
     }
 }
 

@@ -288,7 +288,7 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
         read.next.run != post.place.run
             && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
     });
-    let is_asking = shared.clocks.now() < state.joined + HISTORY_FIRST && !state.order.is_settled()
+    let is_asking = shared.clocks.now() < state.joined_at + HISTORY_FIRST && !state.order.is_settled()
         || schedule.is_running(&feed.room)
         || schedule.is_fetching(&feed.room);
     feed.missing(post) > 0 || leaves_run && is_asking

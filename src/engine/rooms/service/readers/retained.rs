@@ -20,7 +20,7 @@ use crate::{
 
 /// Gives a reader some retained values, if it wants any. Returns whether the reader now has all of them.
 pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared) -> bool {
-    let Some(before) = feed.walk() else { return true };
+    let Some(previous_walk) = feed.walk() else { return true };
     let room = &feed.room.clone();
     let state = shared.log.logged(room);
     let history = shared.log.history();
@@ -28,7 +28,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
         let data = post.message.as_ref().and_then(|message| message.content.data());
         // A deletion is only for readers that may have got the value.
         // The history numbers its changes of retained values by a `serial`, which tells what a walk has seen.
-        if data.is_some_and(|data| !data.bytes.is_empty()) || before.had(entry.first_serial, history.serial) {
+        if data.is_some_and(|data| !data.bytes.is_empty()) || previous_walk.had(entry.first_serial, history.serial) {
             let is_on_disk = shared.log.has_disk()
                 && !shared.log.is_expired(room, entry, &shared.clocks)
                 && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
@@ -37,7 +37,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
         }
         !queue.is_fed()
     };
-    let walk = continue_walk(room, before, &mut give, shared);
+    let walk = continue_walk(room, previous_walk, &mut give, shared);
     feed.on_walked(walk, queue);
     walk.bookmark.is_none()
 }

@@ -36,9 +36,9 @@ use crate::{
 };
 
 impl Recovery {
-    /// Builds the link through which an exchange with a peer sends its errands. `most` bounds the bytes of
-    /// the messages in a window that this node proposes: see [`Link::most`].
-    pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
+    /// Builds the link through which an exchange with a peer sends its errands. `max_bytes` bounds the
+    /// messages in a window that this node proposes: see [`Link::most`].
+    pub(super) fn link(&self, room: &Room, peer: &PeerId, max_bytes: usize, shared: &Shared) -> Link {
         // A keeper stores a private room without its key. It cannot decrypt line numbers, so it sends no
         // request by numbers.
         let is_keeper = shared.membership.privacy().is_kept(room);
@@ -47,7 +47,7 @@ impl Recovery {
         let request = order.map(|order| {
             numbers::encode_request(
                 checkpoint.unwrap_or_default(),
-                horizon(room, order, shared),
+                wanted_since(room, order, shared),
                 shared.clocks.steady(),
             )
         });
@@ -56,7 +56,7 @@ impl Recovery {
             request: request.unwrap_or_default(),
             is_known: checkpoint.is_some(),
             began: shared.clocks.steady(),
-            most,
+            most: max_bytes,
         }
     }
 }
@@ -123,7 +123,7 @@ pub(crate) fn supply(
                 Some(found) => history.window_with(&room, found, window, most, has_last),
                 None => history.window(&room, window, most, has_last),
             };
-            supply.own.cost = shared.log.reach(&room).bytes;
+            supply.own.cost = shared.log.extent(&room).bytes;
             if !is_rest {
                 // A peer that compares by time would refuse messages from the far future, and be sent them at
                 // each exchange.
@@ -143,7 +143,7 @@ pub(crate) fn supply(
 fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec<u8>> {
     let order = &shared.log.logged(room)?.order;
     let now = shared.clocks.steady();
-    let since = horizon(room, order, shared);
+    let since = wanted_since(room, order, shared);
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
         let said = Dating { at: run.began, is_exact: true, is_dated: false };
         let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
@@ -163,8 +163,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
 
 /// Returns the time from which on this node wants lines. Even a node that only visits the room, and wants no
 /// history, allows a margin for the time that its request travels.
-fn horizon(room: &Room, order: &Order, shared: &Shared) -> Steady {
-    let has_history = shared.log.logged(room).is_some_and(|state| state.has_history);
-    let age = if has_history { shared.log.age(room, true) } else { Duration::ZERO };
+fn wanted_since(room: &Room, order: &Order, shared: &Shared) -> Steady {
+    let wants_history = shared.log.logged(room).is_some_and(|state| state.wants_history);
+    let age = if wants_history { shared.log.max_age(room, true) } else { Duration::ZERO };
     order.listening.horizon - millis(age.max(limits::SPREADING))
 }

@@ -34,25 +34,25 @@ pub(super) struct LoneValue {
     /// The client that has written the value.
     client: u32,
     /// When the value was written, by two clocks that nobody can set.
-    written: (Instant, Steady),
+    written_at: (Instant, Steady),
     /// Whether the node had no value of the subject at that time.
     had_no_value: bool,
     /// The rival value that readers disregard. The decision holds even if the clock is set afterwards.
-    overruled: Mutex<MessageId>,
+    overruled_rival: Mutex<MessageId>,
 }
 
 impl RoomLog {
-    /// Records a retained value that this node has sent and stored, if the node `is_alone`. `seen` is the
-    /// version that the value had to exceed.
-    pub(crate) fn note_written(
+    /// Records a retained value that this node has sent and stored, if the node `is_alone`. An earlier lone
+    /// value of the subject is forgotten in any case.
+    pub(crate) fn track_lone_value(
         &mut self,
         room: &Room,
         post: &Post,
         is_alone: bool,
-        seen: Version,
+        version_to_exceed: Version,
         clocks: &Clocks,
     ) {
-        let Some((data, id)) = retained(post) else { return };
+        let Some((data, id)) = retained_value(post) else { return };
         let Some(state) = self.rooms.get_mut(room) else { return };
         let lone = &mut state.lone;
         let subject = data.subject.hash();
@@ -67,15 +67,15 @@ impl RoomLog {
             && let Some(entry) = self.history.last(room, subject)
         {
             let data = Data { series: Vec::new(), ..data.clone() };
-            let written = (clocks.now(), entry.said.at);
+            let written_at = (clocks.now(), entry.said.at);
             lone.push(LoneValue {
                 subject,
                 id,
                 data,
                 client,
-                written,
-                had_no_value: seen.0 == 0,
-                overruled: Mutex::default(),
+                written_at,
+                had_no_value: version_to_exceed.0 == 0,
+                overruled_rival: Mutex::default(),
             });
         }
     }
@@ -83,26 +83,26 @@ impl RoomLog {
     /// Returns whether a post has won or lost against the other values of its subject, if it is a retained
     /// value.
     pub(crate) fn standing(&self, room: &Room, post: &Post, clocks: &Clocks) -> Standing {
-        let Some((data, id)) = retained(post) else { return Standing::default() };
+        let Some((data, id)) = retained_value(post) else { return Standing::default() };
         let history = &self.history;
         let subject = data.subject.hash();
         let mut lone = self.rooms.get(room).into_iter().flat_map(|state| &state.lone);
         // Readers that have a lone value must not go back to an older value.
-        let is_last = || history.last(room, subject).is_none_or(|last| last.id == id);
+        let is_current = || history.last(room, subject).is_none_or(|last| last.id == id);
         if let Some(own) = lone.find(|own| own.subject == subject && own.id != id && !post.is_own())
-            && (self.overrules(room, own, clocks) || post.is_earlier() && !is_last())
+            && (self.overrules(room, own, clocks) || post.is_earlier() && !is_current())
         {
             return Standing { rank: 0, winner_offset: Some(0) };
         }
         history.standing(room, subject, &id)
     }
 
-    pub(crate) fn lone_count(&self, room: &Room) -> usize {
+    pub(crate) fn lone_value_count(&self, room: &Room) -> usize {
         self.logged(room).map_or(0, |state| state.lone.len())
     }
 
     /// Forgets the oldest lone value. Returns it with its client if it has to be written again.
-    pub(crate) fn take_lone(&mut self, room: &Room, clocks: &Clocks) -> Option<(Data, u32)> {
+    pub(crate) fn take_lone_to_repeat(&mut self, room: &Room, clocks: &Clocks) -> Option<(Data, u32)> {
         let own = self.rooms.get_mut(room).filter(|state| !state.lone.is_empty())?.lone.remove(0);
         self.overrules(room, &own, clocks).then_some((own.data, own.client))
     }
@@ -111,11 +111,11 @@ impl RoomLog {
     fn overrules(&self, room: &Room, own: &LoneValue, clocks: &Clocks) -> bool {
         let history = &self.history;
         let is_earlier = |rival: &Entry| {
-            let age = clocks.now() - own.written.0;
+            let age = clocks.now() - own.written_at.0;
             // Without an exact age of the rival, its author's clock decides. A rival that is dated in the
             // future counts as earlier only for a short while, and only if this node had no value.
             if rival.said.is_exact {
-                return rival.said.at < own.written.1;
+                return rival.said.at < own.written_at.1;
             }
             let is_ahead = rival.shown_ms() > history.now.ahead(CLOCK_FOLLOWED).ms();
             rival.author() == author_of(&self.local)
@@ -127,14 +127,14 @@ impl RoomLog {
         };
         // The writer of a value that gossip delivers may have seen this node's value.
         if !matches!(rival.offset, Some((_, Origin::Gossip))) && is_earlier(rival) {
-            *own.overruled.lock() = rival.id;
+            *own.overruled_rival.lock() = rival.id;
         }
-        *own.overruled.lock() == rival.id
+        *own.overruled_rival.lock() == rival.id
     }
 }
 
 /// Returns the data and the ID of a post, if it is a retained value.
-fn retained(post: &Post) -> Option<(&Data, MessageId)> {
+fn retained_value(post: &Post) -> Option<(&Data, MessageId)> {
     let message = post.message.as_ref()?;
     Some((message.content.data().filter(|data| data.is_retained)?, message.id))
 }

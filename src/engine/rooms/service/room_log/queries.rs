@@ -60,21 +60,21 @@ impl RoomLog {
         has_body: &dyn Fn(BodyId) -> bool,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        match self.logged(room).and_then(|state| state.inputs.of(client)) {
+        match self.logged(room).and_then(|state| state.inputs.for_client(client)) {
             Some(input) if input.body.is_none_or(has_body) => {
                 self.query(room, input.query(author_of(&self.local)), Requester::Input(answer));
             }
-            input => self.answer_input(input.is_none(), &answer),
+            input => self.answer_input_check(input.is_none(), &answer),
         }
     }
 
-    /// Sends the result of [`Self::check_input`]. `is_whole` is set if no line was dropped.
-    pub(crate) fn answer_input(&self, is_whole: bool, answer: &Sender<Result<Answer, Refusal>>) {
+    /// Sends the result of [`Self::check_input`]. `has_all_lines` is set if no line was dropped.
+    pub(crate) fn answer_input_check(&self, has_all_lines: bool, answer: &Sender<Result<Answer, Refusal>>) {
         let bound = if self.has_disk() { "--keep-disk, or make room on its disk" } else { "--keep-bytes" };
         let why = format!(
             "the node has dropped the first of these messages, which no member has; raise its {bound}"
         );
-        reply(answer, if is_whole { Ok(Answer::Done) } else { Err(Refusal::NotStored(why)) });
+        reply(answer, if has_all_lines { Ok(Answer::Done) } else { Err(Refusal::NotStored(why)) });
     }
 
     /// Returns the `--keep-disk` that is in force, or `None` for the default.
@@ -88,7 +88,7 @@ impl RoomLog {
     }
 
     /// Returns the extent of a room's history, and the number of its queued lines.
-    pub(crate) fn reach(&self, room: &Room) -> HistoryExtent {
+    pub(crate) fn extent(&self, room: &Room) -> HistoryExtent {
         let stored = self.store().and_then(|store| store.archive.extent(room));
         let ledger =
             self.rooms.get(room).map(|state| &state.order.ledger).or_else(|| self.store()?.parked.get(room));
@@ -110,7 +110,7 @@ impl RoomLog {
     }
 
     /// Whether the disk may have entries that queries do not find.
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn is_disk_away(&self) -> bool {
         self.store().is_some_and(|store| store.archive.was_away)
     }
 
@@ -136,23 +136,23 @@ impl RoomLog {
     }
 
     /// Returns how long a room keeps its chat (`is_chat`) or its other messages.
-    pub(crate) fn age(&self, room: &Room, is_chat: bool) -> Duration {
-        let is_lasting =
+    pub(crate) fn max_age(&self, room: &Room, is_chat: bool) -> Duration {
+        let keeps_chat_forever =
             |store: &Store| store.archive.keep.age.is_none() && store.conversations.contains(room);
-        if is_chat && self.store().is_some_and(is_lasting) { Duration::MAX } else { self.history.keep().age }
+        if is_chat && self.store().is_some_and(keeps_chat_forever) { Duration::MAX } else { self.history.keep().age }
     }
 
     /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
         // The node's monotonic clock stands still while the node is off, so a confirmed wall clock may show
         // that the entry is older.
-        let by_wall = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
-        entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
+        let wall_clock_correction = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
+        entry.arrived + wall_clock_correction < clocks.steady() - millis(self.max_age(room, entry.is_chat()))
     }
 
     /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other
     /// messages.
-    pub(crate) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
+    pub(crate) fn has_received_before(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
         match (message.place_of_lines(), self.rooms.get(room)) {
             (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
             _ => self.history.has(room, message.time(), id),
@@ -189,18 +189,18 @@ impl RoomLog {
         }
         // A post from gossip counts as written just now, but the author's clock may show that it has waited
         // on the way.
-        let reading = match self.rooms.get(room) {
+        let author_now = match self.rooms.get(room) {
             Some(state) if post.origin == Origin::Gossip => {
                 state.order.author_time(post, clocks.now()).unwrap_or_default()
             }
             _ => Timestamp::default(),
         };
-        let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
+        let age_by_author = Some(Duration::from_millis(author_now.ms().saturating_sub(post.time.ms())))
             .filter(|age| *age < HISTORY_YOUNG);
         clocks
             .date_by_age(post.said, post.time.shown_ms(post.lead), 0)
             .age(clocks.steady())
-            .max(by_author.unwrap_or_default())
+            .max(age_by_author.unwrap_or_default())
     }
 
     /// Loads the run of a post from the disk, if the ledger in memory may have dropped that run.

@@ -52,7 +52,7 @@ impl Inputs {
         self.0.truncate(limits::CHAINS);
     }
 
-    pub(super) fn of(&self, client: u32) -> Option<Input> {
+    pub(super) fn for_client(&self, client: u32) -> Option<Input> {
         self.0.iter().find(|input| input.client == client).copied()
     }
 }

@@ -48,13 +48,13 @@ impl RoomLog {
         membership: &Membership,
         clocks: &Clocks,
     ) -> Option<Vec<Room>> {
-        let other = self.store_mut()?.archive.take_recovered_database()?;
+        let unknown_database = self.store_mut()?.archive.take_recovered_database()?;
         // Connected members have not got the stored messages that they asked for meanwhile, so those are
         // offered again.
         for state in self.rooms.values_mut() {
             state.order.ledger.renew_runs();
         }
-        match other {
+        match unknown_database {
             Some(opened) => self.merge(opened, membership, clocks),
             None => Some(Vec::new()),
         }
@@ -86,7 +86,7 @@ impl RoomLog {
             {
                 let later = mem::replace(&mut state.order.ledger, ledger);
                 state.order.ledger.append(&later);
-                store.restored.push((room.clone(), length, true));
+                store.rooms_to_restore.push((room.clone(), length, true));
                 if later.joined.is_some() {
                     self.listen_since_first_stay(&room, membership.is_private(&room), clocks);
                 }

@@ -40,14 +40,14 @@ use crate::{
 };
 
 /// The log's state of one joined room. Other parts read it, and reach its ordering stage only through
-/// [`RoomLog::in_order`].
+/// [`RoomLog::with_ordering_stage`].
 pub(crate) struct LoggedRoom {
     /// The ordering stage, which holds messages until their authors' earlier lines have arrived.
     pub(crate) order: Order,
-    pub(crate) joined: Instant,
+    pub(crate) joined_at: Instant,
     /// Whether messages from before the join are wanted. A visitor wants none, since it only sends or
     /// listens.
-    pub(crate) has_history: bool,
+    pub(crate) wants_history: bool,
     /// Whether this node has fetched all that its neighbours have since it joined, or has given up waiting
     /// for a neighbour.
     pub(crate) has_caught_up: bool,
@@ -57,9 +57,9 @@ pub(crate) struct LoggedRoom {
     /// The retained values that this node wrote while it had no neighbour.
     pub(super) lone: Vec<LoneValue>,
     /// When the checkpoints were last reset, because this node wanted more of the past.
-    rewound: Instant,
+    rewound_at: Instant,
     /// When this node last accepted a line of its own that no neighbour got.
-    queued: Instant,
+    last_queued_at: Instant,
     /// The latest clients that have queued lines, until a member has fetched those.
     pub(super) inputs: Inputs,
 }
@@ -68,7 +68,7 @@ impl LoggedRoom {
     /// Returns the timestamp from which on messages are wanted. `time` is the current time by this node's
     /// clock.
     pub(crate) fn since(&self, time: Timestamp, now: Instant) -> Timestamp {
-        if self.has_history { Timestamp::default() } else { time.back(now - self.joined) }
+        if self.wants_history { Timestamp::default() } else { time.back(now - self.joined_at) }
     }
 }
 
@@ -84,7 +84,7 @@ impl RoomLog {
     }
 
     /// Forgets where the queue of a leaf began, if the hub has acknowledged all of it.
-    pub(crate) fn review_queue(&mut self, room: &Room) {
+    pub(crate) fn reset_queue_if_empty(&mut self, room: &Room) {
         if let Some(state) = self.rooms.get_mut(room).filter(|state| state.order.ledger.queued == 0) {
             state.inputs = Inputs::default();
             state.order.ledger.queued_since = None;
@@ -111,13 +111,13 @@ impl RoomLog {
         }
         let state = LoggedRoom {
             order,
-            joined: now,
-            has_history: true,
+            joined_at: now,
+            wants_history: true,
             has_caught_up: false,
             is_ending: false,
             lone: Vec::new(),
-            rewound: now,
-            queued: now,
+            rewound_at: now,
+            last_queued_at: now,
             inputs: Inputs::default(),
         };
         self.rooms.insert(room.clone(), Box::new(state));
@@ -137,9 +137,9 @@ impl RoomLog {
         let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
         // Only the wall clock has counted the time for which the node was off. It is ignored if it has gone
         // back.
-        let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
-        order.listening.start = first.min(by_wall.unwrap_or(first));
-        order.listening.horizon = order.listening.horizon.min(first).min(by_wall.unwrap_or(-LONGEST));
+        let start_by_wall_clock = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
+        order.listening.start = first.min(start_by_wall_clock.unwrap_or(first));
+        order.listening.horizon = order.listening.horizon.min(first).min(start_by_wall_clock.unwrap_or(-LONGEST));
         // The ID of this start has to reach the disk, since cursors refer to it.
         store.archive.touch(room, clocks.now());
     }
@@ -147,14 +147,14 @@ impl RoomLog {
     /// Makes this node want no messages from before the join, because it only visits the room.
     pub(crate) fn forgo_history(&mut self, room: &Room) {
         if let Some(state) = self.rooms.get_mut(room) {
-            state.has_history = false;
+            state.wants_history = false;
         }
     }
 
     /// Makes the node want messages from before the join, too. Returns `true` if it did not want them yet.
     pub(crate) fn begin_wanting_history(&mut self, room: &Room) -> bool {
-        let Some(state) = self.rooms.get_mut(room).filter(|state| !state.has_history) else { return false };
-        state.has_history = true;
+        let Some(state) = self.rooms.get_mut(room).filter(|state| !state.wants_history) else { return false };
+        state.wants_history = true;
         state.order.unsettle();
         true
     }
@@ -163,7 +163,7 @@ impl RoomLog {
     pub(crate) fn rewind(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
-            state.rewound = clocks.now();
+            state.rewound_at = clocks.now();
         }
     }
 
@@ -221,10 +221,10 @@ impl RoomLog {
         clocks: &Clocks,
     ) {
         let can_expire = matches!(body, Body::Said(content)
-            if self.age(room, content.is_chat()) == self.keep().age && !content.data().is_some_and(|data| data.is_retained));
+            if self.max_age(room, content.is_chat()) == self.keep().age && !content.data().is_some_and(|data| data.is_retained));
         let Some(state) = self.rooms.get_mut(room) else { return };
         state.order.ledger.queued += u64::from(body.lines());
-        state.queued = clocks.now();
+        state.last_queued_at = clocks.now();
         let Some(client) = client else { return };
         if can_expire {
             state.order.ledger.queued_since.get_or_insert(clocks.steady());
@@ -243,21 +243,21 @@ impl RoomLog {
 
     /// Returns the rooms in which clients have queued lines that can expire, each with the time of the first
     /// such line.
-    pub(crate) fn queues(&self) -> impl Iterator<Item = (&Room, Steady)> {
+    pub(crate) fn expiring_queues(&self) -> impl Iterator<Item = (&Room, Steady)> {
         let joined = self.rooms.iter().map(|(room, state)| (room, &state.order.ledger));
         let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
         joined.chain(parked).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
     }
 
     /// Returns the rooms that this node is not in, but in which it has lines that no member has.
-    pub(crate) fn parked_queues(&self) -> impl Iterator<Item = &Room> {
+    pub(crate) fn left_rooms_with_queue(&self) -> impl Iterator<Item = &Room> {
         let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
         parked.filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
     }
 
     /// Records how far an exchange has read a neighbour's ledger, and clears the queue if the neighbour now
     /// has the queued lines. Returns whether the neighbour was sent all that it wants.
-    pub(crate) fn note_compared(
+    pub(crate) fn record_exchange(
         &mut self,
         ended: &Ended,
         latest_old: Option<Timestamp>,
@@ -270,7 +270,7 @@ impl RoomLog {
         let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
         match outcome {
             // The checkpoints were reset during the exchange, so its checkpoint is outdated.
-            Some(_) if ended.began <= state.rewound => {}
+            Some(_) if ended.began <= state.rewound_at => {}
             Some(outcome) => {
                 // If the exchange brought nothing new, the next one continues after its latest timestamp,
                 // `latest_old`.
@@ -286,12 +286,12 @@ impl RoomLog {
             outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
         // Queued lines are safe once a peer that stays has them. A peer that wants retained values stays,
         // since visitors want none. So does a keeper, which stores the room without reading it.
-        let stays = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
+        let is_peer_staying = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.result.is_ok()
             && has_served
             && is_readable
-            && stays
-            && ended.began >= state.queued
+            && is_peer_staying
+            && ended.began >= state.last_queued_at
             && ledger.queued > 0
         {
             ledger.queued = 0;
@@ -313,7 +313,7 @@ impl RoomLog {
     }
 
     /// Records that no search for stray edits is left.
-    pub(crate) fn on_searched(&mut self) {
+    pub(crate) fn on_stray_edits_searched(&mut self) {
         for state in self.rooms.values_mut() {
             state.order.ledger.unsearched_ms = None;
         }
@@ -322,7 +322,7 @@ impl RoomLog {
     /// Empties the ordering stage of a room that this node is leaving. Readers without a cursor get the held
     /// posts, and a gap for the missing lines. Readers with a cursor get neither, so their cursors stay
     /// before the missing lines.
-    pub(crate) fn end_order(&mut self, room: &Room, clocks: &Clocks) {
+    pub(crate) fn flush_ordering_stage(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.is_ending = true;
             state.order.end(clocks.now());

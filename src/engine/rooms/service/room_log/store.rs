@@ -65,12 +65,12 @@ pub(super) struct Store {
     pub(super) parked: FlatMap<Room, Ledger>,
     /// For each room that the node has not joined since its start: the messages without an offset, and those
     /// with large values.
-    unopened: FlatMap<Room, [Vec<Entry>; 2]>,
+    unjoined_entries: FlatMap<Room, [Vec<Entry>; 2]>,
     /// Joined rooms whose stored messages the readers have yet to get, each with the length of its log at the
     /// join. The flag is set if the database became available only after the join.
-    pub(super) restored: Vec<(Room, u64, bool)>,
+    pub(super) rooms_to_restore: Vec<(Room, u64, bool)>,
     /// The stored retained values of rooms whose keys may come back.
-    keyless: FlatMap<Room, Vec<Entry>>,
+    keyless_values: FlatMap<Room, Vec<Entry>>,
     /// The authors whose messages the settings deny.
     denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
@@ -116,11 +116,11 @@ impl Store {
     ) -> (Self, Steady) {
         let mut imported = Vec::new();
         let mut import = |room: &Room, data: &[u8]| {
-            describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
+            decode_for_import(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
         };
         let mut opener = Opener::new(dir, settings.disk_file.clone(), settings.disk, &settings.faults);
         let (database, opened) =
-            match opener.open_at_start(time, &mut import, &|data| identify(privacy, data)) {
+            match opener.open_at_start(time, &mut import, &|data| room_and_author(privacy, data)) {
                 Ok((database, opened)) => (Ok(database), opened),
                 Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
             };
@@ -136,9 +136,9 @@ impl Store {
             bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
             is_cut: opened.is_cut,
             parked: FlatMap::default(),
-            unopened: FlatMap::default(),
-            keyless: FlatMap::default(),
-            restored: Vec::new(),
+            unjoined_entries: FlatMap::default(),
+            keyless_values: FlatMap::default(),
+            rooms_to_restore: Vec::new(),
             denied: settings.deny.into(),
             conversations: Vec::new(),
             first_expiry: Some(now + FIRST_EXPIRY),
@@ -180,7 +180,7 @@ impl Store {
         }
         self.retain(&room, stored.retained, privacy, history);
         self.parked.insert(room.clone(), ledger);
-        self.unopened.insert(room.clone(), [waiting, stored.large]);
+        self.unjoined_entries.insert(room.clone(), [waiting, stored.large]);
         self.conversations.retain(|other| *other != room);
         if stored.keeps_conversation {
             self.conversations.push(room);
@@ -190,14 +190,14 @@ impl Store {
     /// Fills the history with stored retained values.
     fn retain(&mut self, room: &Room, values: Vec<Entry>, privacy: &Privacy, history: &mut History) {
         for stored in values {
-            match stored.data.as_ref().map(|data| describe(privacy, room, data, &mut |_| {})) {
+            match stored.data.as_ref().map(|data| decode_for_import(privacy, room, data, &mut |_| {})) {
                 Some(Import::Message(mut entry, author, _)) if !self.denied.contains(&author) => {
                     entry.said = stored.said;
                     entry.arrived = stored.arrived;
                     entry.offset = stored.offset;
                     history.retain(room, entry);
                 }
-                Some(Import::Later) => self.keyless.get_or_insert(room.clone(), Vec::new()).push(stored),
+                Some(Import::Later) => self.keyless_values.get_or_insert(room.clone(), Vec::new()).push(stored),
                 _ => {}
             }
         }
@@ -253,7 +253,7 @@ impl Store {
             self.archive.write(room, Write::KeepConversation, now);
         }
         if let Some(ledger) = &ledger {
-            self.restored.push((room.clone(), ledger.counts.length, false));
+            self.rooms_to_restore.push((room.clone(), ledger.counts.length, false));
         }
         ledger
     }
@@ -267,15 +267,15 @@ impl Store {
     /// Deletes all that is stored of a room.
     pub(super) fn forget(&mut self, room: &Room, now: Instant) {
         self.parked.remove(room);
-        self.unopened.remove(room);
-        self.keyless.remove(room);
+        self.unjoined_entries.remove(room);
+        self.keyless_values.remove(room);
         self.replacements.retain(|(other, _)| other != room);
         self.conversations.retain(|other| other != room);
         self.archive.write(room, Write::Forget, now);
     }
 
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        [(!self.restored.is_empty()).then_some(now), self.archive.next_timeout(now), self.first_expiry]
+        [(!self.rooms_to_restore.is_empty()).then_some(now), self.archive.next_timeout(now), self.first_expiry]
             .into_iter()
             .flatten()
             .min()
@@ -294,17 +294,17 @@ impl RoomLog {
     }
 
     /// Whether messages are acknowledged only when the disk has them.
-    pub(crate) fn is_synced(&self) -> bool {
+    pub(crate) fn stores_before_acknowledging(&self) -> bool {
         self.store().is_some_and(|store| !store.archive.keep.is_lazy)
     }
 
     /// Whether this start has found that the disk has lost its latest commits.
-    pub(crate) fn is_cut(&self) -> bool {
+    pub(crate) fn has_lost_commits(&self) -> bool {
         self.store().is_some_and(|store| store.is_cut)
     }
 
     /// Whether the disk is so far behind that the node accepts no more messages.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub(crate) fn is_disk_behind(&self) -> bool {
         self.store().is_some_and(|store| store.archive.is_behind())
     }
 
@@ -349,7 +349,7 @@ impl RoomLog {
     }
 
     /// Waits until the disk has a result for the next [`Self::poll_store`].
-    pub(crate) async fn disk_done(&mut self) {
+    pub(crate) async fn wait_for_disk_result(&mut self) {
         let done = self.store.next(async |store| match store {
             Some(store) => store.archive.next(Instant::now).await,
             None => future::pending().await,
@@ -367,19 +367,19 @@ impl RoomLog {
         if first_expiry.is_some() {
             self.expire(clocks);
         }
-        self.take_news(Some(cx.mesh));
+        self.handle_archive_events(Some(cx.mesh));
         self.commit(false, clocks);
-        cx.mesh.set_busy(self.is_behind());
+        cx.mesh.set_busy(self.is_disk_behind());
     }
 
     /// Commits all unsaved changes, and waits for the disk.
     pub(crate) async fn save_history(&mut self, clocks: &Clocks) {
         // The first pass completes the running writes and starts the last commit. The second pass waits for
         // that commit.
-        for is_before in [true, false] {
+        for is_first_pass in [true, false] {
             let Some(Some(store)) = self.store.get_mut() else { return };
             store.archive.finish(clocks.now()).await;
-            if is_before {
+            if is_first_pass {
                 for room in self.rooms.keys() {
                     store.archive.touch(room, clocks.now());
                 }
@@ -388,13 +388,13 @@ impl RoomLog {
                 store.archive.end();
             }
         }
-        self.take_news(None);
+        self.handle_archive_events(None);
     }
 
     /// Closes the history on disk, so that another node can open it.
     pub(crate) fn close(&mut self) {
         if !self.has_disk() {
-            for (room, _) in self.queues() {
+            for (room, _) in self.expiring_queues() {
                 logs::warn!("the queued messages of '{room}' end with this run; --history keeps them");
             }
         }
@@ -409,16 +409,16 @@ impl RoomLog {
     }
 
     /// Schedules a commit of a room's ledger no later than `at`, even with `--sync lazy`.
-    pub(crate) fn commit_ledger(&mut self, room: &Room, at: Instant) {
+    pub(crate) fn schedule_ledger_commit(&mut self, room: &Room, at: Instant) {
         if let Some(store) = self.store_mut() {
             store.archive.touch(room, at);
         }
     }
 
     /// Commits a room's ledger at once. The receiver gets the result.
-    pub(crate) fn store_ledger(&mut self, room: &Room, now: Instant) -> Receiver<Result<Answer, Refusal>> {
+    pub(crate) fn commit_ledger_now(&mut self, room: &Room, now: Instant) -> Receiver<Result<Answer, Refusal>> {
         let (sender, receiver) = async_channel::bounded(1);
-        self.commit_ledger(room, now);
+        self.schedule_ledger_commit(room, now);
         match self.store_mut() {
             Some(store) => store.archive.wait(Waiter::Answer(sender, Box::new(Ok(Answer::Done))), now),
             None => reply(&sender, Ok(Answer::Done)),
@@ -429,13 +429,13 @@ impl RoomLog {
     /// Restores the next room that was just joined: its stored messages without an offset go to the ordering
     /// stage. Returns the room, and the stored data that other parts need.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
-        let (ref room, length, is_late) = self.store_mut()?.restored.pop()?;
+        let (ref room, length, is_late) = self.store_mut()?.rooms_to_restore.pop()?;
         let mut restored = Restored::default();
         if privacy.is_keyless(room) {
             return Some((room.clone(), restored));
         }
         if let Some(Some(store)) = self.store.get_mut()
-            && let Some(values) = store.keyless.remove(room)
+            && let Some(values) = store.keyless_values.remove(room)
         {
             store.retain(room, values, privacy, &mut self.history);
         }
@@ -445,10 +445,10 @@ impl RoomLog {
             .filter(|entry| entry.offset.is_none())
             .cloned()
             .collect();
-        if let Some([stored, large]) = self.store_mut().and_then(|store| store.unopened.remove(room)) {
+        if let Some([stored, large]) = self.store_mut().and_then(|store| store.unjoined_entries.remove(room)) {
             restored.large = large;
             // Replay about as many messages as a history in memory would have.
-            let share = self.keep().bytes as f64 / self.reach(room).bytes.max(1) as f64;
+            let share = self.keep().bytes as f64 / self.extent(room).bytes.max(1) as f64;
             restored.replay_from =
                 (!is_late).then_some(length.saturating_sub((length as f64 * share) as u64));
             for is_chat in [true, false] {
@@ -487,7 +487,7 @@ impl RoomLog {
 
     /// Handles the answers and the finished commits that the disk reports. Without `mesh`, acknowledgements
     /// are dropped.
-    fn take_news(&mut self, mut mesh: Option<&mut Router>) {
+    fn handle_archive_events(&mut self, mut mesh: Option<&mut Router>) {
         while let Some(news) = self.store_mut().and_then(|store| store.archive.next_news()) {
             match (news, &mut mesh) {
                 (ArchiveEvent::Found((room, query, requester), found), _) => {
@@ -504,8 +504,8 @@ impl RoomLog {
         }
     }
 
-    /// Commits if a commit is due. `is_last` is set at shutdown, which makes a commit due.
-    fn commit(&mut self, is_last: bool, clocks: &Clocks) {
+    /// Commits if a commit is due. A shutdown makes it due.
+    fn commit(&mut self, is_shutdown: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let now = clocks.now();
         let history = &self.history;
@@ -537,7 +537,7 @@ impl RoomLog {
             }
             archive.has_had_data = has_had_data;
         }
-        if archive.is_commit_due(if is_last { now + HISTORY_SAVE } else { now }) {
+        if archive.is_commit_due(if is_shutdown { now + HISTORY_SAVE } else { now }) {
             for room in store.archive.rooms() {
                 store.flush(&room, &self.rooms);
             }
@@ -587,7 +587,7 @@ fn read_unimported(
     // An unreadable directory is already reported by the database's fault.
     for number in disk::own_files(dir, faults).unwrap_or_default() {
         disk::decode(&disk::read(&disk::path(dir, number), faults).unwrap_or_default(), &mut |room, data| {
-            if let Import::Message(entry, author, _) = describe(privacy, &room, data, &mut |_| {})
+            if let Import::Message(entry, author, _) = decode_for_import(privacy, &room, data, &mut |_| {})
                 && !denied.contains(&author)
             {
                 if entry.subject != 0 {
@@ -599,15 +599,15 @@ fn read_unimported(
     }
 }
 
-/// Decodes a stored message into what the history needs to know of it. `carried` gets the replacements that a
-/// correction carries.
-fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut(&[u8])) -> Import {
+/// Decodes a stored message into what the history needs to know of it. `on_replacement` gets the replacements
+/// that a correction carries.
+fn decode_for_import(privacy: &Privacy, room: &Room, data: &[u8], on_replacement: &mut dyn FnMut(&[u8])) -> Import {
     let id = message_id(data);
     if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
         let header = message.header();
         let envelope = message.trust();
         for replacement in header.replacements() {
-            carried(replacement);
+            on_replacement(replacement);
         }
         let entry = Entry::of(&envelope, &header, id, data);
         // The disk keeps no names of a private room's members.
@@ -625,7 +625,7 @@ fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut
 
 /// Returns the room and the author of a stored message. A public message names its room, and a private
 /// message opens only with its room's key.
-fn identify(privacy: &Privacy, data: &[u8]) -> Option<(Room, PeerId)> {
+fn room_and_author(privacy: &Privacy, data: &[u8]) -> Option<(Room, PeerId)> {
     let public = envelope::read(data).ok().map(|message| message.trust().room);
     public
         .iter()

@@ -94,13 +94,13 @@ impl Sending {
                 }
                 Err(_) => shared.membership.announcer(room)?.postpone(now),
             }
-            self.publish_first(room, shared, cx);
+            self.publish_configured_texts(room, shared, cx);
         }
         Some(())
     }
 
     /// Publishes the texts of `--publish` in the first room, once a member is there.
-    pub(crate) fn publish_first(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+    pub(crate) fn publish_configured_texts(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
         // A clock that is not sure of the time yet delays the texts only until the first announcement, which
         // calls this function again.
@@ -153,7 +153,7 @@ impl Sending {
     }
 
     /// Asks a room for the members that seem to be gone, and removes the members that have not answered.
-    pub(crate) fn poll_doubts(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+    pub(crate) fn poll_missing_members(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if let Some(presence) = shared.membership.presence_mut(room)
             && let Some(peers) = presence.take_missing(shared.clocks.now())
         {

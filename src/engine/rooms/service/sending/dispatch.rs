@@ -38,17 +38,17 @@ use crate::{
 };
 
 /// The reason that frontends show for lines which wait for a member.
-const ALONE: &str = "no other member is online";
+const REASON_ALONE: &str = "no other member is online";
 
 /// The reason that frontends show for sent lines which have had no receipt for long.
-const UNCONFIRMED: &str = "no member has confirmed it yet";
+const REASON_UNCONFIRMED: &str = "no member has confirmed it yet";
 
 /// The client of a line from before a restart, or of a line that the node sends by itself.
 pub(crate) const NO_CLIENT: u32 = u32::MAX;
 
 impl Sending {
     /// Puts a line for a joined room into the outbox, and answers when the line is stored.
-    pub(super) fn keep_line(
+    pub(super) fn add_to_outbox(
         &mut self,
         room: &Room,
         line: Line,
@@ -61,7 +61,7 @@ impl Sending {
         }
         let to = destination(room, shared);
         let id = line.id;
-        let obstacle = obstacle(&to, cx.mesh, shared);
+        let obstacle = why_unsendable(&to, cx.mesh, shared);
         let Some(outbox) = self.outbox.get_mut() else { return };
         let tray = outbox.tray(to);
         tray.reason = tray.reason.or(obstacle);
@@ -90,8 +90,8 @@ impl Sending {
         if let Some((publisher, target)) = self.target(room, shared) {
             publisher.check(&target, content)?;
         }
-        let has_room = self.outbox.get().is_some_and(|outbox| outbox.has_room(content));
-        if has_room { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
+        let has_space = self.outbox.get().is_some_and(|outbox| outbox.has_room(content));
+        if has_space { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
     }
 
     /// Loads the outbox's file if it could not be read at the start, but can be now.
@@ -148,7 +148,7 @@ impl Sending {
                 Err(Refusal::NotWaiting("the line is sent, and a member may have it; delete it instead")),
             );
         }
-        let view = finish(tray, at, LineState::Dropped, shared.membership.event_bus());
+        let view = finish_line(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         shared.membership.event_bus().emit(Event::Withdrawn(view.content.text().0.into()));
         outbox.answer_when_written(Answer::Line(view), true, answer);
@@ -156,7 +156,7 @@ impl Sending {
 
     /// Drops the outbox's lines for a room that the user leaves, just as the room's history is dropped.
     /// Returns whether there were any.
-    pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) -> bool {
+    pub(crate) fn drop_outbox_lines(&mut self, room: &Room, shared: &Shared) -> bool {
         let Some(outbox) = self.outbox.get_mut() else { return false };
         let trays = outbox.trays.len();
         if self.publisher.batch.take_if(|batch| batch.is_from_outbox && batch.room == *room).is_some() {
@@ -165,7 +165,7 @@ impl Sending {
         while let Some(at) = outbox.trays.iter().position(|tray| tray.to.room == *room) {
             let mut tray = outbox.trays.remove(at);
             while !tray.lines.is_empty() {
-                finish(&mut tray, 0, LineState::Dropped, shared.membership.event_bus());
+                finish_line(&mut tray, 0, LineState::Dropped, shared.membership.event_bus());
             }
             outbox.rewrite();
         }
@@ -192,14 +192,14 @@ impl Sending {
     fn poll_tray(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let to = self.tray(at)?.to.clone();
         let now = shared.clocks.now();
-        let obstacle = obstacle(&to, cx.mesh, shared);
-        if matches!(obstacle, None | Some(ALONE)) {
+        let obstacle = why_unsendable(&to, cx.mesh, shared);
+        if matches!(obstacle, None | Some(REASON_ALONE)) {
             self.restore_lines(at, shared, cx);
         }
         self.tray(at)?.set_contact(obstacle.is_none(), now);
         self.ask_for_receipts(at, cx.mesh, shared);
         let tray = self.outbox.get_mut()?.trays.get_mut(at)?;
-        let reason = obstacle.or((tray.asked >= limits::QUIET_QUESTIONS).then_some(UNCONFIRMED));
+        let reason = obstacle.or((tray.asked >= limits::QUIET_QUESTIONS).then_some(REASON_UNCONFIRMED));
         let has_changed = tray.reason != reason;
         tray.reason = reason;
         if has_changed && reason.is_some() {
@@ -207,7 +207,7 @@ impl Sending {
                 shared.membership.event_bus().emit(Event::Line(Box::new(tray.view(line))));
             }
         }
-        while !self.is_blocked(shared) && matches!(obstacle, None | Some(ALONE)) {
+        while !self.is_blocked(shared) && matches!(obstacle, None | Some(REASON_ALONE)) {
             self.send_next(at, obstacle.is_some(), shared, cx)?;
         }
         Some(())
@@ -243,17 +243,17 @@ impl Sending {
         let line = &tray.lines[at];
         let corrected = line
             .corrects
-            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)));
+            .map(|line_ref| (line_ref, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)));
         let draft = match corrected {
             None => line.reply.map(Draft::Reply),
-            Some((of, Ok((read, _)))) => {
+            Some((line_ref, Ok((read, _)))) => {
                 let header = read.header();
                 let text = edited_text(line.content.text().0).map(String::from);
-                Some(Draft::Correction(Box::new(Change { line: of, header, envelope: read.trust(), text })))
+                Some(Draft::Correction(Box::new(Change { line: line_ref, header, envelope: read.trust(), text })))
             }
             // The node no longer has the key of the line to correct.
             Some((_, Err(_))) => {
-                finish(tray, at, LineState::Dropped, event_bus);
+                finish_line(tray, at, LineState::Dropped, event_bus);
                 outbox.save();
                 return Some(());
             }
@@ -311,11 +311,11 @@ impl Sending {
     /// without a disk.
     fn restore_lines(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let current = self.outbox.get()?.current;
-        let is_earlier =
+        let is_from_before_restart =
             |line: &Line| line.sent.is_none() && line.envelope().is_some() && Some(line.id) != current;
         loop {
             let RoomQueue { to, lines, .. } = self.outbox.get_mut()?.trays.get_mut(at)?;
-            let index = lines.iter().position(is_earlier)?;
+            let index = lines.iter().position(is_from_before_restart)?;
             let room = to.room.clone();
             let data = lines[index].envelope()?.to_vec();
             let sent = self.restore(&room, &data, shared, cx);
@@ -345,7 +345,7 @@ impl Sending {
         let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
         // A neighbour reports each run (an author's sequence of numbered lines) only once, and the crash may
         // have come just after that. So this node reads its neighbours' records of runs again.
-        shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
+        shared.log.with_ordering_stage(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
         if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
             let said = shared.clocks.date_by_time(entry.shown_ms());
             let post = Post { said, ..Post::new(envelope, &header, id, Origin::Earlier) };
@@ -369,7 +369,7 @@ fn destination(room: &Room, shared: &Shared) -> Destination {
 }
 
 /// Returns why no line can be sent to a room now.
-fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static str> {
+fn why_unsendable(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static str> {
     let room = &to.room;
     let keys = &shared.membership.privacy().keys;
     let Some(state) = shared.membership.joined().get(room) else {
@@ -389,11 +389,11 @@ fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static
     }
     let Some(topic) = state.topic() else { return Some("the room is not open yet") };
     let has_member = state.receiving_neighbours() > 0 || keys.get(room).is_some_and(Access::has_keeper);
-    (!has_member || !keys.is_confirmed(room) || mesh.receivers(topic).next().is_none()).then_some(ALONE)
+    (!has_member || !keys.is_confirmed(room) || mesh.receivers(topic).next().is_none()).then_some(REASON_ALONE)
 }
 
 /// Removes a line from its tray, and reports its final state to the frontends.
-pub(super) fn finish(
+pub(super) fn finish_line(
     tray: &mut RoomQueue,
     at: usize,
     state: LineState,

@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 
 use libp2p::PeerId;
 
-use super::{Sending, dispatch::finish};
+use super::{Sending, dispatch::finish_line};
 use crate::{
     base::{
         limits::HISTORY_AGE,
@@ -69,7 +69,7 @@ impl Sending {
 
     /// Marks as delivered the outbox lines that a neighbour lists in its encoded `runs`. A neighbour that
     /// only sends does not count.
-    pub(crate) fn note_listed(
+    pub(crate) fn confirm_listed_lines(
         &mut self,
         room: &Room,
         peer: &PeerId,
@@ -83,7 +83,7 @@ impl Sending {
             return None;
         }
         let runs = numbers::decode_receipts(runs, own, steady);
-        review(outbox, room, shared.membership.event_bus(), &|sent, _| {
+        apply_findings(outbox, room, shared.membership.event_bus(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
             let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.had.missing(span) == 0);
             if is_listed { Finding::Received } else { Finding::Nothing }
@@ -91,9 +91,9 @@ impl Sending {
         Some(())
     }
 
-    /// Works out from a finished exchange which outbox lines are delivered or lost. `has_served` is set if
-    /// the neighbour was sent all that it wants.
-    pub(crate) fn note_exchanged(&mut self, ended: &Ended, has_served: bool, shared: &Shared) -> Option<()> {
+    /// Works out from a finished exchange which outbox lines are delivered or lost. `has_sent_all_wanted` is
+    /// set if this node has sent the neighbour all that it wants.
+    pub(crate) fn apply_exchange_as_receipt(&mut self, ended: &Ended, has_sent_all_wanted: bool, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let room = &ended.room;
         // The terms come from the neighbour's greeting, and say which messages it keeps.
@@ -116,14 +116,14 @@ impl Sending {
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members().is_neighbour(&ended.peer);
         // A neighbour that only visits the room is no receipt. Such a node wants no retained values.
-        let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
-        if !(has_no_history || ended.result.is_ok() && has_served && stays) {
+        let is_peer_staying = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
+        if !(has_no_history || ended.result.is_ok() && has_sent_all_wanted && is_peer_staying) {
             return None;
         }
         let history = shared.log.history();
         let time = shared.clocks.time();
         let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
-        review(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
+        apply_findings(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
             if sent.at > ended.began {
                 return Finding::Nothing;
             }
@@ -145,7 +145,7 @@ impl Sending {
 }
 
 /// Calls `examine` for each sent line of a room and its envelope, and updates the outbox by the finding.
-fn review(
+fn apply_findings(
     outbox: &mut Outbox,
     room: &Room,
     event_bus: &EventBus,
@@ -163,10 +163,10 @@ fn review(
                     at += 1;
                     continue;
                 }
-                Finding::Received => drop(finish(tray, at, LineState::Delivered, event_bus)),
+                Finding::Received => drop(finish_line(tray, at, LineState::Delivered, event_bus)),
                 // Without an envelope (its signed form), the line is signed and sent again.
                 Finding::Lost if line.can_be_repeated() => line.set_envelope(&[]),
-                Finding::Lost => drop(finish(tray, at, LineState::Dropped, event_bus)),
+                Finding::Lost => drop(finish_line(tray, at, LineState::Dropped, event_bus)),
             }
             has_changed = true;
             tray.asked = 0;

@@ -5,7 +5,7 @@
 
 use async_channel::Sender;
 
-use super::{Sending, dispatch::finish};
+use super::{Sending, dispatch::finish_line};
 use crate::{
     base::model::{
         Content, Room,
@@ -51,7 +51,7 @@ impl Sending {
             return;
         };
         let room = Some(found.room.clone());
-        let (words, text) = match request.deed {
+        let (correction_text, text) = match request.deed {
             ReviseAction::Reply(text) => {
                 let mode = SendMode { reply: Some(found.line()), ..mode };
                 return self.send_lines(
@@ -72,16 +72,16 @@ impl Sending {
         };
         self.drop_correction(found.line(), shared);
         if mode.is_kept && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
-            let mut line = Line::new(Some(client), shared.clocks.time().ms(), Content::Action(words));
+            let mut line = Line::new(Some(client), shared.clocks.time().ms(), Content::Action(correction_text));
             line.corrects = Some(found.line());
             line.corrected = found.data.to_vec();
-            return self.keep_line(&found.room, line, answer, shared, cx);
+            return self.add_to_outbox(&found.room, line, answer, shared, cx);
         }
         // The correction is queued, which means that it is accepted without a receiver. So the old text is
         // removed from this node even if no member is online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
-        let lines = vec![(Content::Action(words), Some(answer))];
-        self.send_linked(room, (lines, draft), mode, (client, None), shared, cx);
+        let lines = vec![(Content::Action(correction_text), Some(answer))];
+        self.send_with_draft(room, (lines, draft), mode, (client, None), shared, cx);
     }
 
     /// Follows up on a correction that this node has just sent.
@@ -152,7 +152,7 @@ impl Sending {
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
         let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
         let id = line.id;
-        let before = line.content.text().0.to_owned();
+        let original_text = line.content.text().0.to_owned();
         let content = match (&request.deed, &line.content) {
             (ReviseAction::Reply(_), _) => return None,
             (ReviseAction::Delete, _) => {
@@ -171,10 +171,10 @@ impl Sending {
         tray.lines[at].replace(content, &[]);
         let view = Box::new(tray.view(at));
         shared.membership.event_bus().emit(Event::Line(view.clone()));
-        shared.membership.event_bus().emit(Event::Withdrawn(before.clone()));
+        shared.membership.event_bus().emit(Event::Withdrawn(original_text.clone()));
         outbox.rewrite();
         outbox.answer_when_written(
-            Answer::Revised { answer: Answer::Line(view).into(), original: before },
+            Answer::Revised { answer: Answer::Line(view).into(), original: original_text },
             true,
             answer.clone(),
         );
@@ -183,14 +183,14 @@ impl Sending {
 
     /// Drops a line's unsigned correction from the outbox before a new one is added, since both would be the
     /// same revision.
-    fn drop_correction(&mut self, of: LineRef, shared: &Shared) -> Option<()> {
+    fn drop_correction(&mut self, line_ref: LineRef, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let mut lines = outbox.trays.iter().flat_map(|tray| &tray.lines);
         let id = lines
-            .find(|line| line.envelope().is_none() && line.corrects.is_some_and(|other| other.id == of.id))?
+            .find(|line| line.envelope().is_none() && line.corrects.is_some_and(|other| other.id == line_ref.id))?
             .id;
         let (tray, at) = outbox.find(id)?;
-        finish(tray, at, LineState::Dropped, shared.membership.event_bus());
+        finish_line(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         Some(())
     }

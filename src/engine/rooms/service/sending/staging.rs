@@ -72,8 +72,7 @@ struct Staged {
     topic: Option<Room>,
     /// The senders' previous marks, which are restored if the commit fails.
     marks: Vec<Progress>,
-    /// Receives the result of the commit.
-    stored: Receiver<Result<Answer, Refusal>>,
+    commit_result: Receiver<Result<Answer, Refusal>>,
 }
 
 impl Staging {
@@ -83,7 +82,7 @@ impl Staging {
 
     /// Whether the result of the commit has arrived.
     pub(super) fn is_due(&self) -> bool {
-        self.staged.as_ref().is_some_and(|staged| !staged.stored.is_empty())
+        self.staged.as_ref().is_some_and(|staged| !staged.commit_result.is_empty())
     }
 }
 
@@ -105,9 +104,9 @@ impl Sending {
         ledger.crossings.staged = envelopes.iter().map(|(_, sealed)| sealed.data.clone()).collect();
         swap_marks(room, &mut marks, shared);
         let topic = shared.membership.wire_name(room);
-        let stored = shared.log.store_ledger(room, shared.clocks.now());
+        let commit_result = shared.log.commit_ledger_now(room, shared.clocks.now());
         self.staging.with(|staging| {
-            staging.staged = Some(Staged { room: room.clone(), envelopes, topic, marks, stored })
+            staging.staged = Some(Staged { room: room.clone(), envelopes, topic, marks, commit_result })
         });
     }
 
@@ -119,7 +118,7 @@ impl Sending {
             && crossings.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room))
             && !crossings.all.is_empty()
         {
-            shared.log.commit_ledger(room, shared.clocks.now());
+            shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
     }
 
@@ -159,7 +158,7 @@ impl Sending {
     /// Publishes the staged envelopes if their commit has succeeded, or drops them if it has failed.
     pub(crate) fn poll_staged(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let staged = &mut self.staging.get_mut()?.staged;
-        let outcome = match staged.as_ref()?.stored.try_recv() {
+        let outcome = match staged.as_ref()?.commit_result.try_recv() {
             Err(TryRecvError::Empty) => return None,
             Ok(Ok(_)) => Outcome::Published,
             _ => Outcome::Dropped,
@@ -176,10 +175,12 @@ impl Sending {
             run.sealed = Timestamp::default();
             return None;
         }
-        let is_current = topic == shared.membership.wire_name(room);
+        // The room's name on the wire changes with its key. If it has changed since the envelopes were
+        // sealed, gossip does not get them, and the neighbours fetch them from the history.
+        let has_same_key = topic == shared.membership.wire_name(room);
         for (body, sealed) in envelopes {
             let (publisher, target) = self.target(room, shared)?;
-            if !is_current || publisher.hand_over(&target, &sealed, &body, cx).is_err() {
+            if !has_same_key || publisher.hand_over(&target, &sealed, &body, cx).is_err() {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
             }
             self.on_sent(
@@ -241,14 +242,14 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
         line.value().write(&mut records);
         count += 1;
     }
-    let is_of_mqtt = first.qos.is_some() || !first.properties.is_empty();
-    if count > 1 || count == 1 && is_of_mqtt {
+    let has_mqtt_metadata = first.qos.is_some() || !first.properties.is_empty();
+    if count > 1 || count == 1 && has_mqtt_metadata {
         // The values travel as records in one message with the reserved subject `BATCH`.
         return Some((Data { series: vec![0], ..Data::new(BATCH.parse().ok()?, records, false) }, count));
     }
     let bytes = Large::decode(&first.large).map_or_else(|| first.bytes.clone(), |large| large.to_bytes());
     let mut data = Data::new(first.subject.parse().ok()?, bytes, first.is_retained);
-    if is_of_mqtt && first.value().size() + first.large.len() <= TEXT_BYTES {
+    if has_mqtt_metadata && first.value().size() + first.large.len() <= TEXT_BYTES {
         data.series = first.value().unnumbered_series();
     }
     Some((data, 1))

@@ -60,7 +60,7 @@ fn with_rooms(test: impl FnOnce(&mut Rooms, &mut Context<'_>)) {
     rooms.join_room(room(), cx).expect("the room is public");
     // Until the first comparison with a neighbour has ended, the log holds the first message of each author.
     let Shared { log, clocks, .. } = &mut rooms.shared;
-    log.in_order(&room(), |order| order.on_compared(Timestamp::END, now), clocks);
+    log.with_ordering_stage(&room(), |order| order.on_compared(Timestamp::END, now), clocks);
     test(&mut rooms, cx);
 }
 

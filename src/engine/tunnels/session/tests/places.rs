@@ -42,7 +42,7 @@ fn extra_channels_have_small_windows_unless_the_other_end_is_older() {
     let (mut a, mut b) = crowd(Some(TUNNEL_PLACES), 1000);
     assert!(b.channels.iter().map(|(channel, _)| channel.memory()).sum::<usize>() < limits::TUNNEL_BYTES / 3);
     for (free, grows) in [(limits::TUNNEL_BYTES / 2, false), (limits::TUNNEL_BYTES, true)] {
-        b.log.set_free(free);
+        b.log.set_window_from_free_bytes(free);
         let sent = send(&mut a, 999, usize::MAX);
         settle(&mut a, &mut b);
         assert_eq!((sent.len(), read(&mut b, 999)), (EXTRA_WINDOW, sent));
