@@ -38,7 +38,7 @@ use crate::{
             file_rule, keep,
             mainline::MainlineConfig,
             path,
-            rooms::{Named, named_rooms},
+            rooms::{NamedRooms, named_rooms},
             service::{self, control, log_format},
             sites::web_hosts,
             state::{Kept, usual_state_dir},
@@ -80,7 +80,8 @@ impl Config {
         let mut options = all.clone();
         let room_file_rooms =
             options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
-        let given_rooms = given.room.len() + if given.room_file.is_some() { room_file_rooms.len() } else { 0 };
+        let given_rooms =
+            given.room.len() + if given.room_file.is_some() { room_file_rooms.len() } else { 0 };
         options.room.extend(room_file_rooms);
         if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
             match given_rooms {
@@ -184,7 +185,7 @@ fn check_node(
     let (mqtt, mqtt_files) = check_mqtt(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
-    let Named { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
+    let NamedRooms { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
     // These are the default listening addresses, on all interfaces.
     let everywhere = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
     let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
@@ -200,7 +201,7 @@ fn check_node(
         None
     };
     let web = if features::WEB.is_built { service::address("web", options.web.take(), 8080)? } else { None };
-    service::are_apart(metrics, web)?;
+    service::check_distinct_addresses(metrics, web)?;
     Ok(Config {
         stun_servers: stun_servers(&options.stun_server)?,
         web_origins: web_origins(&options.allow_origin)?,

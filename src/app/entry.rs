@@ -114,7 +114,9 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
         }
     }),
     (Ssh::GRAMMAR, |given, process| clients::ssh(Ssh::new(&given.own), process.ssh)),
-    (Forward::GRAMMAR, |given, process| clients::forward(Forward::new(&process.allow_shared_node(given).own))),
+    (Forward::GRAMMAR, |given, process| {
+        clients::forward(Forward::new(&process.allow_shared_node(given).own))
+    }),
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.allow_shared_node(given).own))),
     (CTL, |given, process| clients::ctl(process.allow_shared_node(given))),

@@ -208,7 +208,8 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
 
 /// Implements `warren id`: prints the peer ID and the public key, and creates the key if it is missing.
 pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
-    let uses_default_paths = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
+    let uses_default_paths =
+        args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
     // Follow the user's configuration file, to show the identity that `warren run` would use.
     let config = settings::user_file();
     if uses_default_paths && config.is_some() {
@@ -236,7 +237,8 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     // Other commands talk to the running node, which may be a service with another key.
     if features::CONTROL.is_built
         && uses_default_paths
-        && let Some(running) = ctl::running_node_status_field("peerId").filter(|running| *running != peer.to_base58())
+        && let Some(running) =
+            ctl::running_node_status_field("peerId").filter(|running| *running != peer.to_base58())
     {
         print_error(&format!(
             "the node that runs here has another key than this one; its peer ID is {running}"
@@ -294,10 +296,10 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
     config.name_notes = NameNotes::of(&config);
-    config.source.is_service = !config.stdin && !config.source.forbids_memory;
+    config.source.is_service = !config.stdin && !config.source.forbids_remembering;
     if features::HISTORY.is_built {
         // Decide what the node remembers across restarts.
-        config.settle_memory();
+        config.decide_what_to_remember();
     }
     let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
     // Record the paths of the key and the history for `warren backup`.
@@ -445,7 +447,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().with_may_grant(has_grants);
     let Some(kept) = &config.kept else { return handle };
-    let rights = token_rights::of(kept);
+    let rights = token_rights::load(kept);
     let is_limited = rights == TokenRights::Limited && !has_grants;
     if is_limited {
         logs::warn!(
@@ -473,7 +475,8 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         let wants_late = config.mqtt_late;
         let is_site = config.mqtt_site;
         spawn_when_open(&host.executor, handle, server, move |server, _, handle| {
-            let server = server.with_access_control(files, origins).with_session_file(stored).with_late_if(wants_late);
+            let server =
+                server.with_access_control(files, origins).with_session_file(stored).with_late_if(wants_late);
             server.with_site_if(is_site).serve(mqtt, bytes, handle)
         })
         .detach();
@@ -623,7 +626,8 @@ async fn run_to_end(
             None => (timeout(GOODBYE, frontend).await.unwrap_or(Ok(())), true),
         }
     };
-    let interruption = saved.get().is_none().then(|| "a second signal came before its files were written".into());
+    let interruption =
+        saved.get().is_none().then(|| "a second signal came before its files were written".into());
     if let Some(why) = handle.faults.why_unsaved().or(interruption) {
         return Err(Fault::Unsaved(why));
     }

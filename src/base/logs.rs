@@ -220,7 +220,10 @@ mod tests {
     #[test]
     fn a_filter_for_lines_that_are_left_out_is_noticed() {
         let named = |filter| if cfg!(feature = "libp2p-log") { None } else { Some(filter) };
-        assert_eq!(omitted_target("warren=debug,libp2p_swarm::handler=trace"), named("libp2p_swarm::handler"));
+        assert_eq!(
+            omitted_target("warren=debug,libp2p_swarm::handler=trace"),
+            named("libp2p_swarm::handler")
+        );
         assert_eq!(omitted_target("libp2p"), named("libp2p"));
         assert_eq!(omitted_target("info,warren::libp2p=debug"), None);
     }

@@ -291,7 +291,9 @@ impl Handle {
             Some(refusal) => Err(refusal),
             // Some commands need slow work first, such as hashing a body. This client's task does that work,
             // so that the node is not blocked.
-            None if features::HAS_LARGE && command.needs_preparation() => self.prepare(command, mode, is_remote).await,
+            None if features::HAS_LARGE && command.needs_preparation() => {
+                self.prepare(command, mode, is_remote).await
+            }
             None => Ok(Prepared::Command(command)),
         };
         let client = self.requests.client();

@@ -186,7 +186,7 @@ impl<'a> Directory<'a> {
             let namings = namings?;
             return Ok(namings.first().map(|naming| naming.peer).map(|peer| (peer, namings)));
         };
-        let was_contact = contacts.once_called(word).is_some_and(|peer| peer != leaf.peer);
+        let was_contact = contacts.peer_by_former_name(word).is_some_and(|peer| peer != leaf.peer);
         if was_contact || self.rooms.rosters().iter().any(|roster| people::is_reserved(roster, word)) {
             return Err(reserved_name_refusal(word, &leaf));
         }
@@ -226,8 +226,13 @@ impl<'a> Directory<'a> {
     fn roster_names_of(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
-        rosters.retain(|roster| people::resolve_in_roster(roster, word, false).is_ok_and(|found| found.contains(&peer)));
-        Ok(rosters.iter().filter_map(|roster| self.rooms.membership().current_naming(&roster.room, peer)).collect())
+        rosters.retain(|roster| {
+            people::resolve_in_roster(roster, word, false).is_ok_and(|found| found.contains(&peer))
+        });
+        Ok(rosters
+            .iter()
+            .filter_map(|roster| self.rooms.membership().current_naming(&roster.room, peer))
+            .collect())
     }
 
     /// Returns all devices that have this name in the rosters, unless a contact has the name.
@@ -263,8 +268,9 @@ impl<'a> Directory<'a> {
         if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
             return None;
         }
-        let one =
-            |roster: &Roster| people::resolve_in_roster(roster, word, true).ok().filter(|found| found.len() == 1)?.pop();
+        let one = |roster: &Roster| {
+            people::resolve_in_roster(roster, word, true).ok().filter(|found| found.len() == 1)?.pop()
+        };
         self.rooms.rosters().iter().find_map(one)
     }
 
@@ -400,7 +406,8 @@ impl<'a> Directory<'a> {
     /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname, which is
     /// marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        let seen = || Some(self.rooms.membership().shown_name_in_any_room(peer, self.seen.get(peer)?.nick.clone()?));
+        let seen =
+            || Some(self.rooms.membership().shown_name_in_any_room(peer, self.seen.get(peer)?.nick.clone()?));
         self.rooms
             .membership()
             .contact_name(peer)

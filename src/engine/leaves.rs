@@ -156,7 +156,12 @@ impl Leaves {
             }
             Event::Written(Ok(enrolments)) => {
                 self.hub.registry.on_stored(enrolments);
-                return self.held_calls.take().into_iter().filter_map(|call| self.on_call(call, rooms)).collect();
+                return self
+                    .held_calls
+                    .take()
+                    .into_iter()
+                    .filter_map(|call| self.on_call(call, rooms))
+                    .collect();
             }
             // The store reports the cause as a fault, and tries again.
             Event::Written(Err(_)) => {

@@ -616,7 +616,9 @@ impl Node {
     /// Returns why the web page or an operator (a peer that controls this node) must not give a command, or
     /// `None` if they may.
     fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
-        remote::refusal(command, self.rooms.membership().room_names().first(), &|grantee| self.has_rights(grantee))
+        remote::refusal(command, self.rooms.membership().room_names().first(), &|grantee| {
+            self.has_rights(grantee)
+        })
     }
 
     fn who_am_i(&self) -> WhoAmI {

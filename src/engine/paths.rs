@@ -267,7 +267,8 @@ impl Paths {
     /// if the peer is relayed and is or becomes a contact. A stranger must not be able to direct this node's
     /// dials there.
     pub(crate) fn on_introduced(&mut self, peer: PeerId, addrs: &[Multiaddr], connections: &Connections) {
-        if !connections.table.is_relayed(&peer) || self.private_addrs.iter().any(|(other, _)| *other == peer) {
+        if !connections.table.is_relayed(&peer) || self.private_addrs.iter().any(|(other, _)| *other == peer)
+        {
             return;
         }
         let mut private_addrs = Vec::new();

@@ -170,7 +170,10 @@ impl Listener {
 
     /// Polls all listeners, and forwards their datagrams. Returns the request for a new client's channel, or
     /// the reason why a client was not served.
-    pub(crate) fn poll_all(listeners: &mut [Self], cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
+    pub(crate) fn poll_all(
+        listeners: &mut [Self],
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<OpenChannel, Refusal>> {
         for at in 0..listeners.len() {
             if let ready @ Poll::Ready(_) = listeners[at].poll(cx) {
                 // Move the listener to the end, so that all take turns and `add` finds it there.
@@ -256,7 +259,8 @@ impl Listener {
             return Poll::Ready(Ok(accepted));
         };
         let length = ready!(self.socket.poll_read(cx, |socket| udp.receive(socket)))?;
-        let is_from_sender = |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
+        let is_from_sender =
+            |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
         if let Some(at) = self.clients.iter().rposition(is_from_sender) {
             let client = self.clients.remove(at);
             if let Some(flow) = &client.flow {

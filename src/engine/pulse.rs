@@ -163,7 +163,8 @@ impl Pulse {
                 if self.watchers.insert(peer) {
                     let stream = self.protocol.open(peer);
                     self.spawn(
-                        async move { beat(peer, stream.await.ok().map(Box::new), own_timeout, false).await }.boxed(),
+                        async move { beat(peer, stream.await.ok().map(Box::new), own_timeout, false).await }
+                            .boxed(),
                     );
                 }
             }
@@ -187,10 +188,14 @@ impl Pulse {
             StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own_timeout, false),
             // The patience has grown since these waits began, so wait again. Asking the room would add to the
             // load.
-            StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout)) if has_grown && applied_timeout < own_timeout => {
+            StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout))
+                if has_grown && applied_timeout < own_timeout =>
+            {
                 self.watch(caller, stream, own_timeout, true)
             }
-            StreamEvent::Done(PulseResult::Unanswered(peer, applied_timeout)) if applied_timeout < own_timeout => {
+            StreamEvent::Done(PulseResult::Unanswered(peer, applied_timeout))
+                if applied_timeout < own_timeout =>
+            {
                 self.ping(peer, Duration::ZERO, own_timeout)
             }
             StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout)) => {
@@ -282,7 +287,9 @@ impl Pulse {
             let began = Instant::now();
             // The timeout is random, so that one neighbour times out first and asks the room on behalf of
             // all.
-            match timeout_awake(own_timeout.ping() / 100 * fastrand::u32(150..250), own_timeout, exchange).await {
+            match timeout_awake(own_timeout.ping() / 100 * fastrand::u32(150..250), own_timeout, exchange)
+                .await
+            {
                 Some(Ok(_)) => PulseResult::Pinged(peer, began.elapsed()),
                 Some(Err(_)) => PulseResult::NotPinged(peer),
                 None => PulseResult::Unanswered(peer, own_timeout),
@@ -296,7 +303,13 @@ impl Pulse {
 
     /// Starts a task that reads a peer's beats until one is missed, or until the next one arrives if
     /// `has_missed`.
-    fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut peer_timeout: OfflineAfter, has_missed: bool) {
+    fn watch(
+        &mut self,
+        caller: Caller,
+        mut stream: Box<Stream>,
+        mut peer_timeout: OfflineAfter,
+        has_missed: bool,
+    ) {
         let watch = async move {
             let mut byte = [0];
             let mut is_late = false;
@@ -330,7 +343,11 @@ impl Pulse {
 
 /// Like `timeout`, but starts once more if this node was stalled when the time ran out. Its peers may share
 /// the busy processor.
-async fn timeout_awake<T>(limit: Duration, own_timeout: OfflineAfter, work: impl Future<Output = T>) -> Option<T> {
+async fn timeout_awake<T>(
+    limit: Duration,
+    own_timeout: OfflineAfter,
+    work: impl Future<Output = T>,
+) -> Option<T> {
     let mut work = pin!(work);
     for _ in 0..2 {
         let stalled_after = Instant::now() + limit + own_timeout.slack();

@@ -327,7 +327,8 @@ impl Rendezvous {
             (!state.announcement.busy).then(|| self.held_until.map_or(due, |until| due.max(until)))
         };
         let lookup = |state: &RoomTasks| (!state.lookup.busy).then_some(state.lookup.due);
-        let due = self.rooms.values().flat_map(|state| [announcement(state), lookup(state)]).flatten().min()?;
+        let due =
+            self.rooms.values().flat_map(|state| [announcement(state), lookup(state)]).flatten().min()?;
         Some(PACE.next_token(self.pace, due))
     }
 
@@ -337,7 +338,7 @@ impl Rendezvous {
     }
 
     fn tasks(&self) -> impl Iterator<Item = &Task> {
-        self.rooms.values().flat_map(|state| [&state.provide, &state.lookup])
+        self.rooms.values().flat_map(|state| [&state.announcement, &state.lookup])
     }
 }
 

@@ -35,7 +35,7 @@ pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{
     history::ledger::crossings::LinkProgress,
     service::{
-        Arrival, Outcome, Progress, AwaitedFile,
+        Arrival, AwaitedFile, Outcome, Progress,
         bridge::{Bridge, BridgedLine, FarEnd, Read},
     },
     settings::Settings,

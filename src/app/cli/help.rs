@@ -147,7 +147,11 @@ fn list_options(text: &mut String, grammar: &Grammar, is_full_help: bool) {
         if is_full_help && !spec.heading.is_empty() {
             heading = spec.heading;
         }
-        if (lists_all_options || spec.is_everyday) && !spec.is_hidden && !spec.is_operand && spec.is_in(grammar.mode) {
+        if (lists_all_options || spec.is_everyday)
+            && !spec.is_hidden
+            && !spec.is_operand
+            && spec.is_in(grammar.mode)
+        {
             let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             let value = spec.value.map(|name| format!(" <{name}>")).unwrap_or_default();
             let help = if is_full_help { spec.help } else { brief(spec.help) };

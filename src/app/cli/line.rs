@@ -125,12 +125,16 @@ impl<'a> Line<'a> {
         }
         let without_trailers = without_trailers(value);
         let repeats = TABLE[at].times == Times::Many;
-        let list =
-            if repeats { without_trailers.strip_prefix('[').and_then(|list| list.strip_suffix(']')) } else { None };
+        let list = if repeats {
+            without_trailers.strip_prefix('[').and_then(|list| list.strip_suffix(']'))
+        } else {
+            None
+        };
         // `check` cannot validate these two options without the other lines, but neither may contain blanks.
         let has_forbidden_blank =
             matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
-        let is_list = list.is_some() || repeats && without_trailers.contains(',') && !without_trailers.contains("warren:");
+        let is_list = list.is_some()
+            || repeats && without_trailers.contains(',') && !without_trailers.contains("warren:");
         if !has_forbidden_blank && add(value).is_ok() {
             let is_ambiguous = is_list || without_trailers != value && !without_trailers.ends_with("room");
             return Ok(is_ambiguous.then_some(value));

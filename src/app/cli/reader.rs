@@ -80,7 +80,8 @@ impl CommandLine {
 
     /// Parses the words, and recurses for each nested subcommand.
     pub(super) fn read(&mut self, words: &[&str]) -> Result<(), Stop> {
-        let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH_PLACEHOLDER } else { word }).collect();
+        let masked: Vec<&str> =
+            words.iter().map(|word| if *word == "-" { DASH_PLACEHOLDER } else { word }).collect();
         let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
         for (field, values) in &parsed.options {
             for value in values {
@@ -147,7 +148,10 @@ impl CommandLine {
             return Stop::NoValue(option, why.trim_end_matches('.').into());
         }
         let oversized = words.iter().filter(|word| word.len() > limits::OPTION_BYTES);
-        Stop::Invalid(oversized.fold(why.replace(DASH_PLACEHOLDER, "-"), |why, word| why.replace(word, &shortened(word))))
+        Stop::Invalid(
+            oversized
+                .fold(why.replace(DASH_PLACEHOLDER, "-"), |why, word| why.replace(word, &shortened(word))),
+        )
     }
 
     /// Records one occurrence of the option `field`, after checking that this subcommand accepts it.
@@ -169,7 +173,9 @@ impl CommandLine {
             let start = shortened(value);
             let bytes = value.len();
             let max_bytes = limits::OPTION_BYTES;
-            return Err(format!("{option} '{start}' has {bytes} bytes; at most {max_bytes} fit in an option"));
+            return Err(format!(
+                "{option} '{start}' has {bytes} bytes; at most {max_bytes} fit in an option"
+            ));
         }
         // The parser misses some duplicates: it sees one level of subcommands at a time, and lets an option
         // repeat if any of the commands that it serves allows that.

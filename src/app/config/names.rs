@@ -126,7 +126,7 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                 }
             };
             let current_peer = list.called(&name).map(|contact| contact.peer);
-            let former_peer = list.once_called(&name);
+            let former_peer = list.peer_by_former_name(&name);
             if current_peer.or(former_peer).is_none() && error.is_none() {
                 let error_prefix = if word == value.trim() { String::new() } else { format!("'{value}': ") };
                 let why = format!(
@@ -134,7 +134,8 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                 );
                 error = Some(ConfigError::Grant { option, why });
             }
-            let peer = current_peer.or(former_peer.filter(|peer| option == "deny" || list.get(peer).is_some()));
+            let peer =
+                current_peer.or(former_peer.filter(|peer| option == "deny" || list.get(peer).is_some()));
             // Without any value, `--allow` would admit all peers, so an unresolved name becomes a random peer
             // ID.
             if let Some(peer) = peer.or((option == "allow").then(PeerId::random)) {

@@ -88,8 +88,12 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
         usual.reservations as u64,
         limits::RELAY_RESERVATIONS_MOST,
     )?;
-    let circuits =
-        parse_limit("max-circuits", &options.max_circuits, usual.circuits as u64, limits::RELAY_CIRCUITS_MOST)?;
+    let circuits = parse_limit(
+        "max-circuits",
+        &options.max_circuits,
+        usual.circuits as u64,
+        limits::RELAY_CIRCUITS_MOST,
+    )?;
     let is_set_by_user = options.max_reservations.is_some() || options.max_circuits.is_some();
     if is_set_by_user && reservations + circuits > max_peers as u64 {
         print_error(&format!(

@@ -97,8 +97,9 @@ pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
 
 /// Formats a `gap` event, which reports missing messages.
 pub(super) fn gap(gap: &JsonValue) -> String {
-    let author =
-        gap.has("peerId").then(|| if gap.has("device") { label_via(gap.text("device"), gap) } else { label(gap) });
+    let author = gap
+        .has("peerId")
+        .then(|| if gap.has("device") { label_via(gap.text("device"), gap) } else { label(gap) });
     text::gap(gap.text("room"), author, gap.number("count").unwrap_or_default() as u32)
 }
 

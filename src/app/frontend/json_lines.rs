@@ -289,7 +289,8 @@ async fn write(
             match next {
                 Next::Event(item) => {
                     let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
-                    held_event = Some((item, if is_followed { state.follows.load(Ordering::Relaxed) } else { 0 }));
+                    held_event =
+                        Some((item, if is_followed { state.follows.load(Ordering::Relaxed) } else { 0 }));
                 }
                 Next::Answer(line) => push_line(&mut lines, &line),
             }
@@ -299,8 +300,11 @@ async fn write(
             if lines.len() >= FLUSH_BYTES {
                 break;
             }
-            let event =
-                if held_event.is_some() || state.is_paused() { None } else { events.try_recv().map(Next::Event) };
+            let event = if held_event.is_some() || state.is_paused() {
+                None
+            } else {
+                events.try_recv().map(Next::Event)
+            };
             let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
             next = ready;
         }

@@ -441,8 +441,14 @@ impl Server {
         due = Uptime::earliest(due, self.stored.as_ref().and_then(|stored| stored.journal.as_ref()?.due));
         for Client { connection, .. } in &mut self.clients {
             due = Uptime::earliest(due, Uptime::earliest(connection.deadline(), connection.congested_until));
-            due = Uptime::earliest(due, connection.upload_wait_deadline.filter(|until| *until > self.broker.now));
-            due = Uptime::earliest(due, Uptime::earliest(connection.gathering.due(), connection.unstored_disconnect_at));
+            due = Uptime::earliest(
+                due,
+                connection.upload_wait_deadline.filter(|until| *until > self.broker.now),
+            );
+            due = Uptime::earliest(
+                due,
+                Uptime::earliest(connection.gathering.due(), connection.unstored_disconnect_at),
+            );
             if connection.output.is_empty() {
                 connection.output = Vec::new();
             }

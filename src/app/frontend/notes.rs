@@ -17,7 +17,9 @@ use crate::{
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
 
 /// Returns the notes for a new invitation, mainly on older versions that cannot honour its terms.
-pub(super) fn for_new_invitation(IssuedInvitation { role, terms, older_owners, .. }: &IssuedInvitation) -> Vec<String> {
+pub(super) fn for_new_invitation(
+    IssuedInvitation { role, terms, older_owners, .. }: &IssuedInvitation,
+) -> Vec<String> {
     let mut notes = Vec::new();
     for (applies, effect) in [
         (terms.is_once, "may admit more than one device by this invitation"),

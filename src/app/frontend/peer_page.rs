@@ -76,7 +76,8 @@ impl PeerPage {
     }
 
     fn new(html: String) -> io::Result<Self> {
-        let placeholder_offset = html.find(CONFIG_PLACEHOLDER).ok_or_else(|| io::Error::other("it lacks <!--config-->"))?;
+        let placeholder_offset =
+            html.find(CONFIG_PLACEHOLDER).ok_or_else(|| io::Error::other("it lacks <!--config-->"))?;
         Ok(PeerPage { html, placeholder_offset })
     }
 

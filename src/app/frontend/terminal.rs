@@ -161,8 +161,11 @@ pub(crate) async fn serve(
             future::or(edit, future::or(read(style, Source::Editor(lines), replies, None), notice)).await
         }
         Err(output) => {
-            future::or(write(style, events, updates, output), read(style, Source::Stdin(input), replies, None))
-                .await
+            future::or(
+                write(style, events, updates, output),
+                read(style, Source::Stdin(input), replies, None),
+            )
+            .await
         }
     }
 }
@@ -235,7 +238,9 @@ async fn read(
         updates.push(ScreenUpdate::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::UserCommand(UserCommand { command: Command::Quit, .. }) if attached().is_some() => break,
+            ParsedLine::UserCommand(UserCommand { command: Command::Quit, .. }) if attached().is_some() => {
+                break;
+            }
             ParsedLine::UserCommand(mut user_command) => {
                 if let Some(attached) = attached() {
                     attached.resolve_path(&mut user_command.command);
@@ -415,7 +420,9 @@ fn apply_answer(
     style: Style<'_>,
     current: &mut Option<Room>,
 ) -> String {
-    if let (_, Answer::Joined { room, .. }) | (RoomChange::InvitePrivate(Some(room)), _) = (room_change, &answer) {
+    if let (_, Answer::Joined { room, .. }) | (RoomChange::InvitePrivate(Some(room)), _) =
+        (room_change, &answer)
+    {
         *current = Some(room.clone());
     }
     let text = style.answer(asked, answer);
@@ -442,7 +449,8 @@ fn apply_answer(
 /// `current`: the next lines are meant for it, and must not go to the previous room.
 fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) -> String {
     if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
-        && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::InvitePrivate(Some(room)) = room_change
+        && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::InvitePrivate(Some(room)) =
+            room_change
     {
         *current = Some(room.clone());
     }

@@ -76,7 +76,8 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         named: config.servers.len(),
         ..driver::Config::default()
     };
-    let (driver, stun) = driver::new(quic.datagrams(DatagramKind::Stun), stun_config).map_err(|e| e.to_string())?;
+    let (driver, stun) =
+        driver::new(quic.datagrams(DatagramKind::Stun), stun_config).map_err(|e| e.to_string())?;
     let stun_task = task::spawn(executor, driver);
     stun.addresses_changed();
     let mut verdicts = Verdicts::new();

@@ -34,7 +34,8 @@ use crate::{
 };
 
 /// The options that still have an effect when attaching: they locate the node, or name rooms to join.
-const OPTIONS_APPLIED_WHEN_ATTACHING: [&str; 6] = ["config", "control", "identity", "room", "room-file", "state-dir"];
+const OPTIONS_APPLIED_WHEN_ATTACHING: [&str; 6] =
+    ["config", "control", "identity", "room", "room-file", "state-dir"];
 
 /// Attaches to the running node, and returns `true` when the user ends the chat. Returns `false` if this
 /// process should run a node of its own.
@@ -56,7 +57,9 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
         // No node holds the key. Check whether the user seems to mean another node, such as a service.
         match other_node::check(config) {
             // Only warn, since a user may well want to chat with a key of their own.
-            Ok(()) | Err(OtherNode::NeedsSudo) if uses_default_paths && Path::new(SERVICE_SOCKETS[0]).exists() => {
+            Ok(()) | Err(OtherNode::NeedsSudo)
+                if uses_default_paths && Path::new(SERVICE_SOCKETS[0]).exists() =>
+            {
                 print_error(
                     "this is not the node of the machine's service; for that one: sudo warren run --state-dir /var/lib/warren",
                 )

@@ -166,7 +166,8 @@ fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
 /// verified. Unless `may_lose_data` is set, it also stays if it may have data that the new one lacks.
 fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents, String> {
     let earlier = files::open(path).ok().filter(backup::is_backup_file);
-    if earlier.is_none() && store::exists(path) && !path.metadata().is_ok_and(|metadata| metadata.len() == 0) {
+    if earlier.is_none() && store::exists(path) && !path.metadata().is_ok_and(|metadata| metadata.len() == 0)
+    {
         return Err(format!(
             "'{}' exists and is no backup; remove it, or choose another name",
             path.display()
@@ -219,8 +220,9 @@ fn possible_loss(earlier: &File, new: &Contents, source: &Source) -> Option<Stri
             Some("the earlier backup has received files, and the node has lost their folder".into())
         }
         old => {
-            let is_lost =
-                |name: &&str| !new.permanent_files.contains(name) && (source.with_history || *name != "history.db");
+            let is_lost = |name: &&str| {
+                !new.permanent_files.contains(name) && (source.with_history || *name != "history.db")
+            };
             old.permanent_files
                 .into_iter()
                 .find(is_lost)

@@ -62,7 +62,8 @@ pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
 
 /// Implements `warren id`. It is also how a user deliberately creates a key beside the system service's.
 pub(crate) fn id(mut args: cli::Id) -> Result<(), Fault> {
-    let uses_default_paths = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
+    let uses_default_paths =
+        args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
     if features::CONTROL.is_built && uses_default_paths {
         match other_node::check_user() {
             Ok(()) => {}
@@ -263,7 +264,7 @@ fn configure(args: cli::NodeOptions, has_user_identity: bool) -> Result<Config, 
     // The node remembers state, so it has the user's nickname. If it joins a room while it pairs with another
     // node, that room is available to a later `warren run`.
     config.history = None;
-    config.remembers = has_user_identity && !config.source.forbids_memory;
+    config.remembers = has_user_identity && !config.source.forbids_remembering;
     config.mail.is_off = true;
     config.proxy = Proxy::from_environment();
     logs::set(config.log);

@@ -131,7 +131,13 @@ impl Packer {
         if let Some(Head { entry: Entry::LeftOut(reason), path, .. }) = &head {
             self.exceptions.on_left_out(path, *reason);
         }
-        Ok(head.map(|head| CurrentEntry { pending_header: head.encode(), remaining_bytes: head.size, head, file, spoiled: None }))
+        Ok(head.map(|head| CurrentEntry {
+            pending_header: head.encode(),
+            remaining_bytes: head.size,
+            head,
+            file,
+            spoiled: None,
+        }))
     }
 
     /// Fills a buffer with the next bytes of an entry's contents, or with zeros if its file is spoiled.
@@ -158,7 +164,11 @@ impl Packer {
 
     /// Reads the next part of an entry's file. The size and modification time are checked after the read, so
     /// the receiver never keeps a mix of two versions.
-    fn read_file(&self, CurrentEntry { head, remaining_bytes, file, .. }: &mut CurrentEntry, buffer: &mut [u8]) -> io::Result<()> {
+    fn read_file(
+        &self,
+        CurrentEntry { head, remaining_bytes, file, .. }: &mut CurrentEntry,
+        buffer: &mut [u8],
+    ) -> io::Result<()> {
         let file = match file {
             Some(file) => file,
             None => {

@@ -154,12 +154,15 @@ fn write_body(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
 /// Reads one part of the received file `number`, from `offset` on. `transfers` lists the node's transfers.
 fn read_received_part(transfers: &[Transfer], number: u64, offset: u64) -> Result<Answer, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot read file {number}: {why}"));
-    let found =
-        transfers.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
+    let found = transfers
+        .iter()
+        .find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
     let transfer = found.ok_or_else(|| refuse(&"this node has not received it whole"))?;
     let path = os_text::decode(&transfer.path);
     // Symbolic links are rejected, because one could lead to any file of the node's user.
-    if !fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_file() && metadata.len() == transfer.size) {
+    if !fs::symlink_metadata(&path)
+        .is_ok_and(|metadata| metadata.is_file() && metadata.len() == transfer.size)
+    {
         return Err(refuse(&"it is a folder, or was moved or changed; look on the node's machine"));
     }
     let mut bytes = vec![0; transfer.size.saturating_sub(offset).min(limits::PART_BYTES as u64) as usize];

@@ -85,7 +85,8 @@ pub(crate) fn bootstrap_option(addr: &Multiaddr) -> Option<String> {
     let text = addr.to_string();
     let is_own_machine = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
         || text.split('/').any(|part| part == "localhost");
-    (is_shell_safe(&text) && !is_own_machine && !scope::is_circuit(addr)).then(|| format!("--bootstrap {text}"))
+    (is_shell_safe(&text) && !is_own_machine && !scope::is_circuit(addr))
+        .then(|| format!("--bootstrap {text}"))
 }
 
 /// Returns the options for the mainline DHT. A DHT that this node enters through `hosts` may be separate from

@@ -201,7 +201,13 @@ impl Feed {
 
     /// Queues a retained message from the follower's walk, unless the follower receives it as a line of the log.
     /// `is_in_history` says whether the history also has it among its ordinary messages.
-    pub(crate) fn queue_retained(&self, post: &Post, line: &LineInfo, is_in_history: bool, queue: &mut Queue) {
+    pub(crate) fn queue_retained(
+        &self,
+        post: &Post,
+        line: &LineInfo,
+        is_in_history: bool,
+        queue: &mut Queue,
+    ) {
         let Some(Follower { start_point, walk, .. }) = &self.follower else { return };
         let Some(message) = &post.message else { return };
         let comes_from_log = is_in_history
@@ -291,9 +297,13 @@ impl Feed {
         if let Some(start) = previous
             && let Some(follower) = &mut self.follower
         {
-            let unknown =
-                if follower.start_point.is_native { end.min(forgotten_before).saturating_sub(start) } else { 0 };
-            follower.unreported_offsets = follower.unreported_offsets.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
+            let unknown = if follower.start_point.is_native {
+                end.min(forgotten_before).saturating_sub(start)
+            } else {
+                0
+            };
+            follower.unreported_offsets =
+                follower.unreported_offsets.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
             follower.skipped_offsets = end - start;
         }
     }
@@ -301,8 +311,8 @@ impl Feed {
     /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was written at
     /// the time `written_by`.
     pub(crate) fn was_present_for(&self, head: &Post, offset: u64, written_by: Steady) -> bool {
-        let line =
-            LineInfo { end: LineInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }.redated_to(written_by);
+        let line = LineInfo { end: LineInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }
+            .redated_to(written_by);
         self.start_point()
             .is_some_and(|start_point| start_point.had_begun_at(offset) && start_point.wants(&line))
     }
@@ -369,8 +379,10 @@ impl Feed {
 
     /// Returns how many lines of its run the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
-        let is_skipped =
-            self.follower.as_ref().is_some_and(|follower| u64::from(post.place.number) <= follower.skipped_offsets);
+        let is_skipped = self
+            .follower
+            .as_ref()
+            .is_some_and(|follower| u64::from(post.place.number) <= follower.skipped_offsets);
         let first = first_line_at(post, if is_skipped { self.bookmark } else { None });
         // If the cursor has no position in a run, the reader may still have read the run, and the cursor has
         // forgotten it.
@@ -490,7 +502,10 @@ impl Feed {
         if count == 0 && !post.is_cut {
             return;
         }
-        let Some(Follower { start_point, unreported_offsets, skipped_offsets, .. }) = &mut self.follower else { return };
+        let Some(Follower { start_point, unreported_offsets, skipped_offsets, .. }) = &mut self.follower
+        else {
+            return;
+        };
         let author = first.end.author;
         let mark = Mark { log: start_point.mark().log, offset };
         let read = self.cursor.position(author, post.place.run).copied();

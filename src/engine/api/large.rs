@@ -116,7 +116,10 @@ impl Handle {
 
     /// Like [`Self::hold_as_body`], but also stores the body, for a client that sends the reference in a message of its
     /// own. Returns the body and the data that refers to it, or `None` if the payload needs no body.
-    pub(crate) fn store_as_body(&self, command: Command) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
+    pub(crate) fn store_as_body(
+        &self,
+        command: Command,
+    ) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
         Box::pin(async move {
             let Prepared::Held(room, body, data) = self.hold_as_body(command).await? else { return Ok(None) };
             self.ask_bodies(BodyCommand::Store(room, body.clone())).await?;

@@ -99,7 +99,9 @@ pub(crate) struct Queue {
 impl Queue {
     /// Whether the reader wants a post of a room that it does not follow.
     pub(super) fn wants(&self, post: &Post) -> bool {
-        post.message.as_ref().is_some_and(|message| !self.wants_only_chat || message.content.is_conversation())
+        post.message
+            .as_ref()
+            .is_some_and(|message| !self.wants_only_chat || message.content.is_conversation())
             && self.filter.is_none()
             && !self.is_broker()
             && match post.origin {

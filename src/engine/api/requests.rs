@@ -161,7 +161,9 @@ impl Requests {
                 answer,
                 client,
                 ..
-            }) if client == self.latest_sender && room == *batch_room && mode == batch_mode => Some((content, Some(answer))),
+            }) if client == self.latest_sender && room == *batch_room && mode == batch_mode => {
+                Some((content, Some(answer)))
+            }
             other => {
                 self.waiting.push_front(other);
                 None

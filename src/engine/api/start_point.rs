@@ -16,7 +16,7 @@ use crate::base::model::{
     Timestamp,
     cursor::{Author, Beginning, Cursor, Mark, Position, SequenceNumber, Skipped, author_of},
     dating::{Dating, Steady},
-    limits::{CLOCKS_AGREE, CLOCK_SET_BACK},
+    limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
     post::{Origin, Post},
 };
 
@@ -95,13 +95,20 @@ impl StartPoint {
         }
         let log = present.mark.log;
         let end_offset = is_from_now.then_some(present.mark.offset);
-        let read_offset =
-            cursor.marks.iter().filter_map(|mark| Some(length_of(mark.log)?.min(mark.offset))).max().or(end_offset);
+        let read_offset = cursor
+            .marks
+            .iter()
+            .filter_map(|mark| Some(length_of(mark.log)?.min(mark.offset)))
+            .max()
+            .or(end_offset);
         // The upper half of a log's ID stays the same across restarts, so this keeps the cursor's beginning
         // only if it was recorded at this node.
-        let local_beginning = cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read_offset.is_some());
-        let beginning = local_beginning.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
-        let restart_offset = if beginning.log == log { u64::MAX } else { length_of(beginning.log).unwrap_or(0) };
+        let local_beginning =
+            cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read_offset.is_some());
+        let beginning =
+            local_beginning.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
+        let restart_offset =
+            if beginning.log == log { u64::MAX } else { length_of(beginning.log).unwrap_or(0) };
         let offset = read_offset.unwrap_or(0);
         cursor.is_partial |= is_resumed && cursor.beginning.is_none();
         cursor.has_forgotten = cursor.start > beginning.start;
@@ -154,8 +161,8 @@ impl StartPoint {
     /// Whether a line was unread when the reader began, judged only by positions, marks and clocks.
     fn wants_above_floor(&self, line: &LineInfo) -> bool {
         let LineInfo { end, written, offset, .. } = *line;
-        let is_new =
-            written.at >= self.beginning.steady || offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
+        let is_new = written.at >= self.beginning.steady
+            || offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
         let is_live = written.is_exact && written.at >= self.beginning.steady
             || offset.is_some_and(|(offset, origin)| {
                 origin != Origin::Earlier && offset >= self.present.mark.offset
@@ -176,7 +183,8 @@ impl StartPoint {
             (_, Some(read)) if end.time > read.time => true,
             (_, Some(read)) => {
                 let is_set_back = self.author_time(end.time, written).ahead(CLOCK_SET_BACK) < read.time;
-                is_set_back && (is_new || (written.is_exact || !written.is_dated) && self.is_since_start(line))
+                is_set_back
+                    && (is_new || (written.is_exact || !written.is_dated) && self.is_since_start(line))
             }
             (_, None) => {
                 is_live

@@ -134,7 +134,12 @@ impl Handle {
 
     /// Sends [`Command::Follow`]. Returns the cursor (the reading position in the room) from which the events
     /// continue. With `wants_retained`, the client also gets the retained messages from before `start`.
-    pub(crate) async fn follow(&self, room: Room, start: Start, wants_retained: bool) -> Result<Cursor, Refusal> {
+    pub(crate) async fn follow(
+        &self,
+        room: Room,
+        start: Start,
+        wants_retained: bool,
+    ) -> Result<Cursor, Refusal> {
         let command = Command::Follow { room: Some(room), start, wants_retained, joins_batches: false };
         answer!(self.request(command).await, Answer::Following(_, cursor) => cursor)
     }

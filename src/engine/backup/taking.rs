@@ -182,8 +182,9 @@ impl BackupJob<'_> {
                     && now.is_file()
                 {
                     let mut matches_of_path = all.iter().filter(|(_, then)| then.path == path);
-                    is_same &= matches_of_path.next().is_some_and(|(_, then)| then.metadata.ino() == now.ino())
-                        && matches_of_path.next().is_none();
+                    is_same &=
+                        matches_of_path.next().is_some_and(|(_, then)| then.metadata.ino() == now.ino())
+                            && matches_of_path.next().is_none();
                 }
                 Ok(())
             })?;
@@ -249,7 +250,12 @@ impl BackupJob<'_> {
     }
 
     /// Adds the entries of a directory whose names `is_wanted` selects.
-    fn add_entries(&mut self, dir: &Path, backup_path: &[u8], is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
+    fn add_entries(
+        &mut self,
+        dir: &Path,
+        backup_path: &[u8],
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Result<()> {
         each_entry(dir, &mut |path, name| {
             if is_wanted(&String::from_utf8_lossy(name))
                 && let Some(snapshot) = Snapshot::of(path, false)?
@@ -277,7 +283,9 @@ impl BackupJob<'_> {
             Ok(())
         })?;
         let already_added = [names::MQTT_JOURNAL, names::DATABASE, names::WAL];
-        self.add_entries(dir, backup_path, &|name| names::belongs_to_history(name) && !already_added.contains(&name))
+        self.add_entries(dir, backup_path, &|name| {
+            names::belongs_to_history(name) && !already_added.contains(&name)
+        })
     }
 
     /// Adds the history's database and its write-ahead log.
@@ -300,7 +308,9 @@ impl BackupJob<'_> {
         // Once the whole log is in the main file, the next write restarts the log. That happens at most once
         // under the lock, so one retry is enough.
         let has_wal = match &wal {
-            Some(wal) => self.add_wal(wal, &wal_path, &backup_path)? || self.add_wal(wal, &wal_path, &backup_path)?,
+            Some(wal) => {
+                self.add_wal(wal, &wal_path, &backup_path)? || self.add_wal(wal, &wal_path, &backup_path)?
+            }
             None => true,
         };
         let is_sound = || database::is_sound(path);
@@ -322,7 +332,12 @@ impl BackupJob<'_> {
         let before = header(wal)?;
         let metadata = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
         // The node may truncate the log's unused end, so the copy is padded with zeros.
-        self.writer.add(backup_path, FileMetadata::of(&metadata), metadata.len(), &mut wal.chain(io::repeat(0)))?;
+        self.writer.add(
+            backup_path,
+            FileMetadata::of(&metadata),
+            metadata.len(),
+            &mut wal.chain(io::repeat(0)),
+        )?;
         Ok(header(wal)? == before)
     }
 }

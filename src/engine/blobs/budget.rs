@@ -31,7 +31,9 @@ impl Blobs {
         self.memory_allowed = allowed.min(self.memory_budget);
 
         let has_too_much = match self.folder {
-            Some(_) => self.may_write && self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR,
+            Some(_) => {
+                self.may_write && self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR
+            }
             None => {
                 self.cache.withheld = self.memory_budget - self.memory_allowed;
                 self.cache.is_overfull()
@@ -115,8 +117,10 @@ impl Blobs {
             let evictable =
                 (0..entries.len()).filter(|at| is_evictable(&entries[*at]) && !victims.contains(at));
             let first = evictable.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
-            let at = first
-                .ok_or(NoSpace { available_bytes: self.memory_allowed.saturating_sub(used), is_temporary: false })?;
+            let at = first.ok_or(NoSpace {
+                available_bytes: self.memory_allowed.saturating_sub(used),
+                is_temporary: false,
+            })?;
             used -= entries[at].id.size;
             victims.push(at);
         }

@@ -399,9 +399,15 @@ impl Cache {
                 // One room's retained values must not lock out the clients of all other rooms.
                 std::cmp::Ordering::Greater => {
                     let (room, _) = shares.bytes_of(other.share);
-                    need != Need::Keeping && other.share[0] != newcomer_share[0] && room > self.usable_bytes() / 2
+                    need != Need::Keeping
+                        && other.share[0] != newcomer_share[0]
+                        && room > self.usable_bytes() / 2
                 }
-                _ if shares.bytes_of(other.share) > shares.bytes_of(newcomer_share) || need == Need::Reading => true,
+                _ if shares.bytes_of(other.share) > shares.bytes_of(newcomer_share)
+                    || need == Need::Reading =>
+                {
+                    true
+                }
                 _ => {
                     rank != Rank::Retained
                         && (need != Need::Keeping || other.entry.recency() < newcomer.recency())

@@ -280,8 +280,7 @@ impl BodyFile {
             files::make_private_dir(&folder.path)?;
             // If a value is published again, its file is overwritten in place with the same bytes, so that a
             // power cut cannot lose the earlier copy.
-            let exists =
-                fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() == length);
+            let exists = fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() == length);
             if !exists {
                 // Usually there is no such file. If one cannot be removed, creating the new one fails below.
                 let _ = fs::remove_file(&path);
@@ -292,12 +291,8 @@ impl BodyFile {
                     ));
                 }
             }
-            let file = fs::OpenOptions::new()
-                .read(true)
-                .write(true)
-                .create_new(!exists)
-                .mode(0o600)
-                .open(&path)?;
+            let file =
+                fs::OpenOptions::new().read(true).write(true).create_new(!exists).mode(0o600).open(&path)?;
             files::owner::inherit(&path);
             file.write_all_at(&head, 0)?;
             Ok(folder.drive.adopt(file, head.len() as u64))

@@ -167,20 +167,24 @@ impl Blobs {
         let is_current = entry.rank() == Rank::Retained;
         // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
         // and the neighbours may not have connected yet.
-        let is_neighbour_fetching =
-            std::mem::take(&mut entry.search.is_neighbour_fetching) && entry.search.round < NEIGHBOUR_WAIT_ROUNDS;
+        let is_neighbour_fetching = std::mem::take(&mut entry.search.is_neighbour_fetching)
+            && entry.search.round < NEIGHBOUR_WAIT_ROUNDS;
         let may_come = is_young || is_neighbour_fetching || view.neighbours(&entry.room).is_empty();
         if is_neighbour_fetching {
             entry.progress_at = now;
         }
-        let is_missing = entry.search.round > 0 && (!may_come || now >= entry.progress_at + limits::BODY_PATIENCE);
+        let is_missing =
+            entry.search.round > 0 && (!may_come || now >= entry.progress_at + limits::BODY_PATIENCE);
         let is_loss = is_missing && (is_young || is_current || !entry.waiters.is_empty());
         if is_missing {
             entry.answer(&Err(Refusal::NoBody(entry.id.size)));
         }
         let search = &mut entry.search;
-        let max_pause =
-            if entry.waiters.is_empty() && !is_neighbour_fetching { RETRY.most } else { limits::BODY_GRACE_PERIOD };
+        let max_pause = if entry.waiters.is_empty() && !is_neighbour_fetching {
+            RETRY.most
+        } else {
+            limits::BODY_GRACE_PERIOD
+        };
         let due = now + RETRY.nth(search.round).min(max_pause);
         let continues = !is_missing || (is_young || is_current) && search.round < BODY_ROUNDS;
         search.due = continues.then_some(due);
@@ -207,7 +211,12 @@ impl Blobs {
 
     /// Handles a body that does not fit in the budget: retries if the obstacle is temporary, or else gives
     /// up.
-    fn on_no_space(&mut self, at: usize, NoSpace { available_bytes, is_temporary }: NoSpace, view: &View<'_>) {
+    fn on_no_space(
+        &mut self,
+        at: usize,
+        NoSpace { available_bytes, is_temporary }: NoSpace,
+        view: &View<'_>,
+    ) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
         if is_temporary && now < entry.progress_at + limits::BODY_SERVING_GRACE_PERIOD {
@@ -353,7 +362,11 @@ impl Blobs {
 ///
 /// A failed dial takes [`limits::BODY_SILENCE`]. A recent body may reach a neighbour in that time, so the
 /// neighbours are then asked again after each dial.
-pub(super) fn interleave_dials(mut neighbours: Vec<PeerId>, to_dial: &[PeerId], is_young: bool) -> Vec<PeerId> {
+pub(super) fn interleave_dials(
+    mut neighbours: Vec<PeerId>,
+    to_dial: &[PeerId],
+    is_young: bool,
+) -> Vec<PeerId> {
     let again = if is_young { neighbours.len() } else { 0 };
     for peer in to_dial {
         neighbours.push(*peer);

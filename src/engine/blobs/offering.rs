@@ -148,14 +148,19 @@ impl Blobs {
             self.wake_at(self.confirmations[at].due);
         }
         let mut previous_offers = std::mem::take(&mut self.keepers);
-        for room in
-            view.rooms.membership().room_names().iter().filter(|room| view.rooms.membership().has_keeper(room))
+        for room in view
+            .rooms
+            .membership()
+            .room_names()
+            .iter()
+            .filter(|room| view.rooms.membership().has_keeper(room))
         {
             let is_member = |peer: &PeerId| {
                 view.rooms.membership().members(room).is_some_and(|all| all.is_neighbour(peer))
             };
             for keeper in view.neighbours(room).into_iter().filter(|peer| !is_member(peer)) {
-                let known = previous_offers.iter().position(|offers| offers.keeper == keeper && offers.room == *room);
+                let known =
+                    previous_offers.iter().position(|offers| offers.keeper == keeper && offers.room == *room);
                 let offers = match known {
                     Some(at) => previous_offers.swap_remove(at),
                     None => KeeperOffers { room: room.clone(), keeper, serial: 0, due: now },

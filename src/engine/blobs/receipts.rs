@@ -45,7 +45,8 @@ impl Blobs {
     pub(super) fn poll_receipts(&mut self, now: Instant) {
         let syncs = matches!(self.storage(), Storage::Disk);
         self.receipts.retain_mut(|receipt| {
-            let Some(mut result) = receipt.result.take().or_else(|| receipt.send_result.try_recv().ok()) else {
+            let Some(mut result) = receipt.result.take().or_else(|| receipt.send_result.try_recv().ok())
+            else {
                 return true;
             };
             let was_sent = matches!(result, Ok(_) | Err(Refusal::NotStored(_)));

@@ -25,7 +25,12 @@ use crate::{
 impl Blobs {
     /// Starts a task that reads a peer's next message. Without `room_and_proof`, that is the hello. Otherwise `room_and_proof`
     /// has the room and this node's proof for it, which is sent before the question is read.
-    pub(super) fn read_next_message(&mut self, caller: Caller, mut stream: Stream, room_and_proof: Option<(Room, Vec<u8>)>) {
+    pub(super) fn read_next_message(
+        &mut self,
+        caller: Caller,
+        mut stream: Stream,
+        room_and_proof: Option<(Room, Vec<u8>)>,
+    ) {
         let read = async move {
             let (room, proof) = room_and_proof.unzip();
             if let Some(proof) = proof

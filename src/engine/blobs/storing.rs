@@ -59,7 +59,14 @@ pub(super) struct PendingBody {
 impl Blobs {
     /// Stores the body that a client is about to publish. The [`Body`] in the answer keeps it from being
     /// evicted.
-    pub(crate) fn store_for_publishing(&mut self, room: Room, body: Body, subject: u64, answer: Reply, now: Instant) {
+    pub(crate) fn store_for_publishing(
+        &mut self,
+        room: Room,
+        body: Body,
+        subject: u64,
+        answer: Reply,
+        now: Instant,
+    ) {
         self.pending.push(PendingBody { room, body, subject, answer, deadline: now + PUBLISH_PATIENCE });
         self.due = Some(now);
     }
@@ -179,7 +186,8 @@ impl Blobs {
     /// node with lazy storage keeps them in memory while it has enough. Returns `None` if the memory cannot
     /// be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
-        let is_memory_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
+        let is_memory_tight =
+            self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = &self.folder
             && (is_memory_tight || !self.is_lazy)
@@ -227,7 +235,7 @@ impl Blobs {
     pub(super) fn expire_and_evict(&mut self, view: &View<'_>) {
         let age_origin = *self.age_origin.get_or_insert(view.rooms.clocks().steady());
         // The rooms in which this node has queued messages for absent members, each with the time since when.
-        let queues = Vec::from_iter(view.rooms.log().queues());
+        let queues = Vec::from_iter(view.rooms.log().expiring_queues());
         let local = Some(view.rooms.membership().local());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
@@ -240,7 +248,8 @@ impl Blobs {
                 self.serial += 1;
                 entry.serial = self.serial;
             }
-            let was_read_recently = entry.read_at.is_some_and(|read_at| view.now < read_at + limits::BODY_CLEANUP_INTERVAL);
+            let was_read_recently =
+                entry.read_at.is_some_and(|read_at| view.now < read_at + limits::BODY_CLEANUP_INTERVAL);
             let has_expired = match entry.expiry {
                 Expiry::Immediate => true,
                 _ if was_read_recently => false,
@@ -300,7 +309,10 @@ impl Blobs {
                 }
                 Err(NoSpace { available_bytes, .. }) => {
                     self.losses.add(BodyLoss::Refused);
-                    reply(&pending.answer, Err(Refusal::TooLarge { size: pending.body.len(), most: available_bytes }));
+                    reply(
+                        &pending.answer,
+                        Err(Refusal::TooLarge { size: pending.body.len(), most: available_bytes }),
+                    );
                 }
             }
         }
@@ -335,8 +347,8 @@ impl Blobs {
 
     /// Starts writing a body that is due, and frees the memory of the bodies that have been written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
-        let is_memory_tight =
-            !self.pending.is_empty() || self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
+        let is_memory_tight = !self.pending.is_empty()
+            || self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             if entry.memory.is_none() || self.folder.is_none() {
@@ -346,10 +358,20 @@ impl Blobs {
             let is_spare = !entry.is_worth_writing();
             if entry.has_file && is_idle {
                 entry.memory = None;
-            } else if is_spare && is_memory_tight && is_idle && now >= entry.progress_at + limits::BODY_GRACE_PERIOD {
+            } else if is_spare
+                && is_memory_tight
+                && is_idle
+                && now >= entry.progress_at + limits::BODY_GRACE_PERIOD
+            {
                 self.release(at);
             } else if entry.has_file || is_spare {
-                self.wake_at(now + if is_memory_tight { limits::BODY_GRACE_PERIOD } else { limits::BODY_CLEANUP_INTERVAL });
+                self.wake_at(
+                    now + if is_memory_tight {
+                        limits::BODY_GRACE_PERIOD
+                    } else {
+                        limits::BODY_CLEANUP_INTERVAL
+                    },
+                );
             } else if !is_memory_tight && self.is_lazy && self.retry.is_none() && now < write_time(entry) {
                 let due = write_time(entry);
                 self.wake_at(due);

@@ -129,8 +129,14 @@ fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
     let held = |rank| story.cache.entries.iter().filter(|e| e.is_complete() && e.rank() == rank).count();
     assert_eq!((held(Rank::Retained), held(Rank::Transient)), (2, 2));
     assert!(story.cache.entries.len() <= 125, "references without a body are forgotten");
-    assert_eq!(story.keep(1, 401, Rank::Transient), Err(NoSpace { available_bytes: 400 * KB, is_temporary: false }));
-    assert_eq!(story.keep(1, 501, Rank::Retained), Err(NoSpace { available_bytes: 500 * KB, is_temporary: false }));
+    assert_eq!(
+        story.keep(1, 401, Rank::Transient),
+        Err(NoSpace { available_bytes: 400 * KB, is_temporary: false })
+    );
+    assert_eq!(
+        story.keep(1, 501, Rank::Retained),
+        Err(NoSpace { available_bytes: 500 * KB, is_temporary: false })
+    );
 }
 
 #[test]

@@ -166,7 +166,10 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
     let end = Instant::now() + limits::BODY_TURN;
     loop {
         let now = Instant::now();
-        while now < end && draft.count + window.outstanding.len() < draft.pieces.count() && window.has_capacity() {
+        while now < end
+            && draft.count + window.outstanding.len() < draft.pieces.count()
+            && window.has_capacity()
+        {
             send(stream, &((draft.count + window.outstanding.len()) as u16).to_be_bytes()).await?;
             window.on_asked(now);
         }

@@ -33,12 +33,21 @@ pub(super) struct MailRoute {
 impl MailRoute {
     pub(super) fn new(letter: &Letter, hop: PeerId, now: Instant) -> Self {
         let dial_until = Some(now + limits::MAIL_SEARCH);
-        MailRoute { from: letter.from, to: letter.to, hop, retry_at: None, dial_until, failures: 0, doublings: 0 }
+        MailRoute {
+            from: letter.from,
+            to: letter.to,
+            hop,
+            retry_at: None,
+            dial_until,
+            failures: 0,
+            doublings: 0,
+        }
     }
 
     /// Whether a letter still has to be sent over this route.
     pub(super) fn carries(&self, letter: &Letter) -> bool {
-        let needs_sending = if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };
+        let needs_sending =
+            if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };
         needs_sending && letter.from == self.from && letter.to == self.to
     }
 

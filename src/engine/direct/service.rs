@@ -540,7 +540,9 @@ impl Mail {
                     // The client may be gone.
                     reply(&answer, result);
                 }
-                Effect::Acknowledge(caller, stream) => self.reply(caller, stream, self.verdict_after_write(&caller.peer)),
+                Effect::Acknowledge(caller, stream) => {
+                    self.reply(caller, stream, self.verdict_after_write(&caller.peer))
+                }
             }
         }
     }

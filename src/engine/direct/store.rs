@@ -114,7 +114,8 @@ impl Store {
     pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
         let is_sent = |letter: &Letter| letter.is_pending() && letter.from == self.local;
         let to_peer = self.letters.iter().filter(|letter| is_sent(letter) && letter.to == new.to);
-        let fits_peer_share = to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
+        let fits_peer_share =
+            to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
         let at = self.letters.iter().position(|letter| {
             is_sent(letter)
                 && (fits_peer_share || letter.to == new.to)

@@ -22,14 +22,19 @@ use crate::{
 ///
 /// An owner can give any name in its own room. So a name is refused if it means another peer in another
 /// private room, or if the user has addressed another peer by that name.
-pub(super) fn resolve_in_all_rosters(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec<PeerId>, PeerNameError> {
+pub(super) fn resolve_in_all_rosters(
+    rosters: &[Roster],
+    seen: &Seen,
+    word: &Nick,
+) -> Result<Vec<PeerId>, PeerNameError> {
     let mut found = Vec::new();
     let mut rivals = addressed(rosters, seen, word);
     let mut was_removed = false;
     for roster in rosters {
         let Matches { by_given_name, claimants, is_person } = Matches::new(roster, word, false);
         let is_ambiguous = by_given_name.len() > 1 && !is_person;
-        let differs_between_rooms = !by_given_name.is_empty() && !found.is_empty() && by_given_name.len() != found.len();
+        let differs_between_rooms =
+            !by_given_name.is_empty() && !found.is_empty() && by_given_name.len() != found.len();
         if is_ambiguous || differs_between_rooms {
             return Err(several(word, &[found, by_given_name].concat()));
         }
@@ -94,7 +99,11 @@ pub(super) fn is_reserved(roster: &Roster, word: &Nick) -> bool {
 
 /// Returns the present devices of one roster that a word means, or the removed ones if `is_removed`. Fails if
 /// the word means several devices that are not those of one person.
-pub(super) fn resolve_in_roster(roster: &Roster, word: &Nick, is_removed: bool) -> Result<Vec<PeerId>, PeerNameError> {
+pub(super) fn resolve_in_roster(
+    roster: &Roster,
+    word: &Nick,
+    is_removed: bool,
+) -> Result<Vec<PeerId>, PeerNameError> {
     let Matches { by_given_name, claimants, is_person } = Matches::new(roster, word, is_removed);
     let is_one_person = is_person && claimants.is_empty();
     let all = [by_given_name, claimants].concat();
@@ -124,7 +133,8 @@ impl Matches {
         let devices = || roster.devices.iter().filter(|one| one.is_removed == is_removed);
         // Split first: the comparison of look-alikes ignores the slash, but `ada/m` is not a device of
         // `adam`.
-        let (person, device_name) = text.split_once('/').map_or((text, None), |(person, device_name)| (person, Some(device_name)));
+        let (person, device_name) =
+            text.split_once('/').map_or((text, None), |(person, device_name)| (person, Some(device_name)));
         let is_called = |device: &Device, device_name: &str| {
             device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| are_alike(own, device_name))
         };
@@ -132,12 +142,16 @@ impl Matches {
             device.name.as_ref().is_some_and(|name| name.is_of(person))
                 && device_name.is_none_or(|device_name| is_called(device, device_name))
         };
-        let mut matches =
-            Matches { by_given_name: Vec::new(), claimants: Vec::new(), is_person: devices().any(is_of_person) };
+        let mut matches = Matches {
+            by_given_name: Vec::new(),
+            claimants: Vec::new(),
+            is_person: devices().any(is_of_person),
+        };
         for device in devices() {
             let may_use_nick = !matches.is_person && device.name.is_none() && !device.is_local;
             let nick = if may_use_nick { device.nick.as_ref() } else { None };
-            if is_of_person(device) || !matches.is_person && device_name.is_none() && is_called(device, text) {
+            if is_of_person(device) || !matches.is_person && device_name.is_none() && is_called(device, text)
+            {
                 // Owners that were out of contact may have given one name to two devices.
                 let is_duplicate_name = device_name.is_some() && !matches.by_given_name.is_empty();
                 if is_duplicate_name {

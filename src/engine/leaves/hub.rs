@@ -110,7 +110,10 @@ impl Hub {
     /// a leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
         let ledgers = rooms.membership().room_names().iter().filter_map(|room| rooms.log().ledger_id(room));
-        if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared_ledgers.iter().copied()) {
+        if !self.is_used()
+            || !rooms.log().has_disk()
+            || ledgers.clone().eq(self.prepared_ledgers.iter().copied())
+        {
             return;
         }
         self.prepared_ledgers = ledgers.collect();
@@ -208,8 +211,11 @@ impl Hub {
     fn restore_forgotten_invitation(&mut self, presented_seed: &[u8], rooms: &Rooms) -> Option<Secret> {
         let nonce = presented_seed.first_chunk()?;
         let hash = registry::hash_of(presented_seed);
-        let mut seeds =
-            rooms.membership().room_names().iter().filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
+        let mut seeds = rooms
+            .membership()
+            .room_names()
+            .iter()
+            .filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
         let (room, seed) = seeds.find(|(_, seed)| registry::hash_of(seed) == hash)?;
         self.add_invitation(room, leaf::GROUP.parse().ok()?, seed, None, rooms).ok()
     }
@@ -370,7 +376,13 @@ impl Hub {
 
     /// Rejects a leaf's new name if another device has it, or if the leaf could overwrite the subjects of
     /// members.
-    fn check_name_is_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
+    fn check_name_is_free(
+        &self,
+        name: &Nick,
+        fleet: &Room,
+        room: &Room,
+        rooms: &mut Rooms,
+    ) -> Result<(), Refusal> {
         let obstacle = match self.look_alike_label(name.as_str(), fleet) {
             Some(twin) => format!("looks like the leaf {twin}"),
             None if leaf::looks_reserved(name.as_str()) => {
@@ -475,7 +487,8 @@ impl Hub {
                 last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
-                has_value: retained_for_leaf.map(|(_, end)| crossing.acknowledged_offset >= end && !crossing.missed.contains(&end)),
+                has_value: retained_for_leaf
+                    .map(|(_, end)| crossing.acknowledged_offset >= end && !crossing.missed.contains(&end)),
                 reason: match state {
                     LeafState::Waiting => self.registry.applicant(peer).map(|waiting| waiting.reason.clone()),
                     _ => None,

@@ -361,7 +361,9 @@ impl Link {
         received.staged_count = received.lines.len() as u32;
         received.cost = 0;
         let mut lines = Vec::new();
-        for WaitingMessage { arrival: (mut line, written_at_ms), age_measured_at } in mem::take(&mut received.lines) {
+        for WaitingMessage { arrival: (mut line, written_at_ms), age_measured_at } in
+            mem::take(&mut received.lines)
+        {
             line.age_ms = line.age_ms.saturating_add(dating::age(age_measured_at, now));
             received.gaps = received.gaps.saturating_add(line.lost.is_some().into());
             if self.far.is_hub() && line.is_stale() {
@@ -430,8 +432,8 @@ impl Link {
         }
         if frame != Frame::default() {
             if far.is_hub() && !sent.unsent.is_empty() {
-                frame.backlog =
-                    bridge.sendable_end(&far.room, true).saturating_sub(sent.offset) + sent.unsent.len() as u64;
+                frame.backlog = bridge.sendable_end(&far.room, true).saturating_sub(sent.offset)
+                    + sent.unsent.len() as u64;
             }
             if self.output.len() >= QUEUED_FRAMES || self.output.try_send(Box::new(frame)).is_err() {
                 self.output.close();

@@ -382,7 +382,8 @@ impl Links {
     /// Polls the links that are ready or wait for a page. All waiting links try the present page before the
     /// first of them asks for another.
     fn poll_links(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
-        let page_queue = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.page_queue) };
+        let page_queue =
+            if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.page_queue) };
         for peer in page_queue.iter().chain(std::mem::take(&mut self.ready).iter()) {
             let Some(link) = self.links.get_mut(peer) else { continue };
             if link.needs_new_greeting() {
@@ -400,7 +401,9 @@ impl Links {
             if link.needs_commit() {
                 self.unrecorded.insert(*peer);
             }
-            if link.owes_acknowledgement() || link.offset() < bridge.sendable_end(&link.far.room, link.far.is_hub()) {
+            if link.owes_acknowledgement()
+                || link.offset() < bridge.sendable_end(&link.far.room, link.far.is_hub())
+            {
                 self.sweep_due.get_or_insert(now + SWEEP_INTERVAL);
             }
         }
@@ -421,7 +424,9 @@ impl Links {
         for peer in std::mem::take(&mut self.round_queue) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
             let rate_limited_bytes = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
-            let Some(bucket) = LEAF_RATE.take_many(self.rate_buckets.get(&peer).copied(), rate_limited_bytes, now) else {
+            let Some(bucket) =
+                LEAF_RATE.take_many(self.rate_buckets.get(&peer).copied(), rate_limited_bytes, now)
+            else {
                 self.round_queue.push_back(peer);
                 continue;
             };

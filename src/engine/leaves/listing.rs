@@ -69,7 +69,8 @@ impl Registry {
 impl LeafList for Registry {
     fn all<'a>(&'a self, rooms: &'a Rooms) -> Vec<LeafEntry<'a>> {
         let membership = rooms.membership();
-        let rooms_with_key = membership.room_names().iter().filter(|room| membership.knows_private_room(room));
+        let rooms_with_key =
+            membership.room_names().iter().filter(|room| membership.knows_private_room(room));
         rooms_with_key.flat_map(|room| self.entries(&membership.meeting_point(room), room)).collect()
     }
 

@@ -70,7 +70,12 @@ pub(crate) struct Input {
 
 impl Pumps {
     pub(super) fn new(node: Handle, inputs: Sender<Box<Input>>) -> Arc<Self> {
-        Arc::new(Pumps { node, inputs, body_permits: Semaphore::new(CONCURRENT_BODIES), partial: Mutex::default() })
+        Arc::new(Pumps {
+            node,
+            inputs,
+            body_permits: Semaphore::new(CONCURRENT_BODIES),
+            partial: Mutex::default(),
+        })
     }
 
     /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.
@@ -200,7 +205,11 @@ impl Pumps {
             }
         };
         let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);
-        match self.node.store_as_body(Command::SendLarge { room: Some(room.clone()), data, media_type, name }).await {
+        match self
+            .node
+            .store_as_body(Command::SendLarge { room: Some(room.clone()), data, media_type, name })
+            .await
+        {
             Ok(Some((body, data))) => {
                 line.large = data.large().ok_or_else(frame::malformed)?.encode();
                 line.lost = None;

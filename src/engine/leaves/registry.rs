@@ -428,7 +428,8 @@ impl Registry {
     /// Enrols a device as a leaf, and closes its invitation if that is for a single use.
     pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), AdmissionError> {
         let max_leaves = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::max_served_peers());
-        if self.leaves.values().filter(|one| !one.is_removed).count() >= max_leaves || self.leaves.len() >= MAX_LEAF_RECORDS
+        if self.leaves.values().filter(|one| !one.is_removed).count() >= max_leaves
+            || self.leaves.len() >= MAX_LEAF_RECORDS
         {
             return Err(AdmissionError::Full(max_leaves));
         }

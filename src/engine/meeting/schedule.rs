@@ -313,7 +313,8 @@ impl Schedule {
             }
             self.entries.push(entry);
         }
-        self.needs_new_signal_slots |= former.iter().any(|entry| entry.publishes_record() && !entry.target.is_open);
+        self.needs_new_signal_slots |=
+            former.iter().any(|entry| entry.publishes_record() && !entry.target.is_open);
         self.is_outdated |= self.needs_new_signal_slots;
     }
 
@@ -395,7 +396,8 @@ impl Schedule {
             note(&mut entry.read_slot);
             note(&mut entry.called_slot);
             if entry.published_slot == *slot && entry.next_put.is_none() {
-                entry.retry_pause = if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry_pause) };
+                entry.retry_pause =
+                    if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry_pause) };
                 entry.next_put = (!is_reached).then_some(now + entry.retry_pause);
             }
         }
@@ -460,11 +462,15 @@ impl Schedule {
         }
         // The bucket after taking a token, if the records are outdated and the rate limit allows
         // republishing.
-        let bucket_after_republish = if self.is_outdated { REPUBLISH_RATE.take(self.republish_bucket, now) } else { None };
+        let bucket_after_republish =
+            if self.is_outdated { REPUBLISH_RATE.take(self.republish_bucket, now) } else { None };
         let today = seconds / SECONDS_PER_DAY;
         let is_new_day = self.day != today;
         self.day = today;
-        if bucket_after_republish.is_some() || is_new_day || self.next_refresh.is_none_or(|next_refresh| next_refresh <= now) {
+        if bucket_after_republish.is_some()
+            || is_new_day
+            || self.next_refresh.is_none_or(|next_refresh| next_refresh <= now)
+        {
             // Replace the signalling slots daily, or the DHT could track this node for as long as it runs.
             if self.needs_new_signal_slots || (is_new_day && self.next_refresh.is_some()) {
                 self.needs_new_signal_slots = false;
@@ -502,7 +508,11 @@ impl Schedule {
             }
             due = entry.next_put.map_or(due, |at| at.min(due));
         }
-        Some(if self.is_outdated { due.min(REPUBLISH_RATE.next_token(self.republish_bucket, now)) } else { due })
+        Some(if self.is_outdated {
+            due.min(REPUBLISH_RATE.next_token(self.republish_bucket, now))
+        } else {
+            due
+        })
     }
 
     /// Returns the most certain obstacle between this node and a peer, and that peer if it is known.
@@ -562,9 +572,20 @@ impl LocalNode {
         let address_info = self.address_info.clone()?;
         let signal_seed = self.signal_slots[usize::from(target.is_open)].seed;
         let expires = seconds.saturating_add(limits::RECORD_LIFETIME.as_secs() as u32);
-        let record =
-            PeerRecord { purpose, peer: self.peer, expires, address_info, number: self.number, opened, signal_seed };
-        Some(Action::Put(slot.signer, record.seal(&self.key, &target.relation.secret, &slot.public)?, urgency))
+        let record = PeerRecord {
+            purpose,
+            peer: self.peer,
+            expires,
+            address_info,
+            number: self.number,
+            opened,
+            signal_seed,
+        };
+        Some(Action::Put(
+            slot.signer,
+            record.seal(&self.key, &target.relation.secret, &slot.public)?,
+            urgency,
+        ))
     }
 }
 
@@ -664,7 +685,8 @@ impl Entry {
             let writer = if self.target.is_open { None } else { with.peer() };
             // The other end's clock may show another day.
             let today = seconds / SECONDS_PER_DAY;
-            let period = if max_pause == SLOW_READ_MAX_PAUSE { OTHER_DAYS_PERIOD_SLOW } else { OTHER_DAYS_PERIOD };
+            let period =
+                if max_pause == SLOW_READ_MAX_PAUSE { OTHER_DAYS_PERIOD_SLOW } else { OTHER_DAYS_PERIOD };
             let other_day = match self.reads % period {
                 _ if self.remote.as_ref().is_some_and(|remote| remote.record.is_fresh(seconds)) => None,
                 _ if with == With::Members => None,

@@ -111,7 +111,9 @@ impl LargeValues {
             BodyCommand::Get(room, large, may_fetch) => {
                 bodies.get(room, large.id(), may_fetch, answer, &view)
             }
-            BodyCommand::Hold(room, body, subject) => bodies.store_for_publishing(room, body, subject, answer, view.now),
+            BodyCommand::Hold(room, body, subject) => {
+                bodies.store_for_publishing(room, body, subject, answer, view.now)
+            }
             BodyCommand::Store(room, body) => {
                 reply(&bodies.defer_until_stored(room, body.clone(), answer), Ok(Answer::Body(body)))
             }

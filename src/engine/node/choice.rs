@@ -254,7 +254,13 @@ mod tests {
         let config = config();
         let (mut choices, mut meeting) = start(&config);
         let mut rooms = rooms();
-        choices.on_mainline_inviter(&room("den"), rooms.membership().local(), &mut meeting, &mut rooms, &config);
+        choices.on_mainline_inviter(
+            &room("den"),
+            rooms.membership().local(),
+            &mut meeting,
+            &mut rooms,
+            &config,
+        );
         assert!(!choices.is_mainline_wanted && meeting.hosts().is_empty());
     }
 

@@ -125,7 +125,9 @@ impl Node {
             Command::History { room, before, limit, wanted, page } => {
                 return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
             }
-            Command::Follow { room, start, wants_retained, .. } => self.rooms.follow(room, start, wants_retained, client),
+            Command::Follow { room, start, wants_retained, .. } => {
+                self.rooms.follow(room, start, wants_retained, client)
+            }
             Command::ConfirmQueued(_) if !features::CONTROL.is_built => {
                 Err(Refusal::NotBuilt(features::CONTROL.noun))
             }
@@ -417,7 +419,10 @@ impl Node {
             reaches: self.rooms.history_extents().into(),
             mainline: meeting::status(&self.meeting),
             faults: faults.into(),
-            neglected: Box::new(Neglected { unjoined: self.rooms.membership().unjoined_private_rooms(), leaves }),
+            neglected: Box::new(Neglected {
+                unjoined: self.rooms.membership().unjoined_private_rooms(),
+                leaves,
+            }),
         }
     }
 }

@@ -54,7 +54,8 @@ impl RoomChanges {
 /// the place of the user's rooms.
 pub(super) fn empty_file_complaint(config: &Config, rooms: &Rooms) -> Option<String> {
     let file = config.source.empty_file.as_ref()?;
-    (config.source.names_rooms || rooms.membership().has_private()).then(|| format!("'{file}' names no room"))
+    (config.source.has_explicit_rooms || rooms.membership().has_private())
+        .then(|| format!("'{file}' names no room"))
 }
 
 /// Returns the `wanted` rooms without those that `--no-public-rooms` forbids: the lobby and remembered public
@@ -65,7 +66,7 @@ pub(super) fn without_forbidden(wanted: &[Room], config: &Config, rooms: &mut Ro
     let mut allowed = Vec::new();
     for room in wanted {
         if !config.source.forbids_public_rooms
-            || config.source.names_rooms
+            || config.source.has_explicit_rooms
             || rooms.membership().is_private(room)
         {
             allowed.push(room.clone());
@@ -92,7 +93,11 @@ mod tests {
 
     #[test]
     fn a_reload_changes_only_the_rooms_that_differ() {
-        let changes = RoomChanges::between(&config_with_rooms(&["den", "hall"]), &config_with_rooms(&["attic", "den"]), &rooms());
+        let changes = RoomChanges::between(
+            &config_with_rooms(&["den", "hall"]),
+            &config_with_rooms(&["attic", "den"]),
+            &rooms(),
+        );
         let changes = changes.expect("few rooms");
         assert_eq!(changes.to_leave(), [room("hall")]);
         assert_eq!(changes.to_join(), [room("attic")]);
@@ -110,7 +115,7 @@ mod tests {
         let mut config = config_with_rooms(&["den"]);
         config.source.forbids_public_rooms = true;
         assert!(without_forbidden(&config.rooms, &config, &mut rooms()).is_empty());
-        config.source.names_rooms = true;
+        config.source.has_explicit_rooms = true;
         assert_eq!(without_forbidden(&config.rooms, &config, &mut rooms()), config.rooms);
     }
 }

@@ -148,7 +148,7 @@ impl<'a> DeviceView<'a> {
         device.name = Some(name);
         device.is_local = true;
         device.version = Some(env!("CARGO_PKG_VERSION").into());
-        device.backlog = Some(self.rooms.log().reach(room).queued);
+        device.backlog = Some(self.rooms.log().extent(room).queued);
         for fault in self.faults.standing(Instant::now()) {
             device.faults.push(DeviceFault { kind: fault.kind.word().into(), text: fault.message });
         }
@@ -191,7 +191,7 @@ impl<'a> DeviceView<'a> {
         for device in &mut roster.devices {
             if device.is_local {
                 device.version = Some(env!("CARGO_PKG_VERSION").into());
-                device.backlog = Some(self.rooms.log().reach(room).queued);
+                device.backlog = Some(self.rooms.log().extent(room).queued);
             } else if let Some(version) = self.table.version(&device.peer) {
                 device.version = Some(version.into());
             }
@@ -221,7 +221,11 @@ impl<'a> DeviceView<'a> {
 
     /// Adds the enrolled leaves to `nodes`, the fleet of nodes that this node controls remotely. `configured`
     /// is the value of `--fleet`, which restricts the rooms unless it is empty.
-    pub(super) fn add_leaves_to_fleet(&self, nodes: &mut Vec<(PeerId, Option<Nick>)>, configured: &[Grantee]) {
+    pub(super) fn add_leaves_to_fleet(
+        &self,
+        nodes: &mut Vec<(PeerId, Option<Nick>)>,
+        configured: &[Grantee],
+    ) {
         let members = nodes.len();
         for room in self.rooms.membership().room_names() {
             if !configured.is_empty() && !configured.contains(&Grantee::Room(room.clone())) {

@@ -75,7 +75,8 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
 
     let is_down = |host: &NamedHost| host.state == HostState::Down;
     let host_down = needed_hosts.iter().find(|host| is_down(host));
-    let has_only_contacts = !connectivity.is_relay() && sources.has_contacts && membership.room_names().is_empty();
+    let has_only_contacts =
+        !connectivity.is_relay() && sources.has_contacts && membership.room_names().is_empty();
     let meeting_advice = meeting::advice(meeting, rooms, connectivity, has_only_contacts);
     let remaining_task = match host_down {
         Some(host) => Some(remedy(host)),

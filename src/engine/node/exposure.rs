@@ -86,7 +86,8 @@ impl Exposure {
     /// Whether a peer outside the local network can probably dial `addr`, which is an address of this node.
     /// `is_listener` is whether the node listens on exactly that address.
     pub(super) fn is_open(&self, addr: &Multiaddr, verdict: Reachability, is_listener: bool) -> bool {
-        let is_proven = self.has_external_addrs || matches!(verdict, Reachability::Reachable | Reachability::Partly);
+        let is_proven =
+            self.has_external_addrs || matches!(verdict, Reachability::Reachable | Reachability::Partly);
         is_open(addr, is_proven, is_listener)
     }
 

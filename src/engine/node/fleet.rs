@@ -222,7 +222,11 @@ impl Node {
         let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
         let result = match &request.command {
             Command::Confirm { room, .. }
-                if self.rooms.membership().resolve_room(room.clone()).is_ok_and(|room| leaves.leaf.is_in(&room)) =>
+                if self
+                    .rooms
+                    .membership()
+                    .resolve_room(room.clone())
+                    .is_ok_and(|room| leaves.leaf.is_in(&room)) =>
             {
                 leaves.leaf.confirm(request.answer, &mut self.rooms, &mut leaves.links, Instant::now());
                 return None;
@@ -416,7 +420,10 @@ impl Node {
                 !self.rooms.log().has_disk(),
                 "a hub needs a history on disk; start the node with --remember or --history",
             ),
-            (membership.leaf(&room).is_some() || membership.is_keeper_of(&room), "only a member can be a hub"),
+            (
+                membership.leaf(&room).is_some() || membership.is_keeper_of(&room),
+                "only a member can be a hub",
+            ),
             (
                 group.is_some_and(|name| name.device().is_some()),
                 "--as names the group of the leaves, so it has no slash",

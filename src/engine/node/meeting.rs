@@ -212,8 +212,12 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let membership = cx.rooms.membership();
     let room_relations = meeting.room_relations();
     let is_connected = |peer: &PeerId| connections.table.has(peer);
-    let mut list =
-        TargetList { targets: Vec::new(), room_relations, contacts: cx.contacts, is_connected: &is_connected };
+    let mut list = TargetList {
+        targets: Vec::new(),
+        room_relations,
+        contacts: cx.contacts,
+        is_connected: &is_connected,
+    };
     if let Some(pairing) = cx.pairing {
         for relation in pairing.relations() {
             list.add(relation, false, Want::Awaited);

@@ -29,7 +29,7 @@ use crate::{
             roster::{IssuedInvitation, if_private},
         },
         directory::Directory,
-        rooms::{Rooms, AwaitedFile, private::invitation_id},
+        rooms::{AwaitedFile, Rooms, private::invitation_id},
         settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
@@ -50,13 +50,13 @@ impl Node {
     /// Joins the rooms that the options name. If they name none, it joins the remembered rooms, or else the
     /// lobby.
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
-        let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
+        let is_default = !config.rooms.is_empty() && !config.source.has_explicit_rooms;
         let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
         // An unattended node with private rooms must not fall back to the public lobby.
         let must_avoid_lobby =
             is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
-        let why_no_rooms =
-            empty_file_complaint(config, &self.rooms).or(must_avoid_lobby.then(|| "no room is remembered".into()));
+        let why_no_rooms = empty_file_complaint(config, &self.rooms)
+            .or(must_avoid_lobby.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && why_no_rooms.is_none() { &config.rooms } else { &remembered };
         let rooms = &without_forbidden(rooms, config, &mut self.rooms);
         for room in rooms {
@@ -79,7 +79,7 @@ impl Node {
                 self.choices.remember_room(room, rooms);
             }
         }
-        let is_lobby_named = config.names_lobby() || self.choices.remembered().is_lobby_named();
+        let is_lobby_named = config.has_explicit_lobby() || self.choices.remembered().is_lobby_named();
         self.choices.set_lobby_named(is_lobby_named, &mut self.rooms);
         if config.nick.is_some() {
             self.choices.set_nick(config.nick.as_ref());
@@ -104,7 +104,7 @@ impl Node {
             if let Some(nick) = self.choices.remembered().nick() {
                 self.rooms.set_nick(nick);
             }
-            if !config.source.names_rooms {
+            if !config.source.has_explicit_rooms {
                 rooms.extend(without_forbidden(&self.choices.remembered().rooms(), config, &mut self.rooms));
             }
             self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
@@ -188,14 +188,15 @@ impl Node {
     /// Carries out a command that may change the private rooms or the muted peers, and answers when the
     /// change is stored.
     pub(super) fn change_and_store(&mut self, command: Command, client: u32, answer: Reply) {
-        let accepts_private_room = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
+        let accepts_private_room =
+            matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined_answer(room)),
             Command::Invite { room, role, name: guest, terms } => {
                 let name = room.as_ref().or(self.rooms.membership().room_names().first());
                 // The command would have created a private room, but that room exists already.
-                let is_old =
-                    role.is_some() && name.is_some_and(|name| self.rooms.membership().knows_private_room(name));
+                let is_old = role.is_some()
+                    && name.is_some_and(|name| self.rooms.membership().knows_private_room(name));
                 self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
                     issue: issue(&self.rooms, &line, terms).map(if_private),
                     invitation: line,
@@ -279,7 +280,8 @@ impl Node {
         // The direct dials fail from any other network, so their failures are not reported to the user. The
         // result that matters comes from the mainline DHT, or from the dial through the relay.
         if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
-            let is_failure_reported = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
+            let is_failure_reported =
+                |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
             // `asked` has the dials whose failure a frontend is told of.
             self.connections.table.asked.retain(|_, addr| is_failure_reported(addr));
         }
@@ -309,7 +311,8 @@ impl Node {
             self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         }
         // A keeper stores a room's history without reading it, and does not even learn the room's name.
-        let room = if role == Some(Role::Keeper) { self.rooms.membership().name_at_keeper(&room) } else { room };
+        let room =
+            if role == Some(Role::Keeper) { self.rooms.membership().name_at_keeper(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
         let mut addrs = self.connectivity().advertised();
@@ -326,7 +329,13 @@ impl Node {
 
     /// Handles an invitation whose inviter can be found in the mainline DHT.
     pub(super) fn on_mainline_inviter(&mut self, room: &Room, inviter: PeerId) {
-        self.choices.on_mainline_inviter(room, inviter, &mut self.meeting, &mut self.rooms, self.reloads.config());
+        self.choices.on_mainline_inviter(
+            room,
+            inviter,
+            &mut self.meeting,
+            &mut self.rooms,
+            self.reloads.config(),
+        );
     }
 
     /// Turns the mainline DHT on or off, and answers when the choice is stored.

@@ -26,7 +26,7 @@ use crate::{
         api::{Answer, Command, Event, PairOutcome, PairRequest, Refusal, directions::Directions, reply},
         meeting::Meeting,
         pairing::{self, Open, Partner},
-        rooms::{Rooms, AwaitedFile},
+        rooms::{AwaitedFile, Rooms},
         settings::{Config, MainlineConfig},
     },
     net::scope,
@@ -177,7 +177,8 @@ impl Node {
     fn open_pairing(&mut self, request: PairRequest, client: u32) -> Result<Answer, Refusal> {
         let refusal = |why: &str| Refusal::Contact(why.into());
         let new_code = if request.code.is_none() { pairing::new_code() } else { None };
-        let code = request.code.clone().or(new_code.clone()).ok_or(refusal("the system has no random numbers"))?;
+        let code =
+            request.code.clone().or(new_code.clone()).ok_or(refusal("the system has no random numbers"))?;
         if let Some(pairing) = self.pairing.get()
             && let Some(why) = pairing.obstacle(&code, client)
         {
@@ -243,7 +244,8 @@ impl Node {
         }
         let greeting = Greeting::parse(greeting);
         let nick = greeting.nick(peer, request.roster_name.as_ref());
-        let name = request.name.clone().unwrap_or_else(|| self.contacts.stored().choose_unused_name(&nick, peer));
+        let name =
+            request.name.clone().unwrap_or_else(|| self.contacts.stored().choose_unused_name(&nick, peer));
         self.contacts.add(name.clone(), *peer, *secret)?;
         outcome.contact = Some((*peer, name.clone()));
         outcome.message = format!("paired with {name} ({peer})\n");

@@ -27,7 +27,7 @@ use crate::{
             },
         },
         directory::{Directory, single_device},
-        rooms::{Rooms, AwaitedFile},
+        rooms::{AwaitedFile, Rooms},
         settings::Grantee,
     },
 };

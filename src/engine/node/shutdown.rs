@@ -55,7 +55,11 @@ impl Shutdown {
 
     /// Returns how long to wait until peers have the last messages, or `None` if the node does not wait.
     fn delivery_time(&self) -> Option<Duration> {
-        if self.client.is_some() { Some(DELIVERY) } else { self.was_delayed_by_mqtt.then_some(MQTT_DELIVERY_TIMEOUT) }
+        if self.client.is_some() {
+            Some(DELIVERY)
+        } else {
+            self.was_delayed_by_mqtt.then_some(MQTT_DELIVERY_TIMEOUT)
+        }
     }
 
     /// Answers the `quit` command, with a failure if data of the user could not be stored.

@@ -30,7 +30,12 @@ pub(super) struct Timer {
 
 impl Timer {
     pub(super) fn new(now: Instant, wall: SystemTime) -> Self {
-        Timer { delay: Delay::never(), expected_wake_up: None, clocks: (now, wall), late_times: Default::default() }
+        Timer {
+            delay: Delay::never(),
+            expected_wake_up: None,
+            clocks: (now, wall),
+            late_times: Default::default(),
+        }
     }
 
     /// Sets the deadline. With `None` the timer never fires.

@@ -110,7 +110,8 @@ pub(super) async fn exchange(
     let mut peer_nonce: Bytes = [0; 32];
     send(stream, &own_nonce).await?;
     stream.read_exact(&mut peer_nonce).await?;
-    let mut parts = [[local.to_bytes(), own_nonce.into()].concat(), [peer.to_bytes(), peer_nonce.into()].concat()];
+    let mut parts =
+        [[local.to_bytes(), own_nonce.into()].concat(), [peer.to_bytes(), peer_nonce.into()].concat()];
     if !is_host {
         parts.reverse();
     }

@@ -131,7 +131,9 @@ pub(super) fn other_transport(addr: &Multiaddr) -> Option<Multiaddr> {
         Protocol::Udp(port) if parts.next()? == Protocol::QuicV1 => host.with(Protocol::Tcp(port)),
         _ => return None,
     };
-    parts.try_fold(other_transport, |other_transport, part| matches!(part, Protocol::P2p(_)).then(|| other_transport.with(part)))
+    parts.try_fold(other_transport, |other_transport, part| {
+        matches!(part, Protocol::P2p(_)).then(|| other_transport.with(part))
+    })
 }
 
 #[cfg(test)]

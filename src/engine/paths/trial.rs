@@ -60,7 +60,10 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
         return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
     }
     // Measure again: an outage may have ended meanwhile, just in time to favour TCP.
-    match measure.suspect_rate(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION }).await {
+    match measure
+        .suspect_rate(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION })
+        .await
+    {
         second_rate if is_worse && is_beaten(second_rate) => Verdict::TcpIsBetter,
         0 => Verdict::Silent,
         _ if !is_worse && compared.is_some() => Verdict::Slow,

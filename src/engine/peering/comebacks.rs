@@ -81,7 +81,8 @@ impl Connections {
             }
             comeback.due = now + COMEBACK_PAUSE;
             comeback.tries_left -= 1;
-            let hangs = dialing.values().any(|dial| dial.peer == peer && now >= dial.since + DIAL_HANG_THRESHOLD);
+            let hangs =
+                dialing.values().any(|dial| dial.peer == peer && now >= dial.since + DIAL_HANG_THRESHOLD);
             let mut addrs = book.dialable(peer);
             addrs.retain(|addr| scope::relay_of(addr).is_some_and(|relay| table.has(&relay)));
             one_circuit_each(&mut addrs, table);

@@ -116,7 +116,10 @@ impl Connections {
         let mesh = network.mesh();
         for (peer, entry) in &self.table.peers {
             if !mesh.contains(peer)
-                || !entry.connections.values().any(|connection| scope::ip_of(&connection.addr).is_some_and(is_public_ipv4))
+                || !entry
+                    .connections
+                    .values()
+                    .any(|connection| scope::ip_of(&connection.addr).is_some_and(is_public_ipv4))
             {
                 continue;
             }

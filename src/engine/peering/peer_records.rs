@@ -55,7 +55,8 @@ impl Connections {
         let mut addrs: Vec<Multiaddr> =
             addrs.into_iter().filter_map(|addr| addr.with_p2p(peer).ok()).collect();
         one_circuit_each(&mut addrs, &self.table);
-        let allowed_addrs = addrs_within_budget(&self.book, &self.hearsay, peer, &addrs, punch_targets, is_trusted, now);
+        let allowed_addrs =
+            addrs_within_budget(&self.book, &self.hearsay, peer, &addrs, punch_targets, is_trusted, now);
         for target in punch_targets {
             if target.as_ref().is_some_and(|addr| !allowed_addrs.contains(addr)) {
                 *target = None;
@@ -112,7 +113,9 @@ mod tests {
         let (book, hearsay) = (Book::new(PeerId::random()), Hearsay::default());
         let (dial, punch) = (addr("/ip4/45.1.1.1/tcp/4001"), addr("/ip4/45.1.1.1/udp/1/quic-v1"));
         let (dial_targets, punch_targets) = ([dial.clone()], [Some(punch.clone())]);
-        let from_record = |is_trusted| addrs_within_budget(&book, &hearsay, peer, &dial_targets, &punch_targets, is_trusted, now);
+        let from_record = |is_trusted| {
+            addrs_within_budget(&book, &hearsay, peer, &dial_targets, &punch_targets, is_trusted, now)
+        };
         for _ in 0..HEARSAY_BURST {
             assert!(from_record(true).contains(&dial));
         }
@@ -122,7 +125,15 @@ mod tests {
         }
         assert_eq!(from_record(true), []);
         assert_eq!(
-            addrs_within_budget(&book, &hearsay, peer, &dial_targets, &punch_targets, true, now + HEARSAY_PUNCH_PACE),
+            addrs_within_budget(
+                &book,
+                &hearsay,
+                peer,
+                &dial_targets,
+                &punch_targets,
+                true,
+                now + HEARSAY_PUNCH_PACE
+            ),
             [punch]
         );
     }

@@ -8,7 +8,7 @@
 //! The code calls this timeout the *patience*. To *ask the room* for a member is to send a question to all
 //! members, which the silent member has to answer if it is alive.
 
-use std::timeout::{Duration, Instant};
+use std::time::{Duration, Instant};
 
 use crate::base::{
     model::OfflineAfter,
@@ -79,8 +79,8 @@ impl Patience {
 
     /// Halves the patience after a calm period, and returns whether it has done so.
     pub(super) fn relax(&mut self, now: Instant) -> bool {
-        let is_quiet =
-            self.doublings > 0 && now >= self.changed_at + Duration::from_secs(self.timeout().seconds().into());
+        let is_quiet = self.doublings > 0
+            && now >= self.changed_at + Duration::from_secs(self.timeout().seconds().into());
         if is_quiet {
             self.doublings -= 1;
             self.changed_at = now;

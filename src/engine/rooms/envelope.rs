@@ -347,7 +347,8 @@ pub(crate) fn seal_at(
     };
     let content = if let Body::Said(content) = body { Some(content) } else { None };
     // `text().0` is the text of a chat message or of an action.
-    let text = if let Body::Letter(text) = body { text } else { content.map_or("", |content| content.text().0) };
+    let text =
+        if let Body::Letter(text) = body { text } else { content.map_or("", |content| content.text().0) };
     let data = content.and_then(Said::data);
     Content {
         version: VERSION,

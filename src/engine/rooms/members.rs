@@ -243,7 +243,8 @@ impl Members {
 
     /// Removes the members that are not neighbours and have been silent for [`limits::MEMBER_SILENCE`].
     pub fn expire(&mut self, now: Instant) -> Vec<PeerId> {
-        let gone = |m: &Member| !m.is_neighbour && now.duration_since(m.last_message) >= limits::MEMBER_SILENCE;
+        let gone =
+            |m: &Member| !m.is_neighbour && now.duration_since(m.last_message) >= limits::MEMBER_SILENCE;
         let peers: Vec<_> = self.all.iter().filter(|(_, m)| gone(m)).map(|(p, _)| *p).collect();
         for peer in &peers {
             self.forget(peer);
@@ -278,7 +279,12 @@ impl Members {
 
     /// Applies `update` to a member, which is added first if it is new. In a full table, that evicts a
     /// member.
-    fn add_or_update(&mut self, peer: PeerId, now: Instant, update: impl FnOnce(&mut Member)) -> MemberChange {
+    fn add_or_update(
+        &mut self,
+        peer: PeerId,
+        now: Instant,
+        update: impl FnOnce(&mut Member),
+    ) -> MemberChange {
         if let Some(member) = self.all.get_mut(&peer) {
             let was_neighbour = member.is_neighbour;
             update(member);
@@ -350,7 +356,12 @@ impl Members {
 impl Announcer {
     /// Creates an announcer for a room joined at `now`. The first announcement is due at once.
     pub fn new(now: Instant) -> Self {
-        Self { due: now, last_sent: None, interval: limits::PRESENCE_INTERVAL, repeat: limits::PRESENCE_REPEAT }
+        Self {
+            due: now,
+            last_sent: None,
+            interval: limits::PRESENCE_INTERVAL,
+            repeat: limits::PRESENCE_REPEAT,
+        }
     }
 
     /// Makes a second announcement follow soon after the next one, which may miss a member.

@@ -292,7 +292,8 @@ impl Outbox {
     /// Updates [`Self::disk_retry_at`]. Returns whether the sending of the current line has to be cancelled, because
     /// the disk fails and a restart would load the line again.
     pub(super) fn check_disk_failure(&mut self, now: Instant) -> bool {
-        self.disk_retry_at = (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
+        self.disk_retry_at =
+            (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
         if self.disk_retry_at.is_none() {
             return false;
         }
@@ -339,7 +340,12 @@ impl Outbox {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.trays.iter().flat_map(|tray| [tray.paused_until, tray.next_question_at]).chain([self.disk_retry_at]).flatten().min()
+        self.trays
+            .iter()
+            .flat_map(|tray| [tray.paused_until, tray.next_question_at])
+            .chain([self.disk_retry_at])
+            .flatten()
+            .min()
     }
 }
 

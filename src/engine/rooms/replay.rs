@@ -219,8 +219,12 @@ impl Replay {
         let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
         let is_in_network =
             |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
-        let last_indices: Vec<u64> =
-            self.authors.values().filter(|window| is_in_network(window)).map(|w| w.last_message_index).collect();
+        let last_indices: Vec<u64> = self
+            .authors
+            .values()
+            .filter(|window| is_in_network(window))
+            .map(|w| w.last_message_index)
+            .collect();
         // Evict several at once, so that a stream of new authors does not cause a search for each of them.
         let at = (self.max_authors / 64).min(last_indices.len().saturating_sub(1));
         let eviction_threshold = traces::nth_lowest(last_indices, at);
@@ -228,7 +232,8 @@ impl Replay {
         let silence_cutoff = now.back(limits::AUTHOR_SILENCE);
         self.authors.retain(|author, window| {
             let is_silent = window.latest() < silence_cutoff && window.proof.is_none();
-            let stays = (window.last_message_index > eviction_threshold || !is_in_network(window)) && !is_silent;
+            let stays =
+                (window.last_message_index > eviction_threshold || !is_in_network(window)) && !is_silent;
             if !stays {
                 traces.keep(author, window.latest(), now);
             }

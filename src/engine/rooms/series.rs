@@ -104,7 +104,10 @@ impl<'a> Iterator for Values<'a> {
 impl Content {
     /// Packs up to `max_lines` of the first `lines` into a batch, and returns it with the number of lines
     /// packed. Returns `None` if the first line has to be sent alone.
-    pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, max_lines: usize) -> Option<(Self, usize)> {
+    pub(crate) fn batch_of(
+        lines: &mut dyn Iterator<Item = &Content>,
+        max_lines: usize,
+    ) -> Option<(Self, usize)> {
         let mut values = Vec::new();
         let mut size = 0;
         let mut has_texts = None;
@@ -179,7 +182,8 @@ impl Data {
     /// Returns the position in the series, or `None` if the data is not part of a series.
     pub fn position(&self) -> Option<Position> {
         let id_and_number = u64::from_be_bytes(*self.series.first_chunk()?);
-        (id_and_number < UNNUMBERED).then_some(Position { series: (id_and_number >> 32) as u32, number: id_and_number as u32 })
+        (id_and_number < UNNUMBERED)
+            .then_some(Position { series: (id_and_number >> 32) as u32, number: id_and_number as u32 })
     }
 
     /// Whether the payload consists of records.

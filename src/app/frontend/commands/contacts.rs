@@ -50,7 +50,9 @@ pub(super) const CONTACTS: Row = command("contacts", contacts)
         "contacts",
         "List, rename or remove contacts. These are the peers that 'warren pair' has named.",
     )
-    .answer_template("{action}d {peer}\n{@lines}|{action}d {peer}|{@lines}|no contacts yet; 'warren pair' makes one")
+    .answer_template(
+        "{action}d {peer}\n{@lines}|{action}d {peer}|{@lines}|no contacts yet; 'warren pair' makes one",
+    )
     .chat("contacts", "list, rename or remove them");
 
 pub(super) const ALLOW: Row = command("allow", allow)

@@ -42,7 +42,8 @@ pub(super) const VALID_FOR_OPTION: Spec = option("for", "time", "").json_field("
 /// `revoke`, and revoke all invitations.
 pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     .takes(&[
-        option("room", "name", "name of the room (default: the one that has the invitation)").json_field("room"),
+        option("room", "name", "name of the room (default: the one that has the invitation)")
+            .json_field("room"),
         operand("invitation", "its ID, as 'warren members' shows it, or its text").json_field("invitation"),
     ])
     .shell(
@@ -55,7 +56,9 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
 pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_from_chat)
     .takes(&[operand("id", "").json_field("invitation").times(Times::Optional)])
     .chat("revoke", "end one open invitation, or all")
-    .chat_answer_template("revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now");
+    .chat_answer_template(
+        "revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now",
+    );
 
 /// Builds `invite` from JSON with a field `role`. The values `leaf` and `ephemeral` become terms instead of a
 /// [`Role`]: a leaf is not a member, and an ephemeral device is a kind of member.
@@ -86,7 +89,12 @@ pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, Bad
         chosen_terms = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
             .map_err(|why| BadLine::new("bad_value", why))?;
     }
-    Ok(Command::Invite { room: fields.room()?, role, name: roster::roster_name(fields)?, terms: chosen_terms })
+    Ok(Command::Invite {
+        room: fields.room()?,
+        role,
+        name: roster::roster_name(fields)?,
+        terms: chosen_terms,
+    })
 }
 
 /// Builds the terms of an invitation from `--once` and `--for`. The error is a message for the user.

@@ -143,7 +143,9 @@ fn revise_from_chat(fields: &Fields, make_action: fn(String) -> ReviseAction) ->
     let (first, rest) = first_word(text);
     // Emoticons such as `^^` and `^_^` are text.
     match first.strip_prefix('^').filter(|word| !word.is_empty() && !word.ends_with('^')) {
-        Some(word) => revise_command(fields, MessageSelector::of(word), make_action(rest.trim_start().into())),
+        Some(word) => {
+            revise_command(fields, MessageSelector::of(word), make_action(rest.trim_start().into()))
+        }
         None => revise_command(fields, MessageSelector::Latest, make_action(text.into())),
     }
 }

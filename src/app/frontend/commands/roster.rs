@@ -33,8 +33,9 @@ use crate::{
 };
 
 pub(super) const ROSTER_NAME_OPTION: Spec = option("as", "name", "").json_field("as").in_chat();
-pub(super) const FORCE: Spec =
-    switch("force", "act although members with warren 0.2 or 0.3 cannot follow").json_field("force").in_chat();
+pub(super) const FORCE: Spec = switch("force", "act although members with warren 0.2 or 0.3 cannot follow")
+    .json_field("force")
+    .in_chat();
 pub(super) const MEMBER: Spec =
     operand("peer", "name in the room, contact, nickname or peer ID").json_field("nick");
 
@@ -69,7 +70,9 @@ pub(super) const RENAME: Row =
 
 pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| in_room(f, RosterCommand::MakeCode))
     .takes(&[OPTIONAL_ROOM])
-    .answer_lines(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
+    .answer_lines(|view| {
+        vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }]
+    })
     .shell(Group::Rooms, "recovery-code", "Make the recovery code of a private room. It is shown only once.")
     .chat("recovery-code", "make the code that regains it");
 
@@ -132,7 +135,8 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
         return Vec::new();
     }
     let room_suffix = if view.is_terminal { [" from ", answer.text("room")].concat() } else { String::new() };
-    let mut lines = vec![format!("removed {}{room_suffix}; the room has a new key", labels(removed, &|_| true))];
+    let mut lines =
+        vec![format!("removed {}{room_suffix}; the room has a new key", labels(removed, &|_| true))];
     for (words, list) in [
         ("still members by the same invitation", labels(answer.list("companions"), &|_| true)),
         ("the owners now", owners),

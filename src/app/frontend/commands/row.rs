@@ -132,7 +132,11 @@ impl Row {
 
     /// Sets a separate template for chats.
     pub(super) const fn chat_answer_template(self, chat_answer_template: &'static str) -> Self {
-        Row { chat_answer_template: Some(chat_answer_template), answer_template: if CONTROL.is_built { self.answer_template } else { "" }, ..self }
+        Row {
+            chat_answer_template: Some(chat_answer_template),
+            answer_template: if CONTROL.is_built { self.answer_template } else { "" },
+            ..self
+        }
     }
 
     /// Makes a build without the feature reject the command with `not_built`. Call this last, because it

@@ -59,7 +59,10 @@ fn build(fields: &Fields) -> Result<Command, BadLine> {
     let typed = fields.optional("words")?.unwrap_or_default();
     let max_bytes = limits::SEARCH_WORD_BYTES;
     if typed.len() > max_bytes {
-        return Err(bad(format!("'{}' has more than {max_bytes} bytes; search for fewer words", quote(typed))));
+        return Err(bad(format!(
+            "'{}' has more than {max_bytes} bytes; search for fewer words",
+            quote(typed)
+        )));
     }
     let words = Words::new(typed);
     if words.is_empty() && !fields.flag("all")? {

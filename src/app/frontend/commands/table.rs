@@ -39,8 +39,9 @@ use crate::{
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").json_field("nick");
 const TEXT: Spec = operand("text", "the message").json_field("text").times(Times::Many);
 const ROOM: Spec = operand("room", "name of the room").json_field("room");
-const OPTIONAL_ROOM: Spec =
-    operand("room", "name of the room (default: the node's first one)").json_field("room").times(Times::Optional);
+const OPTIONAL_ROOM: Spec = operand("room", "name of the room (default: the node's first one)")
+    .json_field("room")
+    .times(Times::Optional);
 const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");
 const TRANSFER: Spec = operand("number", "").json_number_field("transfer");
 
@@ -76,11 +77,20 @@ pub(super) const HISTORY: Row = command("history", |f| {
     let wanted = f.earlier()?;
     // A retained message is the current value of its subject. A list of those is limited only by its size,
     // and not by their number.
-    let max_messages = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
-    Ok(Command::History { room, limit: limit.min(max_messages as u64) as usize, before, wanted, page: f.paging() })
+    let max_messages =
+        if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
+    Ok(Command::History {
+        room,
+        limit: limit.min(max_messages as u64) as usize,
+        before,
+        wanted,
+        page: f.paging(),
+    })
 })
 .takes(&[
-    option("count", "n", "how many messages, the latest ones (default: 50)").json_number_field("limit").in_chat(),
+    option("count", "n", "how many messages, the latest ones (default: 50)")
+        .json_number_field("limit")
+        .in_chat(),
     option("subject", "pattern", "list the values of these subjects instead, as cellar/#")
         .json_field("subject")
         .in_chat(),

@@ -227,7 +227,8 @@ impl ControlClient {
     /// Returns the nodes of the fleet, which are the nodes that `--all` addresses. With `or_members`, the
     /// members of all rooms are listed if no fleet is configured.
     pub(super) fn fleet(mut self, or_members: bool) -> Result<JsonValue, CtlError> {
-        self.answer_timeout = FIRST_ANSWER_TIMEOUT.get().map_or(self.answer_timeout, |limit| self.answer_timeout.min(*limit));
+        self.answer_timeout =
+            FIRST_ANSWER_TIMEOUT.get().map_or(self.answer_timeout, |limit| self.answer_timeout.min(*limit));
         Ok(self.upgrade(&Upgrade::Fleet { or_members })?.value)
     }
 
@@ -439,8 +440,10 @@ impl ControlClient {
         loop {
             if self.stream.buffer().is_empty() {
                 // Setting a timeout of zero fails, which means that the time is up.
-                let rest =
-                    self.stream.get_ref().set_read_timeout(Some(answer_timeout.saturating_sub(began.elapsed())));
+                let rest = self
+                    .stream
+                    .get_ref()
+                    .set_read_timeout(Some(answer_timeout.saturating_sub(began.elapsed())));
                 rest.map_err(|_| connection_error(io::ErrorKind::TimedOut.into(), answer_timeout))?;
             }
             let length = match self.stream.fill_buf().and_then(|mut bytes| bytes.read_until(b'\n', &mut line))

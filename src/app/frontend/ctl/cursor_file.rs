@@ -72,8 +72,12 @@ impl CursorFile {
         }
         // Resolve symbolic links: the file is replaced from time to time, and a link to it must stay a link.
         let path = fs::canonicalize(&path).unwrap_or(path);
-        let mut this =
-            CursorFile { path, file, header: format!("warren cursor 1 {room}\n"), cursor_lines: String::new() };
+        let mut this = CursorFile {
+            path,
+            file,
+            header: format!("warren cursor 1 {room}\n"),
+            cursor_lines: String::new(),
+        };
         let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
         if was_there && cursor.is_none() {
             print_error(&format!(
@@ -115,7 +119,9 @@ impl CursorFile {
             }
             // Ignore a last line without a newline as incomplete, unless it is the cursor, which is never
             // appended.
-            Some(cursor_lines) => parse(cursor_lines.rsplit_once('\n').map_or(cursor_lines, |(whole, _)| whole)).map(Some),
+            Some(cursor_lines) => {
+                parse(cursor_lines.rsplit_once('\n').map_or(cursor_lines, |(whole, _)| whole)).map(Some)
+            }
             None => {
                 let first: String = text.chars().take_while(|c| *c != '\n').take(CURSOR_WORD_CHARS).collect();
                 let header = self.header.trim_end();

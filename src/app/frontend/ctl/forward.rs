@@ -218,7 +218,8 @@ pub(super) fn node(
 fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError> {
     let (ours, theirs) = UnixStream::pair().map_err(CtlError::Broken)?;
     client.answer_timeout = limits::TUNNEL_ANSWER;
-    let node_took_socket = client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
+    let node_took_socket =
+        client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
     // A node of 0.2 uses the control connection as the channel, and cannot report how the channel ended.
     let (mut channel, client) = if node_took_socket {
         (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client))

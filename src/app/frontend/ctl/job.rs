@@ -38,7 +38,8 @@ impl Job<'_> {
     /// JSON.
     pub(super) fn build_command(&self, name: &str) -> Result<(UserCommand, Object), CtlError> {
         let call = self.row.call(name, self.values).map_err(usage)?;
-        let user_command = commands::named(name).and_then(|row| AnswerContext::new(row, &call).into_user_command());
+        let user_command =
+            commands::named(name).and_then(|row| AnswerContext::new(row, &call).into_user_command());
         Ok((user_command.map_err(usage)?, call))
     }
 

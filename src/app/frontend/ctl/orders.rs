@@ -55,8 +55,8 @@ const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
 pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNode) -> Result<(), CtlError> {
-    let row =
-        commands::row_by_shell_name(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
+    let row = commands::row_by_shell_name(name)
+        .ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
     let values = match &values[..] {
         // The JSON command accepts only a peer ID, so resolve a name first.
         [(at, peer)] if name == "disconnect" => {
@@ -102,7 +102,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         return job.node.ask_all(&command, &call, &asked, job.is_json);
     }
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
-    let (mut client, is_temporary) = job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
+    let (mut client, is_temporary) =
+        job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
     if let Command::Leave(room) = &command
         && !job.is_json
     {
@@ -197,7 +198,8 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
             .list(list)
             .iter()
             .filter(|item| item.text("room") == room.as_str() && !item.has("messageId"));
-        count += items.map(|item| item.number("queued").map_or(default_count, |lines| lines as u64)).sum::<u64>();
+        count +=
+            items.map(|item| item.number("queued").map_or(default_count, |lines| lines as u64)).sum::<u64>();
     }
     if count == 0 {
         return Ok(());

@@ -56,14 +56,20 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
 ///
 /// A UDP port that only STUN has seen is behind a NAT, and home routers block incoming IPv6 connections. Such
 /// addresses count only if AutoNAT has confirmed that the node is reachable (`is_confirmed_reachable`).
-fn is_reachable_from_outside(text: &str, peer: &str, listening: &[&str], is_confirmed_reachable: bool) -> bool {
+fn is_reachable_from_outside(
+    text: &str,
+    peer: &str,
+    listening: &[&str],
+    is_confirmed_reachable: bool,
+) -> bool {
     let Ok(addr) = text.parse::<Multiaddr>() else { return false };
     let is_own_or_mapped = text
         .split_once("/webtransport")
         .is_none_or(|(quic, _)| listening.iter().any(|listener| listener.starts_with(quic)));
     let is_relay = !text.ends_with(peer);
-    scope::ip_of(&addr)
-        .is_none_or(|ip| scope::is_public(ip) && (is_confirmed_reachable || is_relay || ip.is_ipv4() && is_own_or_mapped))
+    scope::ip_of(&addr).is_none_or(|ip| {
+        scope::is_public(ip) && (is_confirmed_reachable || is_relay || ip.is_ipv4() && is_own_or_mapped)
+    })
 }
 
 #[cfg(test)]
@@ -87,7 +93,12 @@ mod tests {
         ] {
             let addr = format!("/{host}/udp/1/quic-v1/webtransport/p2p/{peer}");
             assert_eq!(
-                is_reachable_from_outside(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_confirmed_reachable),
+                is_reachable_from_outside(
+                    &addr,
+                    &own,
+                    &["/ip4/203.0.113.1/udp/1/quic-v1"],
+                    is_confirmed_reachable
+                ),
                 wanted,
                 "{addr}"
             );

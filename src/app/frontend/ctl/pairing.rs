@@ -78,7 +78,8 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
     let ReceivedLine { line, value: opened } = client.ask(&call(args)?)?;
-    let new_room = if opened.has("founded") && io::stderr().is_terminal() { args.room.as_ref() } else { None };
+    let new_room =
+        if opened.has("founded") && io::stderr().is_terminal() { args.room.as_ref() } else { None };
     if let Some(room) = new_room {
         print_error(&format!(
             "the room is new, and its recovery code follows after the pairing; if you interrupt that, run \

@@ -200,7 +200,9 @@ impl Service {
         let user = geteuid().as_raw().to_string();
         match self.run(&["loginctl", "--no-ask-password", "enable-linger", &user], io::stderr().as_fd()) {
             Ok(()) => {
-                _ = poll_until(limits::UP_START, &mut || fs::metadata(runtime_dir() + "/systemd/private").is_ok())
+                _ = poll_until(limits::UP_START, &mut || {
+                    fs::metadata(runtime_dir() + "/systemd/private").is_ok()
+                })
             }
             Err(_) => print_error(&format!(
                 "the node runs only while you are logged in; 'sudo loginctl enable-linger {user}' changes that"

@@ -56,7 +56,9 @@ pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
 /// `$WARREN_CONTROL`), since that selects one particular node.
 pub(super) fn is_node_absent(error: &CtlError, word: &Option<String>) -> bool {
     let is_socket_explicit = word.is_some() || socket_from_environment().is_some();
-    features::PAIRING.is_built && !is_socket_explicit && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
+    features::PAIRING.is_built
+        && !is_socket_explicit
+        && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
 }
 
 /// Returns the sockets to try: the one that the user selected, or else all default sockets that exist.

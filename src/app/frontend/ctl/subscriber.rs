@@ -355,7 +355,9 @@ impl Subscriber {
             let deadline = if is_partly_written { None } else { self.deadline };
             if !self.client.wait(Awaited::Output, stdout(), deadline)? {
                 let give_up = *give_up.get_or_insert(Instant::now() + OUTPUT_GRACE);
-                if !is_partly_written || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
+                if !is_partly_written
+                    || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))?
+                {
                     return Ok(false);
                 }
             }

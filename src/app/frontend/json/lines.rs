@@ -45,8 +45,10 @@ pub(super) fn encode_messages(event: &Event, end: Option<&Step>, joins_batches: 
     };
     let mut output = String::new();
     for message in messages {
-        let shared =
-            shared_fields(Object::event(if message.content.is_chat() { name } else { large::event_name(message) }), message);
+        let shared = shared_fields(
+            Object::event(if message.content.is_chat() { name } else { large::event_name(message) }),
+            message,
+        );
         let count = message.content.lines();
         let mut write = |line: Object, end: Option<&Step>| {
             output += &line
@@ -67,7 +69,8 @@ pub(super) fn encode_messages(event: &Event, end: Option<&Step>, joins_batches: 
             lines_after = if line.content.batch().is_some() { 0 } else { lines_after - 1 };
             // `lines_after` more lines follow this one, so its position is that many lines before the batch's
             // end.
-            let line_position = |end: &Step| Step { position: end.position.before(lines_after), ..end.clone() };
+            let line_position =
+                |end: &Step| Step { position: end.position.before(lines_after), ..end.clone() };
             write(line_fields(shared.clone(), line), end.map(line_position).as_ref());
         });
     }

@@ -47,7 +47,8 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
     for (at, byte) in BytesOutsideStrings::of(object) {
         match byte {
             b':' if depth == 1 => {
-                is_wanted_key = matches!(object[start..at].parse(), Ok(JsonValue::String(key)) if key == name);
+                is_wanted_key =
+                    matches!(object[start..at].parse(), Ok(JsonValue::String(key)) if key == name);
             }
             b',' | b'}' if depth == 1 && is_wanted_key => number = object[start..at].trim(),
             _ => {}

@@ -109,7 +109,11 @@ impl<'a> Parts<'a> {
             if features::HAS_LARGE {
                 self.reads.retain_mut(|read| read.as_mut().poll(cx).is_pending());
             }
-            if max_pending.is_some_and(|max_pending| self.reads.len() <= max_pending) { Poll::Ready(()) } else { Poll::Pending }
+            if max_pending.is_some_and(|max_pending| self.reads.len() <= max_pending) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
     }
 

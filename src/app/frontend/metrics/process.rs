@@ -82,8 +82,13 @@ mod tests {
     #[test]
     fn fields_are_found_after_any_name() {
         let line = "7 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 2 0 3600 4096000 321 18446744073709551615 1\n";
-        let stat =
-            Stat { cpu_ticks: 300, threads: 2, start_ticks: 3600, virtual_bytes: 4_096_000, resident_pages: 321 };
+        let stat = Stat {
+            cpu_ticks: 300,
+            threads: 2,
+            start_ticks: 3600,
+            virtual_bytes: 4_096_000,
+            resident_pages: 321,
+        };
         assert_eq!(Stat::parse(line), Some(stat));
         for bad in
             ["", "7 (a", "7 (a) S 1 2", "7 (a) S 1 2 3 4 5 6 7 8 9 10 -1 50 0 0 20 0 2 0 3600 4096000 321"]

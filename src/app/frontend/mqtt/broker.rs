@@ -207,7 +207,8 @@ impl Broker {
     pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
         let Broker { now, wall_ms, started_at, suspended, local, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
-        let mut new = Broker { now, wall_ms, started_at, suspended, local, bodies: self.bodies.clone(), ..new };
+        let mut new =
+            Broker { now, wall_ms, started_at, suspended, local, bodies: self.bodies.clone(), ..new };
         new.history = self.history;
         new.is_site = self.is_site;
         new.system = self.system.successor();
@@ -345,7 +346,8 @@ impl Broker {
             // Note whether the client's packets pile up, since a takeover has to wait for those packets.
             let had_input_backlog = self.sessions[slot].has_input_backlog;
             let catches_up = (was_paused || had_input_backlog) && rest.len() < input.len();
-            let has_input_backlog = catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
+            let has_input_backlog =
+                catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
             self.sessions[slot].has_input_backlog = has_input_backlog;
             if has_input_backlog != had_input_backlog {
                 self.work += 1;
@@ -432,11 +434,13 @@ impl Broker {
                 // Messages of this node's clients are usually in the queues already, even those from before a
                 // restart.
                 self.outbox.on_found_in_room(in_series);
-                let is_queued = !self.may_lack_own_messages && in_series.series < limits::MQTT_UNQUEUED_SERIES;
+                let is_queued =
+                    !self.may_lack_own_messages && in_series.series < limits::MQTT_UNQUEUED_SERIES;
                 if is_queued || in_series.series == self.outbox.position.series {
                     return self.on_retained(message, *rank, *age, false);
                 }
-            } else if data.values().any(|value| value.qos == 2) && self.record_and_check_duplicate(message.author, in_series)
+            } else if data.values().any(|value| value.qos == 2)
+                && self.record_and_check_duplicate(message.author, in_series)
             {
                 return self.on_retained(message, *rank, *age, true);
             }
@@ -518,7 +522,8 @@ impl Broker {
 
     /// Returns whether an envelope has been seen before, and records it as seen.
     fn record_and_check_duplicate(&mut self, author: Option<PeerId>, position: Position) -> bool {
-        let is_known = self.recent_qos2_envelopes.iter().any(|known| known.1 == position && known.0 == author);
+        let is_known =
+            self.recent_qos2_envelopes.iter().any(|known| known.1 == position && known.0 == author);
         if !is_known {
             self.recent_qos2_envelopes.truncate(limits::MQTT_KNOWN_ENVELOPES - 1);
             self.recent_qos2_envelopes.push_front((author, position));
@@ -629,8 +634,9 @@ impl Broker {
             let was_subscribed_then = |session: &Session| {
                 is_missed && session.first_subscribed_at.is_some_and(|since| since.after(age) <= now)
             };
-            let misses_message =
-                |session: &Session| was_subscribed_then(session) && !session.is_persistent() && session.matches(topic);
+            let misses_message = |session: &Session| {
+                was_subscribed_then(session) && !session.is_persistent() && session.matches(topic)
+            };
             if is_missed && self.sessions.iter().any(misses_message) {
                 self.losses.add(Loss::Late, 1, topic);
             }
@@ -638,7 +644,9 @@ impl Broker {
                 // Sessions that were not restored get retained messages from the `Mirror`, which reads the
                 // room's retained messages.
                 Provenance::Mirrored => has_gap || !session.is_restored,
-                Provenance::Missed => session.is_restored || was_subscribed_then(session) && session.is_persistent(),
+                Provenance::Missed => {
+                    session.is_restored || was_subscribed_then(session) && session.is_persistent()
+                }
                 _ => true,
             };
             // A subscriber's last message must be the retained one, so it must not get a message that has
@@ -649,7 +657,10 @@ impl Broker {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),
                 // A restored session may not have the later message yet. If its payload was freed to save
                 // memory, it is scheduled to be fetched, and is sent then.
-                Some(later) if provenance == Provenance::Missed && !self.retained.schedule_for_restored_sessions(topic) => {
+                Some(later)
+                    if provenance == Provenance::Missed
+                        && !self.retained.schedule_for_restored_sessions(topic) =>
+                {
                     self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }
                 Some(_) => {}
@@ -662,7 +673,12 @@ impl Broker {
     ///
     /// Returns `false` if the message is too large, or if it should have been retained and there was no
     /// space.
-    fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added_retained_bytes: &mut usize) -> bool {
+    fn publish(
+        &mut self,
+        mut message: Arc<Publication>,
+        slot: usize,
+        added_retained_bytes: &mut usize,
+    ) -> bool {
         let is_retained = message.is_retained;
         self.counts.add(Count::MessagesIn, 1);
         self.counts.add(Count::PayloadIn, message.payload_bytes());

@@ -119,7 +119,8 @@ impl Connection {
     /// Returns when the connection times out, because the client is silent or has stalled within a large
     /// packet.
     pub(super) fn deadline(&self) -> Option<Uptime> {
-        let silent = (self.max_silence_ms > 0).then(|| Uptime(self.last_packet_at.0 + u64::from(self.max_silence_ms)));
+        let silent =
+            (self.max_silence_ms > 0).then(|| Uptime(self.last_packet_at.0 + u64::from(self.max_silence_ms)));
         let stalled = self.incoming.as_ref().map(|_| self.last_packet_at.after(limits::MQTT_STALL_TIMEOUT));
         Uptime::earliest(
             Uptime::earliest(silent, stalled),

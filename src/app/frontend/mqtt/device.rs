@@ -32,7 +32,12 @@ impl Device {
     /// none.
     pub(super) fn new(name: &str, will: Option<&Publication>, now: Uptime) -> Self {
         let will = will.filter(|will| !name.is_empty() && !will.topic.starts_with(SYSTEM));
-        Device { id: will.map(|will| device_id(name, will)), connected_at: now, last_packet_at: now, ..Device::default() }
+        Device {
+            id: will.map(|will| device_id(name, will)),
+            connected_at: now,
+            last_packet_at: now,
+            ..Device::default()
+        }
     }
 }
 

@@ -36,7 +36,10 @@ impl Gathering {
     /// Whether an output of `bytes` is to be written now.
     pub(super) fn may_write(&mut self, bytes: usize, now: Uptime) -> bool {
         let is_delayable = bytes == self.delayable_bytes && bytes > 0;
-        if is_delayable && bytes < limits::MQTT_CHUNK_BYTES && (self.immediate_until..self.until).contains(&now) {
+        if is_delayable
+            && bytes < limits::MQTT_CHUNK_BYTES
+            && (self.immediate_until..self.until).contains(&now)
+        {
             if self.held_bytes == 0 {
                 self.held_bytes = bytes;
             }

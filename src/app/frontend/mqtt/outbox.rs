@@ -160,8 +160,8 @@ impl Outbox {
     /// Returns the next envelope to give to the node, if one is ready. `released_commit` is the latest
     /// journal commit that nothing has to wait for.
     pub(super) fn next(&mut self, released_commit: u64) -> Option<Data> {
-        let is_gathering =
-            self.unanswered_batches > 0 && self.unanswered_batches + 1 == self.batches.len() || self.lingers_until().is_some();
+        let is_gathering = self.unanswered_batches > 0 && self.unanswered_batches + 1 == self.batches.len()
+            || self.lingers_until().is_some();
         let batch = self.batches.get(self.unanswered_batches)?;
         if batch.is_open && is_gathering || batch.commit > Some(released_commit) {
             return None;
@@ -200,7 +200,8 @@ impl Outbox {
     /// Whether the envelope at `position` is journaled, and was given to the node, which has not answered
     /// yet.
     pub(super) fn is_journaled_and_unanswered(&self, position: Position) -> bool {
-        (0..self.unanswered_batches).any(|at| self.batches[at].commit.is_some() && self.position_of(at) == position)
+        (0..self.unanswered_batches)
+            .any(|at| self.batches[at].commit.is_some() && self.position_of(at) == position)
     }
 
     /// Adds an envelope from the journal. It must be called before any new message is added.
@@ -228,7 +229,8 @@ impl Outbox {
 
     /// Removes an envelope from before a crash, because the room turns out to have it.
     pub(super) fn on_found_in_room(&mut self, position_before_crash: Position) {
-        if let Some(at) = (self.unanswered_batches..self.batches.len()).find(|at| self.batches[*at].position_before_crash == Some(position_before_crash))
+        if let Some(at) = (self.unanswered_batches..self.batches.len())
+            .find(|at| self.batches[*at].position_before_crash == Some(position_before_crash))
         {
             self.remove(at);
         }

@@ -17,7 +17,7 @@ use crate::{
     app::frontend::limits,
     base::model::Subject,
     engine::rooms::{
-        history::limits::{HISTORY_ENTRY_BYTES, EVICTION_DIVISOR},
+        history::limits::{EVICTION_DIVISOR, HISTORY_ENTRY_BYTES},
         limits::FRAME_SIZES,
     },
 };
@@ -354,7 +354,8 @@ impl Replays {
                 Some(last_examined) => retained.find(&last_examined.topic).map_or_else(|at| at, |at| at + 1),
                 None => retained.find(prefix.unwrap_or(filter)).unwrap_or_else(|at| at),
             };
-            let has_filter_prefix = |topic: &str| prefix.map_or(topic == filter, |prefix| topic.starts_with(prefix));
+            let has_filter_prefix =
+                |topic: &str| prefix.map_or(topic == filter, |prefix| topic.starts_with(prefix));
             let entry = retained.entries.get(at).filter(|entry| has_filter_prefix(&entry.message.topic));
             let before = std::mem::replace(&mut self.last_examined, entry.map(|entry| entry.message.clone()));
             let Some(RetainedEntry { message, serial: entry_serial, shed, .. }) = entry else {

@@ -256,15 +256,19 @@ impl RoomLink {
     /// Returns when [`Self::poll_requests`] next has something to do, unless the node or the journal wakes
     /// the server earlier.
     pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
-        let retry_at = (broker.room == RoomState::Closed && !broker.outbox.is_empty()).then_some(self.retry_at);
-        retry_at.max(broker.outbox.has_recovered_envelopes().then_some(self.resend_recovered_at)).filter(|due| *due > broker.now)
+        let retry_at =
+            (broker.room == RoomState::Closed && !broker.outbox.is_empty()).then_some(self.retry_at);
+        retry_at
+            .max(broker.outbox.has_recovered_envelopes().then_some(self.resend_recovered_at))
+            .filter(|due| *due > broker.now)
     }
 
     /// Whether another command may be sent to the node. A closed room is retried with one command at a time,
     /// and only while an envelope is waiting.
     fn may_send_command(&self, broker: &Broker) -> bool {
         let is_idle = self.request.is_none() && self.enqueuing.is_none() && self.answers.is_empty();
-        broker.room != RoomState::Closed || is_idle && !broker.outbox.is_empty() && self.retry_at <= broker.now
+        broker.room != RoomState::Closed
+            || is_idle && !broker.outbox.is_empty() && self.retry_at <= broker.now
     }
 
     /// Handles the answers for envelopes, and gives the node further ones.
@@ -275,13 +279,19 @@ impl RoomLink {
                 self.answers.pop_front();
                 self.on_sent(answer, broker);
             }
-            let is_awaiting_recovered = broker.outbox.has_recovered_envelopes() && broker.now < self.resend_recovered_at;
-            if self.enqueuing.is_none() && self.step == NextCommand::Send && !is_awaiting_recovered && self.may_send_command(broker)
+            let is_awaiting_recovered =
+                broker.outbox.has_recovered_envelopes() && broker.now < self.resend_recovered_at;
+            if self.enqueuing.is_none()
+                && self.step == NextCommand::Send
+                && !is_awaiting_recovered
+                && self.may_send_command(broker)
             {
                 let next = broker.outbox.next(broker.commits.latest_released());
                 self.enqueuing = next.map(|data| self.client.enqueue(Content::Data(data)));
             }
-            let Some(Poll::Ready(answer)) = self.enqueuing.as_mut().map(|enqueuing| enqueuing.as_mut().poll(cx)) else {
+            let Some(Poll::Ready(answer)) =
+                self.enqueuing.as_mut().map(|enqueuing| enqueuing.as_mut().poll(cx))
+            else {
                 return;
             };
             self.enqueuing = None;

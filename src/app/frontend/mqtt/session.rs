@@ -354,7 +354,8 @@ impl Queue {
         is_journaled: bool,
     ) -> bool {
         let mut needs_commit = false;
-        while to.output.len() < if needs_commit { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
+        while to.output.len()
+            < if needs_commit { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
             && to.download.is_none()
             && let Some((at, payload)) = self.choose(to, &mut context)
             && let Some(next) = self.waiting.get(at)

@@ -46,7 +46,9 @@ impl Occasion {
     pub(super) fn of(command: &Command, asked: &AnswerContext) -> Option<Self> {
         match command {
             _ if !Question::IS_BUILT => None,
-            Command::Invite { .. } => Some(Occasion::Invite(asked.copy_for_resend().into_user_command().ok().map(Box::new))),
+            Command::Invite { .. } => {
+                Some(Occasion::Invite(asked.copy_for_resend().into_user_command().ok().map(Box::new)))
+            }
             // `has_mark` is whether the inviting node can be found in the DHT.
             Command::Accept(invitation) if invitation.has_mark() => Some(Occasion::Join),
             Command::Pair(Some(_)) => Some(Occasion::Pair),
@@ -73,7 +75,9 @@ impl Question {
         // that may need the DHT. `is_local`: this node's invitations work only in the local network.
         let MainlineChoice { choice, is_wanted, is_local } = node.mainline_choice().await.ok()?;
         let (why, invite) = match occasion {
-            Occasion::Invite(user_command) if is_local => (TO_INVITE, user_command.map(|user_command| *user_command)),
+            Occasion::Invite(user_command) if is_local => {
+                (TO_INVITE, user_command.map(|user_command| *user_command))
+            }
             Occasion::Pair => (TO_PAIR, None),
             Occasion::Join if is_wanted => (TO_JOIN, None),
             Occasion::Invite(_) | Occasion::Join => return None,

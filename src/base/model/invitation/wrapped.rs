@@ -138,8 +138,11 @@ pub(super) fn hide(text: &str) -> String {
     // Whether only fillers have come since the last `#`.
     let mut follows_hash_sign = false;
     while let Some(first) = rest.chars().next() {
-        let mut end =
-            if hidden.ends_with('#') && base64url_length(rest) >= MIN_HIDDEN_LETTERS { base64url_length(rest) } else { 0 };
+        let mut end = if hidden.ends_with('#') && base64url_length(rest) >= MIN_HIDDEN_LETTERS {
+            base64url_length(rest)
+        } else {
+            0
+        };
         if first == 'A' {
             let (word, length) = secret_letters(rest);
             let is_likely =
@@ -160,7 +163,8 @@ pub(crate) fn is_fragment(text: &str) -> bool {
     let line = text.trim_start_matches(is_filler);
     // Whether the text is indented, quoted, or as long as a wrapped line.
     let is_marked = line.len() < text.len() || text.len() >= LINE_LETTERS;
-    base64url_length(line) >= LINE_LETTERS || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
+    base64url_length(line) >= LINE_LETTERS
+        || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
 }
 
 /// Whether a text consists only of wrapped lines in which a secret begins. Links and most hashtags do not

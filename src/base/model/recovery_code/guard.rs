@@ -80,7 +80,13 @@ impl CodeGuard {
     ) -> Vec<usize> {
         let mut stream = match self.streams.iter().rposition(|stream| stream.channel == channel) {
             Some(at) => self.streams.remove(at),
-            None => Stream { channel, scanner: Scanner::new(), expected_digits: 0, rest_deadline: now, is_in_capitals: false },
+            None => Stream {
+                channel,
+                scanner: Scanner::new(),
+                expected_digits: 0,
+                rest_deadline: now,
+                is_in_capitals: false,
+            },
         };
         let refused = stream.refused(lines, heads, stops_at_first, now);
         if self.streams.len() == CHANNELS {
@@ -120,7 +126,10 @@ impl Stream {
                 self.rest_deadline = now + limits::INVITATION_REST;
                 self.is_in_capitals = lines[at].iter().any(u8::is_ascii_uppercase)
                     && !lines[at].iter().any(u8::is_ascii_lowercase);
-            } else if self.expected_digits > 0 && now < self.rest_deadline && may_continue(lines[at], self.is_in_capitals) {
+            } else if self.expected_digits > 0
+                && now < self.rest_deadline
+                && may_continue(lines[at], self.is_in_capitals)
+            {
                 self.expected_digits = self.expected_digits.saturating_sub(span.end - span.start);
             } else {
                 continue;

@@ -141,7 +141,8 @@ impl Scanner {
             at += 1;
             let is_letter = matches!(byte, b'U' | b'u');
             if self.word_starts & FIRST_DIGIT_BIT != 0 && !is_letter {
-                let fills_lines = value == LINE_END && self.is_in_line && self.line_starts & FIRST_DIGIT_BIT != 0;
+                let fills_lines =
+                    value == LINE_END && self.is_in_line && self.line_starts & FIRST_DIGIT_BIT != 0;
                 if (self.is_in_word || fills_lines) && self.is_candidate(fills_lines) && self.has_checksum() {
                     ends.push(self.position);
                 }
@@ -269,8 +270,9 @@ mod tests {
         for byte in (0..10_000).flat_map(|_| line(&mut rng).into_iter().chain([b'\n'])) {
             let fills_lines = byte == b'\n' && scanner.line_starts & FIRST_DIGIT_BIT != 0;
             let is_end = !byte.is_ascii_alphanumeric() && scanner.is_in_word || fills_lines;
-            count +=
-                usize::from(is_end && scanner.word_starts & FIRST_DIGIT_BIT != 0 && scanner.is_candidate(fills_lines));
+            count += usize::from(
+                is_end && scanner.word_starts & FIRST_DIGIT_BIT != 0 && scanner.is_candidate(fills_lines),
+            );
             assert!(scanner.feed(&[byte], &[]).is_empty());
         }
         count

@@ -201,7 +201,8 @@ fn any_text_is_read_or_refused() {
         "[ ] ( ) * _ : :: / // % . , 0 9 99999999999 m h é “ \u{301} /p2p/ http ip4".split(' ').collect();
     for _ in 0..10 * ROUNDS {
         let text: String = (0..random.usize(..7)).map(|_| pick(&mut random, &pieces)).collect();
-        let _ = (size(&text, 1), time(&text, 1), peer(&text), socket(&text), misspelling_warning("room", &text));
+        let _ =
+            (size(&text, 1), time(&text, 1), peer(&text), socket(&text), misspelling_warning("room", &text));
         if let Ok(addr) = multiaddr(&text) {
             assert_eq!(multiaddr(&addr.to_string()), Ok(addr), "{text:?}");
         }

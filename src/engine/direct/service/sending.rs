@@ -250,7 +250,11 @@ fn route_for<'a>(
 ) -> &'a MailRoute {
     let found = routes.iter().position(|ActiveRoute { route, .. }| route.hop == hop && route.carries(letter));
     let at = found.unwrap_or_else(|| {
-        routes.push(ActiveRoute { route: MailRoute::new(letter, hop, now), lease: None, current_offer: None });
+        routes.push(ActiveRoute {
+            route: MailRoute::new(letter, hop, now),
+            lease: None,
+            current_offer: None,
+        });
         routes.len() - 1
     });
     &routes[at].route

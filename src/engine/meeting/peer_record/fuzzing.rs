@@ -6,7 +6,7 @@ use libp2p::identity::Keypair;
 use prost::Message as _;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 
-use super::{PeerRecord, Wire, derivation, signed};
+use super::{PeerRecord, Wire, bytes_to_sign, derivation};
 use crate::{
     base::protobuf::write_varint,
     engine::limits,
@@ -31,7 +31,7 @@ pub(crate) fn card(input: &[u8]) -> bool {
         assert!(forged.is_none_or(|card| card.peer != WRITER.public().to_peer_id()));
     }
     let mut plaintext = Vec::new();
-    for part in [&WRITER.sign(&signed(SLOT, input)).unwrap_or_default(), input] {
+    for part in [&WRITER.sign(&bytes_to_sign(SLOT, input)).unwrap_or_default(), input] {
         write_varint(&mut plaintext, part.len() as u64);
         plaintext.extend(part);
     }
@@ -41,7 +41,10 @@ pub(crate) fn card(input: &[u8]) -> bool {
     // Only addresses are left out of one that is too long.
     if let Some(value) = card.seal(&WRITER, SECRET, SLOT) {
         let Some(again) = PeerRecord::open(&value, SECRET, SLOT) else { panic!("an own card does not open") };
-        assert!(card.address_info.addrs.starts_with(&again.address_info.addrs) && card.address_info.ipv6 == again.address_info.ipv6);
+        assert!(
+            card.address_info.addrs.starts_with(&again.address_info.addrs)
+                && card.address_info.ipv6 == again.address_info.ipv6
+        );
         assert!(
             (card.purpose, card.number, card.signal_seed) == (again.purpose, again.number, again.signal_seed)
         );

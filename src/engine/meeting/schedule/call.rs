@@ -196,13 +196,16 @@ impl Remote {
         if !has_fresh_signal || is_first {
             self.pause = CALL_BACKOFF.after(self.pause);
         }
-        self.next_call = Some(now + self.pause.max(if has_fresh_signal { PAUSE_AFTER_SIGNAL } else { Duration::ZERO }));
+        self.next_call =
+            Some(now + self.pause.max(if has_fresh_signal { PAUSE_AFTER_SIGNAL } else { Duration::ZERO }));
         let purpose = match (stage, self.record.purpose) {
             (Some(Stage::Go), Purpose::Call) => Some(Purpose::Answer),
             (Some(Stage::Go), _) => None,
             // If the relation is open, anybody can know its secret and read a call. The peer is dialable, so
             // a dial is enough.
-            (Some(_), _) if target.is_open && self.record.address_info.is_dialable && !has_fresh_signal => None,
+            (Some(_), _) if target.is_open && self.record.address_info.is_dialable && !has_fresh_signal => {
+                None
+            }
             _ => Some(Purpose::Call),
         };
         let opened = if self.opened.is_some_and(is_recent) { self.record.number } else { 0 };

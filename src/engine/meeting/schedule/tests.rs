@@ -194,8 +194,10 @@ impl World {
             Action::PunchRequest(reach) => {
                 let (own, peer, nat) = (node.peer, reach.peer, node.address_info.nat);
                 self.open.push((at, reach.address_info.nat));
-                let there =
-                    self.nodes.iter().position(|node| node.is_on && node.address_info.nat == reach.address_info.nat);
+                let there = self
+                    .nodes
+                    .iter()
+                    .position(|node| node.is_on && node.address_info.nat == reach.address_info.nat);
                 if let Some(there) = there.filter(|_| reach.stage == Stage::Go) {
                     assert!(
                         self.open.contains(&(there, nat)),
@@ -374,9 +376,10 @@ fn both_ends_learn_why_they_do_not_meet() {
         nat: Some(Nat::Random { ip: [203, 0, 113, host].into() }),
         ..AddressInfo::default()
     };
-    for (places, seconds, obstacle) in
-        [([random(1), random(2)], 10, Obstacle::RandomPorts), ([random(1), address_info(2)], 45, Obstacle::NoPath)]
-    {
+    for (places, seconds, obstacle) in [
+        ([random(1), random(2)], 10, Obstacle::RandomPorts),
+        ([random(1), address_info(2)], 45, Obstacle::NoPath),
+    ] {
         let mut world = World::invited(2);
         world.is_walled = true;
         world.nodes.iter_mut().zip(places).for_each(|(node, address_info)| node.address_info = address_info);

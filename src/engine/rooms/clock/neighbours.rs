@@ -49,7 +49,8 @@ impl Neighbours {
             let oldest = self.by_peer.values().map(|neighbour| neighbour.arrived).min();
             self.by_peer.retain(|_, neighbour| Some(neighbour.arrived) > oldest);
         }
-        self.by_peer.insert(peer, Neighbour { network: Prefix::of_owner(ip), time, is_borrowed, arrived: now });
+        self.by_peer
+            .insert(peer, Neighbour { network: Prefix::of_owner(ip), time, is_borrowed, arrived: now });
         let ends = self.by_peer.values().map(|neighbour| neighbour.arrived + limits::MEMBER_SILENCE);
         self.cache = ends.filter(|end| *end > now).min().map(|end| (now..end, self.compute(now)));
     }

@@ -66,7 +66,9 @@ mod tests {
             ntp.poll(&[marker], wall, now);
             ntp.confirms(wall, now)
         };
-        for (marker, wall) in [("", modified_at), (marker, modified_at.ahead(hour)), (marker, modified_at.back(hour))] {
+        for (marker, wall) in
+            [("", modified_at), (marker, modified_at.ahead(hour)), (marker, modified_at.back(hour))]
+        {
             assert!(!confirms(&mut Ntp::default(), marker, wall, now));
         }
         let mut ntp = Ntp::default();

@@ -182,7 +182,8 @@ impl PersistentClock {
     pub(crate) fn header_of_message(&self, time: Timestamp) -> Header {
         let mut header = self.header(time);
         if !self.time().is_plausible() && self.last_known_time.is_plausible() {
-            header.lead = (time.ms().saturating_sub(self.last_known_time.ms()) / 1000).try_into().unwrap_or(u32::MAX);
+            header.lead =
+                (time.ms().saturating_sub(self.last_known_time.ms()) / 1000).try_into().unwrap_or(u32::MAX);
             header.is_borrowed = true;
         }
         header

@@ -117,10 +117,12 @@ impl UpperBound {
         let margin = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
         // The clock may have been set back by days.
         let is_far_ahead = old.until > until.ahead(limits::CLOCK_AHEAD);
-        let is_due = latest.ahead(margin) >= old.until || is_far_ahead || old.lead.is_none() && lead.is_some();
+        let is_due =
+            latest.ahead(margin) >= old.until || is_far_ahead || old.lead.is_none() && lead.is_some();
         // If the persisted lead is exceeded, the write cannot wait for the rate limit. That happens at most
         // once for each possible lead until the next allowed write.
-        let is_lead_exceeded = old.lead.is_some_and(|old| lead.is_none_or(|new| new.max_ahead > old.max_ahead));
+        let is_lead_exceeded =
+            old.lead.is_some_and(|old| lead.is_none_or(|new| new.max_ahead > old.max_ahead));
         let is_urgent = is_lead_exceeded || latest >= old.until;
         if is_lead_exceeded || is_due && self.try_spend_write(now) {
             Some(Renewal { bound: self.begin(latest, time, lead), is_urgent })
@@ -159,7 +161,8 @@ impl UpperBound {
     /// must not be able to wear out the flash.
     fn try_spend_write(&mut self, now: Instant) -> bool {
         let (writes_left, then) = self.write_budget;
-        let elapsed_periods = now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
+        let elapsed_periods =
+            now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
         let earned = u32::try_from(elapsed_periods).unwrap_or(u32::MAX);
         let writes_left = writes_left.saturating_add(earned).min(limits::CLOCK_SAVES);
         let refilled_at = then + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
@@ -192,7 +195,10 @@ fn boot_id() -> String {
     String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
 }
 
-pub(in crate::engine::rooms) fn to_text(Bound { until, lead, last_known_time }: Bound, boot_id: &str) -> String {
+pub(in crate::engine::rooms) fn to_text(
+    Bound { until, lead, last_known_time }: Bound,
+    boot_id: &str,
+) -> String {
     let lead =
         lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.max_ahead.as_millis() as u64));
     // Rounded up.
@@ -216,7 +222,8 @@ pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(
         max_ahead: Duration::from_millis(max_ahead),
     });
     let last_known_time = ms(text.lines().find_map(|line| line.strip_prefix("passed ")));
-    let last_known_time = last_known_time.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
+    let last_known_time =
+        last_known_time.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
     Some((Bound { until, lead, last_known_time }, words.next() == Some(boot_id)))
 }
 
@@ -233,7 +240,10 @@ mod tests {
         let time = Timestamp::from_bits((NOON << 16) + 77);
         let last_known_time = Timestamp::from_ms(NOON - 5);
         let read = from_text(&to_text(Bound { until: time, lead: None, last_known_time }, "a"), "a");
-        assert_eq!(read, Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None, last_known_time }, false)));
+        assert_eq!(
+            read,
+            Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None, last_known_time }, false))
+        );
         for text in ["", "1800000000000", "# warren clock 2\n1800000000000\n", "# warren clock 1\nsoon\n"] {
             assert_eq!(from_text(text, "a"), None, "{text}");
         }

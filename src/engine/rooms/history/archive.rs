@@ -208,7 +208,8 @@ impl<A, W> Archive<A, W> {
     /// Whether so many writes wait for the disk that the node should accept no more messages.
     pub(crate) fn is_behind(&self) -> bool {
         self.is_writing
-            && self.unwritten_bytes > self.max_unwritten_bytes.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
+            && self.unwritten_bytes
+                > self.max_unwritten_bytes.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
     }
 
     /// Returns the counts of a room's ledger as a query of the database sees them.
@@ -475,7 +476,11 @@ impl<A, W> Archive<A, W> {
         if !may_try {
             return None;
         }
-        Some(if self.waiters.is_empty() { self.last_commit_or_failure + *pause } else { self.last_commit_or_failure })
+        Some(if self.waiters.is_empty() {
+            self.last_commit_or_failure + *pause
+        } else {
+            self.last_commit_or_failure
+        })
     }
 
     /// Handles an answer of the thread. `None` means that the disk does not answer. The thread may still do
@@ -494,7 +499,8 @@ impl<A, W> Archive<A, W> {
         {
             // If opening the database again may help, the waiters get one more attempt before they are told
             // of the failure.
-            let kept_waiters = if is_transient && !self.has_failed() { self.take_waiters() } else { Vec::new() };
+            let kept_waiters =
+                if is_transient && !self.has_failed() { self.take_waiters() } else { Vec::new() };
             self.fail(why, now);
             self.waiters = kept_waiters;
         }

@@ -133,7 +133,14 @@ impl Database {
         let file = File::open(path, keep.is_of_leaf, faults)?;
         let books = Books::load(&Sql::new(&file.connection), keep, path)?;
         let space = Space::new(&file, books.bytes())?;
-        Ok(Database { file, books, space, cutoffs: Cutoffs::default(), rollback_error: None, is_detached: false })
+        Ok(Database {
+            file,
+            books,
+            space,
+            cutoffs: Cutoffs::default(),
+            rollback_error: None,
+            is_detached: false,
+        })
     }
 
     /// Adds changes to the open transaction. An error discards the whole transaction.

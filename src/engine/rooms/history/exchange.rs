@@ -150,7 +150,8 @@ pub(super) async fn ask(
         match link {
             Some(link) if !hello.request.is_empty() && !answer.request.is_empty() => {
                 own = Remembered::default();
-                sent_retained_ids = Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
+                sent_retained_ids =
+                    Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
                 if ended.has_more_lines() {
                     if sweep.terms.is_some() {
                         return stream.close().await;
@@ -229,7 +230,8 @@ pub(super) async fn respond(
             let mut answer = Hello::new(&topic, since, has_retained, &pass).with(&own);
             answer.request.clone_from(&link.request);
             write(&mut stream, answer).await?;
-            sent_retained_ids = by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
+            sent_retained_ids =
+                by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
             hello = match read_with_timeout(&mut stream).await {
                 // The peer fetches the rest of the lines in another exchange.
                 Err(_) if ended.has_pushed => return stream.close().await,
@@ -242,7 +244,10 @@ pub(super) async fn respond(
         let most = peer_window.bytes + peer_window.step();
         // Retained values that the peer does not want would only shorten the window.
         let has_retained = has_retained && hello.wants_retained;
-        own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_retained, is_rest }).await?.own;
+        own = link
+            .get(&ended.room, ended.peer, Need::Window { window, most, has_retained, is_rest })
+            .await?
+            .own;
         own.window.terms = terms;
         if is_rest {
             own.leave_out_sent(&sent_retained_ids, link.began);

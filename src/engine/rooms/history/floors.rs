@@ -46,7 +46,10 @@ impl Floors {
     /// Creates a single floor at the time `written_at` for the unnumbered lines of all authors. `None`
     /// creates no floor.
     pub(super) fn shared(written_at: Option<Steady>) -> Self {
-        Floors { authors: Vec::new(), others: written_at.map(|written_at| Floor { written_at, ..Floor::default() }) }
+        Floors {
+            authors: Vec::new(),
+            others: written_at.map(|written_at| Floor { written_at, ..Floor::default() }),
+        }
     }
 
     /// Converts the floors to a steady clock that is `by` milliseconds ahead.

@@ -140,7 +140,8 @@ impl Ledger {
 
     /// Whether the line with this run and number has arrived.
     pub(crate) fn has(&self, author: Author, first: SequenceNumber) -> bool {
-        self.get((author, first.run)).is_some_and(|run| run.received_lines.missing(Span { first, lines: 1 }) == 0)
+        self.get((author, first.run))
+            .is_some_and(|run| run.received_lines.missing(Span { first, lines: 1 }) == 0)
     }
 
     /// Returns the time before which a line may be a duplicate from a run that this node has forgotten. If
@@ -199,8 +200,11 @@ impl Ledger {
             // missing lines of it count as lost.
             if length > first && (appended.was_listening || !post.is_earlier()) {
                 let number = post.place.before(appended.gap).number.max(run.next);
-                let heard =
-                    run.since_join.get_or_insert(PartSinceJoin { offset: first, number, written_until: appended.written_by });
+                let heard = run.since_join.get_or_insert(PartSinceJoin {
+                    offset: first,
+                    number,
+                    written_until: appended.written_by,
+                });
                 heard.written_until = heard.written_until.max(appended.written_by);
             }
             run.note_unseen_start(&appended, first);
@@ -208,7 +212,7 @@ impl Ledger {
             run.end_offset = length;
             run.nick = post.nick.clone();
             run.time = run.time.max(post.time);
-            run.said = run.said.max(post.written.at);
+            run.last_written_at = run.last_written_at.max(post.written.at);
             run.received_lines.close_holes(run.next);
             if post.is_goodbye {
                 run.end = if post.is_cut { End::Unknown } else { End::Known };

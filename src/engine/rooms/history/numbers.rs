@@ -98,7 +98,10 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
         if author == peer {
             received_lines.remove_inexact();
         }
-        write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, received_lines.iter().count() as u64]);
+        write_varints(
+            &mut bytes,
+            &[author, id, age(run.began, now), chat, data, received_lines.iter().count() as u64],
+        );
         for span in received_lines.iter() {
             write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]);
         }
@@ -168,12 +171,16 @@ pub(crate) fn wants<'a>(
     let mut wants = Vec::new();
     for run in runs {
         let Interest { received_lines, needed_from_number, since } = interest(run);
-        let [chat, data] = run.bytes.map(|bytes| run.first_number_that_fits(bytes, share_cap).min(needed_from_number));
+        let [chat, data] =
+            run.bytes.map(|bytes| run.first_number_that_fits(bytes, share_cap).min(needed_from_number));
         let all = chat.max(data);
         // Three ranges: where only chat fits the budget, where all lines fit, and the needed lines. A run
         // without chat skips the first.
-        let parts =
-            [(chat..all, true, since), (all..needed_from_number, false, since), (needed_from_number..u32::MAX, false, Steady::MIN)];
+        let parts = [
+            (chat..all, true, since),
+            (all..needed_from_number, false, since),
+            (needed_from_number..u32::MAX, false, Steady::MIN),
+        ];
         for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
             for offered in run.received_lines.iter().map(Span::numbers) {
                 let mut start = offered.start.max(part.start);
@@ -231,8 +238,10 @@ impl Offered {
     /// Estimates the number of the first line to fetch, so that the lines from there on take `share_cap` bytes.
     /// All lines together take `bytes`.
     fn first_number_that_fits(&self, bytes: u64, share_cap: u64) -> u32 {
-        let (lines, end) =
-            self.received_lines.iter().fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
+        let (lines, end) = self
+            .received_lines
+            .iter()
+            .fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
         if bytes > share_cap {
             end.saturating_sub(u64::from(lines).saturating_mul(share_cap).div_ceil(bytes) as u32)
         } else {

@@ -19,7 +19,7 @@ use crate::{
         Timestamp,
         cursor::{Author, author_of},
         dating::{Steady, millis},
-        limits::{CLOCKS_AGREE, CLOCK_SET_BACK},
+        limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
         post::Post,
     },
     engine::rooms::limits::GOSSIP_SPREAD_TIME,
@@ -276,7 +276,10 @@ impl RunTimes {
         let has_lines = post.place.after(post.lines).number > 0;
         RunTimes {
             active_until: if post.written.is_exact && has_lines { post.written.at } else { Steady::MIN },
-            began_by_author_ms: post.written.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
+            began_by_author_ms: post
+                .written
+                .is_dated
+                .then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_exact: post.written.is_exact,
             is_stored: false,
             was_live: !post.is_earlier(),
@@ -308,7 +311,9 @@ impl RunTimes {
         self.active_until = self.active_until.max(other.active_until);
         self.is_exact |= other.is_exact;
         self.was_live |= other.was_live;
-        self.began_by_author_ms = self.began_by_author_ms.map(|shown| other.began_by_author_ms.map_or(shown, |other| other.min(shown)));
+        self.began_by_author_ms = self
+            .began_by_author_ms
+            .map(|shown| other.began_by_author_ms.map_or(shown, |other| other.min(shown)));
     }
 
     fn latest(&self) -> Steady {
@@ -326,7 +331,8 @@ impl RunTimes {
     fn seems_older(&self, other: &RunTimes) -> bool {
         // An inexact age may be too low, since the member that reported it may have been off. Such an age
         // still counts if the IDs are days apart, because those IDs are even less reliable.
-        let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), CLOCK_SET_BACK);
+        let are_near =
+            Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), CLOCK_SET_BACK);
         let is_doubtful = other.is_stored || (self.is_exact && !other.is_exact && !self.was_live && are_near);
         self.began.saturating_add(millis(GOSSIP_SPREAD_TIME)) < other.began
             && !is_doubtful
@@ -372,7 +378,9 @@ impl RunTimes {
             (false, false) if self.seems_older(other) => true,
             (false, false) if other.seems_older(self) => false,
             // After a crash, IDs are ahead of the clock for a while.
-            _ if self.shares_clock(other) => (self.began_by_author_ms, self.run) < (other.began_by_author_ms, other.run),
+            _ if self.shares_clock(other) => {
+                (self.began_by_author_ms, self.run) < (other.began_by_author_ms, other.run)
+            }
             // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a
             // run least.
             (true, true) => self.began.midpoint(self.active_until) < other.began.midpoint(other.active_until),

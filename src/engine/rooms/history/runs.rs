@@ -169,10 +169,11 @@ impl Run {
         self.time = self.time.max(other.time);
         self.end = self.end.max(other.end);
         self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.lines);
-        self.since_join = self.since_join.into_iter().chain(other.since_join).reduce(|one, other| PartSinceJoin {
-            written_until: one.written_until.max(other.written_until),
-            ..if one.offset <= other.offset { one } else { other }
-        });
+        self.since_join =
+            self.since_join.into_iter().chain(other.since_join).reduce(|one, other| PartSinceJoin {
+                written_until: one.written_until.max(other.written_until),
+                ..if one.offset <= other.offset { one } else { other }
+            });
         self.received_lines.mark_inexact_below(other.received_lines.exact_from());
         for span in other.received_lines.iter() {
             self.received_lines.cover(span, self.next);

@@ -74,7 +74,8 @@ impl Schedule {
     /// Returns when to call [`Self::next_due`].
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let is_full = self.running.len() >= limits::HISTORY_OWN;
-        let slowest = if is_full { self.running.values().map(RunningExchange::preemptible_at).min() } else { None };
+        let slowest =
+            if is_full { self.running.values().map(RunningExchange::preemptible_at).min() } else { None };
         let free = self.due.iter().filter_map(|((room, peer), due)| match self.running.get(room) {
             Some(running) if running.peer == *peer => None,
             Some(running) => Some(due.at.max(running.preemptible_at())),
@@ -180,8 +181,10 @@ impl Schedule {
         let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
         sweep.is_optional = false;
         sweep.requested_at = None;
-        self.running
-            .insert(room.clone(), RunningExchange { peer, began: now, is_fetching: sweep.is_fetching, _abort_on_drop: slot });
+        self.running.insert(
+            room.clone(),
+            RunningExchange { peer, began: now, is_fetching: sweep.is_fetching, _abort_on_drop: slot },
+        );
         self.note_first_exchange(&room, now);
         (Ended::new(peer, room, Some(sweep), now), end)
     }
@@ -249,7 +252,15 @@ impl Schedule {
                 let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
                 (
                     if is_stuck { now + FRUITLESS_PAUSE } else { now },
-                    Sweep { from, terms, has_pushed, halvings, is_fetching: has_new_messages, failures: 0, ..sweep },
+                    Sweep {
+                        from,
+                        terms,
+                        has_pushed,
+                        halvings,
+                        is_fetching: has_new_messages,
+                        failures: 0,
+                        ..sweep
+                    },
                 )
             }
             Err(error) => {
@@ -283,11 +294,18 @@ impl Schedule {
         let key = (ended.room.clone(), ended.peer);
         let from = ended.window.from;
         if (ended.is_cut() && has_new_messages) || ended.has_more_lines() {
-            self.request(&ended.room, ended.peer, now, Sweep { is_fetching: has_new_messages, ..Sweep::since(from) });
+            self.request(
+                &ended.room,
+                ended.peer,
+                now,
+                Sweep { is_fetching: has_new_messages, ..Sweep::since(from) },
+            );
         }
         let has_compared_all = ended.result.is_ok() && ended.covers_everything && !ended.is_cut();
         // A sweep that was requested after this exchange began may be about newer messages.
-        let is_done = |due: &PlannedExchange| !due.sweep.is_awaited && due.sweep.requested_at.unwrap_or(due.at) <= ended.began;
+        let is_done = |due: &PlannedExchange| {
+            !due.sweep.is_awaited && due.sweep.requested_at.unwrap_or(due.at) <= ended.began
+        };
         if has_compared_all && self.due.get(&key).is_some_and(is_done) {
             self.due.remove(&key);
         }
@@ -296,7 +314,11 @@ impl Schedule {
 
     /// Whether an exchange in the room has to wait for the first one.
     fn must_wait(&self, room: &Room, now: Instant) -> bool {
-        self.first_exchanges.get(room).copied().flatten().is_some_and(|first| now < first + limits::HISTORY_FIRST)
+        self.first_exchanges
+            .get(room)
+            .copied()
+            .flatten()
+            .is_some_and(|first| now < first + limits::HISTORY_FIRST)
     }
 
     /// Records the start of a room's first exchange. A later exchange does not restart the time for which

@@ -85,7 +85,8 @@ impl Member {
     /// Returns how long the member has to answer a question. `patience` is the room's current minimum
     /// `--offline-after`.
     fn answer_timeout(&self, patience: Option<OfflineAfter>) -> Duration {
-        self.pulse.map_or(limits::MISSING_ANSWER_TIMEOUT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
+        self.pulse
+            .map_or(limits::MISSING_ANSWER_TIMEOUT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
 }
 
@@ -94,7 +95,8 @@ impl Suspicion {
     /// that it adds no cost to each message.
     fn still_applies(&self, member: &Member) -> bool {
         // For a member that does not answer questions, any message counts as a sign of life.
-        let is_silent = member.answers_questions() || member.last_message + limits::MISSING_ANSWER_TIMEOUT <= self.deadline;
+        let is_silent = member.answers_questions()
+            || member.last_message + limits::MISSING_ANSWER_TIMEOUT <= self.deadline;
         member.may_be_suspected() && member.last_announcement == self.last_announcement && is_silent
     }
 }
@@ -103,8 +105,11 @@ impl Members {
     /// Records the skew between a member's announced `time` and this node's time `own`. A small difference is
     /// ignored, since it may be transit time.
     pub(crate) fn compare_clock(&mut self, peer: &PeerId, time: Timestamp, own: Timestamp) {
-        let skew =
-            if time.is_near(own, limits::MISSING_QUESTION_MAX_AGE) { 0 } else { time.bits().wrapping_sub(own.bits()) };
+        let skew = if time.is_near(own, limits::MISSING_QUESTION_MAX_AGE) {
+            0
+        } else {
+            time.bits().wrapping_sub(own.bits())
+        };
         if let Some(member) = self.all.get_mut(peer) {
             member.skew = skew;
         }
@@ -195,7 +200,9 @@ impl Members {
 
     /// Returns the minimum time between two answers of this node to questions about it.
     pub(crate) fn answer_pause(&self) -> Duration {
-        self.suspicions.patience.map_or(limits::MISSING_ANSWER_INTERVAL, |own| own.ping().min(limits::MISSING_ANSWER_INTERVAL))
+        self.suspicions
+            .patience
+            .map_or(limits::MISSING_ANSWER_INTERVAL, |own| own.ping().min(limits::MISSING_ANSWER_INTERVAL))
     }
 
     /// Sets the minimum `--offline-after` for members with a pulse. An increase also extends running
@@ -230,12 +237,19 @@ impl Members {
         // the first question of the others unnecessary.
         let fiftieths = fastrand::u32(50..150);
         let max_members = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
-        for (peer, member) in self.all.iter().filter(|(_, member)| count <= max_members && !member.is_neighbour) {
+        for (peer, member) in
+            self.all.iter().filter(|(_, member)| count <= max_members && !member.is_neighbour)
+        {
             let ask_at = now + member.pulse.map_or(MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
             let is_lost = peer == lost;
             let is_small_room = count <= limits::FEW_MEMBERS;
             if is_lost && is_small_room || member.answers_questions() && (is_lost || is_small_room) {
-                suspicions.add(peer, member, if member.answers_questions() { ask_at } else { now }, member.answers_questions());
+                suspicions.add(
+                    peer,
+                    member,
+                    if member.answers_questions() { ask_at } else { now },
+                    member.answers_questions(),
+                );
             }
         }
     }
@@ -246,10 +260,14 @@ impl Members {
     pub(crate) fn on_asked(&mut self, peer: &PeerId, question: Option<(PeerId, Timestamp)>, now: Instant) {
         let (asker, time) = question.unzip();
         // A neighbour's announcement may never have reached this node, although the asker has received it.
-        if let Some(member) = self.all.get_mut(peer).filter(|member| !member.answers_questions() && !member.is_older_version) {
+        if let Some(member) =
+            self.all.get_mut(peer).filter(|member| !member.answers_questions() && !member.is_older_version)
+        {
             member.pulse = self.suspicions.patience;
         }
-        let is_open = |member: &&Member| member.answers_questions() && time.is_none_or(|time| member.last_announcement < time);
+        let is_open = |member: &&Member| {
+            member.answers_questions() && time.is_none_or(|time| member.last_announcement < time)
+        };
         let Some(member) = self.all.get(peer).filter(is_open) else { return };
         let answer_timeout = member.answer_timeout(self.suspicions.patience);
         let Some(suspicion) = self.suspicions.add(peer, member, now, false) else { return };

@@ -85,10 +85,17 @@ impl Listening {
     /// Returns the number from which on a run's lines were written while this node listened, if there is one.
     /// `first` is the run's first line, and `run` is the ledger's record of the run. `follows_heard` says
     /// that this node has heard an earlier run of the same author.
-    pub(super) fn first_heard_number(&self, first: &LineInfo, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
+    pub(super) fn first_heard_number(
+        &self,
+        first: &LineInfo,
+        run: Option<&Run>,
+        follows_heard: bool,
+    ) -> Option<u32> {
         let partly_appended = run.filter(|run| run.next > 0);
-        let is_new = follows_heard || first.written.at >= self.start && first.written.at > self.forgotten_until;
-        (is_new || partly_appended.is_some_and(|run| run.last_written_at >= self.start)).then_some(run.map_or(0, |run| run.next))
+        let is_new =
+            follows_heard || first.written.at >= self.start && first.written.at > self.forgotten_until;
+        (is_new || partly_appended.is_some_and(|run| run.last_written_at >= self.start))
+            .then_some(run.map_or(0, |run| run.next))
     }
 
     /// Returns the number at which a run continues, if this node has caught up and has appended a part of the

@@ -416,11 +416,13 @@ impl Sequence {
         // was cut off.
         let may_have_continued = post.lines == 0
             && self.unseen_until(post, ledger).is_some_and(|until| listening.overlaps(&post.author, until));
-        let is_heard = listening.first_heard_number(&first, run, self.has_heard_up_to(place.run, ledger)).is_some()
-            || expected.is_some() && (may_have_continued || listening.had_caught_up(*arrived));
+        let is_heard =
+            listening.first_heard_number(&first, run, self.has_heard_up_to(place.run, ledger)).is_some()
+                || expected.is_some() && (may_have_continued || listening.had_caught_up(*arrived));
         let end = if post.is_cut { u32::MAX } else { post.place.number };
         let would_be_missed = is_heard || listening.first_unread_number(&first) < end;
-        let is_unseen = expected.is_none() && !is_heard && end > 0 && first.written.at > listening.forgotten_until;
+        let is_unseen =
+            expected.is_none() && !is_heard && end > 0 && first.written.at > listening.forgotten_until;
         let unseen_until = if is_unseen { self.unseen_until(post, ledger) } else { None };
         let awaits_unseen = post.lines == 0 && unseen_until >= Some(listening.start);
         let unseen_until = unseen_until.map(|until| listening.latest_end(&post.author, until));
@@ -437,7 +439,8 @@ impl Sequence {
     fn latest_write_time(&self, post: &Post, ledger: &Ledger) -> Steady {
         // A goodbye from an author's list of ended runs is dated like the first line of its run.
         let is_ending = post.is_goodbye && post.is_earlier();
-        let successor_began = if is_ending { ledger.run_order.successor_began((self.key(), post.place.run)) } else { None };
+        let successor_began =
+            if is_ending { ledger.run_order.successor_began((self.key(), post.place.run)) } else { None };
         post.written.at.max(successor_began.unwrap_or(Steady::MIN))
     }
 
@@ -483,7 +486,9 @@ impl Sequence {
         // first.
         let lacks_tail = first.expected.is_some() && !is_next;
         match self.next {
-            _ if is_ending && is_settled && !first.would_be_missed && !first.awaits_unseen && !lacks_tail => true,
+            _ if is_ending && is_settled && !first.would_be_missed && !first.awaits_unseen && !lacks_tail => {
+                true
+            }
             // After a crash, neighbours may have lines that the author has forgotten.
             _ if first.post.is_cut => false,
             _ if first.expected.is_some() || self.is_from_earlier_run(first, shared.ledger) => is_next,

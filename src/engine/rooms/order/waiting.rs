@@ -85,7 +85,9 @@ impl Trigger<'_> {
                     // The first answers of a long round are out of date by its end. So the lines are given up
                     // only by a round that began when they had already been missing for `ORDER_PATIENCE`.
                     let missing_since = round.began.checked_sub(limits::ORDER_PATIENCE);
-                    missing_since.is_some_and(|missing_since| sequence.waits_since <= missing_since && sequence.knew_hole_at(missing_since))
+                    missing_since.is_some_and(|missing_since| {
+                        sequence.waits_since <= missing_since && sequence.knew_hole_at(missing_since)
+                    })
                 }
             }
             _ => false,

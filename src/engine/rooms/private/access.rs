@@ -205,7 +205,8 @@ impl Access {
     /// Opens a room from an encoded notice, with the `ticket` of this node's invitation if it has one. The
     /// caller must check that the right owner has signed the notice.
     pub fn open(data: &[u8], own: &Identity, ticket: Option<Ticket>) -> Result<Self, Denied> {
-        let mut access = Access::open_verified(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)?;
+        let mut access =
+            Access::open_verified(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)?;
         access.review();
         Ok(access)
     }
@@ -380,7 +381,8 @@ impl Access {
         let heads = self.lineage.heads();
         let is_successor = notice.owner != self.owner;
         // In a dispute between several owners' keys, this node stays with the key that it has.
-        let is_signer_accepted = heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
+        let is_signer_accepted =
+            heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
         if notice.room() != Some(self.id) || !is_signer_accepted {
             return Err(Denied::Forged);
         }

@@ -136,7 +136,14 @@ impl Expiries {
 
 impl TrackedInvitation {
     fn new(invitation: u32, expires: u32, status: Status) -> Self {
-        TrackedInvitation { invitation, expires, status, lifetime_end: None, confirmed_end: None, expected_end: None }
+        TrackedInvitation {
+            invitation,
+            expires,
+            status,
+            lifetime_end: None,
+            confirmed_end: None,
+            expected_end: None,
+        }
     }
 
     /// Updates the status from a reading of the clocks.

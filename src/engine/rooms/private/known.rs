@@ -89,7 +89,10 @@ impl ClosedRoom {
 
     /// Creates the state of a room that a recovery code is to open.
     pub(super) fn from_recovery_code(room: RoomId, code: &CodeKeys) -> Self {
-        ClosedRoom::new(Secret::new(Role::Member, RECOVERY_CODE_MARKER, room, code.reader, &code.key), Revision::default())
+        ClosedRoom::new(
+            Secret::new(Role::Member, RECOVERY_CODE_MARKER, room, code.reader, &code.key),
+            Revision::default(),
+        )
     }
 
     /// Whether the secret is that of a recovery code, rather than of an invitation.

@@ -134,7 +134,8 @@ impl Lineage {
     pub(super) fn verified_seal(&self, head: &[u8], in_notices: &[&[u8]]) -> Option<&[u8]> {
         let code = self.code()?;
         let seal = self.claimed_seal()?;
-        let is_signed = self.self_signed_seal_link().is_some() || code.from == head || in_notices.contains(&seal);
+        let is_signed =
+            self.self_signed_seal_link().is_some() || code.from == head || in_notices.contains(&seal);
         (is_signed && !self.has_foreign_code()).then_some(seal)
     }
 
@@ -233,7 +234,8 @@ impl Lineage {
     /// and no code of this lineage is replaced. The endorsement does not cover the code's X25519 key, so the
     /// caller has to check that key.
     pub(super) fn adopt(&mut self, room: &RoomId, head: &[u8], offered: &Lineage) {
-        let is_endorsed = |lineage: &Lineage| is_signed(head, &lineage.endorsed_bytes(room), &offered.endorsement);
+        let is_endorsed =
+            |lineage: &Lineage| is_signed(head, &lineage.endorsed_bytes(room), &offered.endorsement);
         let has_first_code = self.code().is_none() && offered.code().is_some();
         if !has_first_code && offered.root == self.root || self.heads() != [head] || !is_endorsed(offered) {
             return;
@@ -317,7 +319,8 @@ impl Lineage {
             return;
         }
         if self.is_rival(link) {
-            let replaces_rival = self.rival.is_none() || !self.is_code_disputed() && self.may_dispute(&link.from);
+            let replaces_rival =
+                self.rival.is_none() || !self.is_code_disputed() && self.may_dispute(&link.from);
             if replaces_rival && link.is_signed(room) {
                 self.rival = Some(link.clone());
             }

@@ -515,7 +515,8 @@ impl PrivateRooms {
             return Some(now);
         }
         let question = if self.exchanges.has_capacity() { self.questions.next_timeout(now) } else { None };
-        let settled = self.rooms.iter().filter_map(|(name, known)| self.questions.confirmation_time(name, known)).min();
+        let settled =
+            self.rooms.iter().filter_map(|(name, known)| self.questions.confirmation_time(name, known)).min();
         [question, settled, self.retry, self.tidy, self.next_expiry].into_iter().flatten().min()
     }
 
@@ -556,7 +557,11 @@ impl PrivateRooms {
             Ok(_) => Outcome::Answered,
             // The peer does not know the room, or is busy.
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                if self.rooms.get(name).is_some_and(matters) { Outcome::ClosedByPeer } else { Outcome::Abandoned }
+                if self.rooms.get(name).is_some_and(matters) {
+                    Outcome::ClosedByPeer
+                } else {
+                    Outcome::Abandoned
+                }
             }
             Err(e) => {
                 logs::debug!("{peer} does not say whether '{name}' has a new key: {e}");

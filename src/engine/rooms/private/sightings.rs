@@ -114,11 +114,13 @@ impl Sightings {
         is_namesake_by_presence: bool,
         is_member: &dyn Fn(&PeerId) -> bool,
     ) -> bool {
-        let is_contradicted =
-            self.0.get(peer).is_some_and(|own| own.is_namesake != is_namesake_by_presence && own.nick == nick.as_str())
-                && self
-                    .with_nick_like(nick)
-                    .any(|(other, sighting)| sighting.is_namesake == is_namesake_by_presence && is_member(other));
+        let is_contradicted = self
+            .0
+            .get(peer)
+            .is_some_and(|own| own.is_namesake != is_namesake_by_presence && own.nick == nick.as_str())
+            && self
+                .with_nick_like(nick)
+                .any(|(other, sighting)| sighting.is_namesake == is_namesake_by_presence && is_member(other));
         is_namesake_by_presence != is_contradicted
     }
 
@@ -136,7 +138,13 @@ impl Sightings {
 
     /// Records an exchange of notices with a device. `keeper_invitation` is the number of a keeper's
     /// invitation, and 0 for a member.
-    pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper_invitation: u32, release: Release, seconds: u32) {
+    pub(super) fn on_exchange(
+        &mut self,
+        peer: &PeerId,
+        keeper_invitation: u32,
+        release: Release,
+        seconds: u32,
+    ) {
         let entry = self.entry_mut(peer);
         entry.keeper = keeper_invitation;
         entry.seen = seconds;

@@ -49,8 +49,11 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
     let mut rooms = KnownRooms::default();
     let mut is_intact = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
     // The damaged record follows the decoded ones, after one byte with its tag.
-    let damaged_room =
-        if is_intact { None } else { bytes.get(MAGIC.len() + stored.encoded_len() + 1..).and_then(truncated_record_name) };
+    let damaged_room = if is_intact {
+        None
+    } else {
+        bytes.get(MAGIC.len() + stored.encoded_len() + 1..).and_then(truncated_record_name)
+    };
     for room in stored.rooms {
         let Ok(name) = room.name.parse::<Room>() else {
             is_intact = false;
@@ -133,7 +136,9 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
             }
         }
         match &known.status {
-            RoomStatus::Closed(ClosedRoom { unreadable_record: Some(unread), .. }) => room = StoredRoom::clone(unread),
+            RoomStatus::Closed(ClosedRoom { unreadable_record: Some(unread), .. }) => {
+                room = StoredRoom::clone(unread)
+            }
             RoomStatus::Closed(closed) => {
                 room.epoch = closed.refused.epoch;
                 room.time = closed.refused.time;

@@ -79,7 +79,9 @@ impl Echoes {
     pub(crate) fn is_answer(&self, author: &PeerId, tokens: &[u8], now: Instant) -> bool {
         let author = token(&author.to_bytes());
         let mut open = self.entries.iter().filter(|echo| echo.token == author && echo.is_open(now));
-        open.any(|echo| echo.announcement_tokens.as_chunks().0.iter().any(|token| contains_token(tokens, token)))
+        open.any(|echo| {
+            echo.announcement_tokens.as_chunks().0.iter().any(|token| contains_token(tokens, token))
+        })
     }
 
     /// Returns the tokens for the next announcement in a room.

@@ -61,7 +61,12 @@ impl HashedMap {
 
 impl Traces {
     pub(super) fn new(capacity: usize) -> Self {
-        Traces { latest: HashedMap::default(), capacity, floor: Timestamp::default(), has_dropped_far_future: false }
+        Traces {
+            latest: HashedMap::default(),
+            capacity,
+            floor: Timestamp::default(),
+            has_dropped_far_future: false,
+        }
     }
 
     /// Returns the latest timestamp of an author, if it is known.

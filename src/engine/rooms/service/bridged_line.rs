@@ -106,6 +106,8 @@ impl BridgedLine {
 
     /// Returns the bytes that the line counts against windows and rate limits.
     pub(crate) fn cost(&self) -> usize {
-        self.value().size() + self.large.len() + if self.is_single() { ENVELOPE_OVERHEAD_BYTES } else { LINE_OVERHEAD_BYTES }
+        self.value().size()
+            + self.large.len()
+            + if self.is_single() { ENVELOPE_OVERHEAD_BYTES } else { LINE_OVERHEAD_BYTES }
     }
 }

@@ -106,8 +106,8 @@ impl Clocks {
     ) -> Post {
         let at = self.steady();
         let post = Post::new(envelope, header, id, origin);
-        let is_dated =
-            self.is_shown_time_near(post.time.shown_ms(post.lead), at) && (!post.is_own() || self.hybrid.is_confirmed());
+        let is_dated = self.is_shown_time_near(post.time.shown_ms(post.lead), at)
+            && (!post.is_own() || self.hybrid.is_confirmed());
         Post { written: Dating { at, is_exact: true, is_dated }, ..post }
     }
 

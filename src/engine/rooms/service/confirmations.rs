@@ -110,14 +110,22 @@ impl Confirmations {
             }
             let unfinished =
                 self.take_lagging(room, &peer).filter(|before| !matches!(before.state, State::Passed { .. }));
-            let dropped_since = unfinished.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.dropped_since);
+            let dropped_since =
+                unfinished.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.dropped_since);
             let mut indices_in_room = (0..self.lagging.len()).filter(|at| self.lagging[*at].room == *room);
             if let Some(oldest) = indices_in_room.nth_back(limits::LAGGING_NEIGHBOURS - 1) {
                 self.lagging.remove(oldest);
             }
             let room = room.clone();
             let last_progress = shared.clocks.now();
-            self.lagging.push(Lagging { room, peer, dropped_since, state: State::Stalled, last_progress, passed_lines: 0 });
+            self.lagging.push(Lagging {
+                room,
+                peer,
+                dropped_since,
+                state: State::Stalled,
+                last_progress,
+                passed_lines: 0,
+            });
         }
     }
 
@@ -207,7 +215,8 @@ impl Confirmations {
                 _ if is_late || shared.clocks.now() >= lagging.last_progress + limits::CONFIRM_PATIENCE => {
                     // A member waits longer than this before it gives up the lines that this node has
                     // dropped.
-                    let has_dropped = shared.log.reach(room).whole_since_ms > Some(lagging.dropped_since.ms());
+                    let has_dropped =
+                        shared.log.extent(room).whole_since_ms > Some(lagging.dropped_since.ms());
                     if has_dropped && lagging.state != State::Stalled {
                         "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
                     } else {

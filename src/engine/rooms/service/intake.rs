@@ -112,7 +112,7 @@ impl Intake {
         // signature.
         let is_known = |message: &Unverified| {
             self.replay.has(&message.author(), message.time())
-                || shared.log.has_had(room, message, &delivery.id)
+                || shared.log.has_received_before(room, message, &delivery.id)
         };
         let mut missing = Vec::new();
         let opened = match shared.membership.privacy().read(room, data, delivery.source) {
@@ -260,14 +260,16 @@ impl Intake {
     ) -> Result<Option<PeerId>, Validation> {
         let stats = &mut *cx.stats;
         let is_oversized = raw.data.len() > TEXT_BYTES;
-        let verified = if is_oversized { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
+        let verified =
+            if is_oversized { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
         let (counter, validation) = match verified {
             Ok((author, _)) if shared.membership.moderation().denies(&author) => {
                 (&mut stats.ignored, Validation::Ignored)
             }
             Ok((author, number)) => match std::str::from_utf8(raw.data) {
                 Ok(text) if self.plain_seen.insert(author, number) => {
-                    if !shared.membership.moderation_mut().admit_within_rate(&author, 1, shared.clocks.now()) {
+                    if !shared.membership.moderation_mut().admit_within_rate(&author, 1, shared.clocks.now())
+                    {
                         stats.ignored = stats.ignored.wrapping_add(1);
                         return Err(Validation::Ignored);
                     }
@@ -380,7 +382,7 @@ fn validate_as_keeper(
     }
     if should_store {
         let author = shared.membership.local();
-        shared.log.store_unread(room, Key::new(&author, time, id), Some(data), &shared.clocks);
+        shared.log.store_unreadable(room, Key::new(&author, time, id), Some(data), &shared.clocks);
     }
     Ok(None)
 }

@@ -103,7 +103,9 @@ impl JoinedRooms {
 
     /// Moves the rooms that are in `front_rooms` to the front, in that order.
     pub(super) fn move_to_front(&mut self, front_rooms: &[Room]) {
-        self.join_order.sort_by_key(|room| front_rooms.iter().position(|other| other == room).unwrap_or(front_rooms.len()));
+        self.join_order.sort_by_key(|room| {
+            front_rooms.iter().position(|other| other == room).unwrap_or(front_rooms.len())
+        });
     }
 
     /// Returns the room whose current topic is `topic`.
@@ -137,7 +139,9 @@ impl JoinedRooms {
 
     /// Returns when members may expire, a missing member needs attention, or a former topic has to be left.
     pub(super) fn next_timeout(&self) -> Instant {
-        let times = |state: &JoinedRoom| [state.subscription.next_timeout(), state.members().next_suspicion_timeout()];
+        let times = |state: &JoinedRoom| {
+            [state.subscription.next_timeout(), state.members().next_suspicion_timeout()]
+        };
         self.values().flat_map(times).flatten().fold(self.next_expiry_check, Instant::min)
     }
 }

@@ -20,7 +20,7 @@ use crate::{
 impl Rooms {
     /// Returns the number of this node's messages for a room that no other member has.
     pub(crate) fn unshared_message_count(&self, room: &Room) -> u64 {
-        self.shared.log.reach(room).queued + self.sending.unsigned_lines(room) as u64
+        self.shared.log.extent(room).queued + self.sending.unsigned_lines(room) as u64
     }
 
     /// Joins a room in order to stay there. A visit to the room becomes a stay.
@@ -58,9 +58,16 @@ impl Rooms {
 
     /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are
     /// typed for it would go to the next room.
-    pub(crate) fn list_as_closed(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn list_as_closed(
+        &mut self,
+        room: &Room,
+        why: Refusal,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
         self.shared.membership.report_refusal(why);
-        if self.shared.membership.joined().contains_key(room) || self.shared.membership.knows_private_room(room) {
+        if self.shared.membership.joined().contains_key(room)
+            || self.shared.membership.knows_private_room(room)
+        {
             self.join_room(room.clone(), cx)
         } else {
             self.enter(room, true, cx)
@@ -128,7 +135,7 @@ impl Rooms {
     /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does
     /// not own is forgotten when the user leaves it a second time.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let has_dropped_messages = self.sending.drop_lines(room, &self.shared);
+        let has_dropped_messages = self.sending.drop_outbox_lines(room, &self.shared);
         let mut result = self.leave_keeping_keys(room, cx);
         let is_forgotten = self.shared.membership.privacy_mut().forget(room, result.is_ok());
         if is_forgotten {
@@ -174,7 +181,7 @@ impl Rooms {
     /// that still wait for their authors' earlier lines.
     fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
         self.sending.end_run(room, &mut self.shared, cx);
-        self.shared.log.end_order(room, &self.shared.clocks);
+        self.shared.log.flush_ordering_stage(room, &self.shared.clocks);
         self.route(cx);
     }
 
@@ -246,7 +253,11 @@ impl Rooms {
     }
 
     /// Joins a private room, and creates it first if this node has none of that name.
-    pub(crate) fn join_or_create_private(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn join_or_create_private(
+        &mut self,
+        name: &Room,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
         let was_keyless = self.shared.membership.is_keyless(name);
         // This node has lost the key of a private room. Creating it again would make a different room,
         // without the members.

@@ -10,7 +10,7 @@ use libp2p::PeerId;
 
 use super::{
     Requester,
-    presentation::{lines_of, fill_quotes_from_page},
+    presentation::{fill_quotes_from_page, lines_of},
     privacy::decode_post,
     shared::Shared,
 };
@@ -173,7 +173,9 @@ impl Listing {
     /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit`
     /// counted lines and the rest of their oldest millisecond, or `max_lines` lines in all.
     fn try_add(&mut self, line: Message) -> bool {
-        if self.lines.len() >= self.max_lines || self.counted_lines >= self.limit && line.time_ms < self.oldest_ms {
+        if self.lines.len() >= self.max_lines
+            || self.counted_lines >= self.limit && line.time_ms < self.oldest_ms
+        {
             return false;
         }
         // A program written for 0.2 does not see large values, and would mistake a page of them for the end

@@ -42,7 +42,8 @@ pub(super) fn look_up(request: ReviseRequest, corrections: u32, answer: Reply, s
         Err(refusal) => return reply(&answer, Err(refusal)),
     };
     let before = (u64::MAX, Timestamp::END, [0; _]);
-    let mut lookup = Box::new(Lookup { request, answer, before, has_matched_other_author: false, corrections });
+    let mut lookup =
+        Box::new(Lookup { request, answer, before, has_matched_other_author: false, corrections });
     if shared.log.has_disk() {
         return shared.log.query(&room, lookup.query(), Requester::Lookup(lookup));
     }

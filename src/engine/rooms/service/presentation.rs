@@ -66,8 +66,8 @@ fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
 fn unmark_if_superseded(message: &mut Message, time: Timestamp, shared: &Shared) {
     if let Content::Data(data) = &mut message.content {
         // An empty value is a deletion.
-        data.is_retained &=
-            !data.bytes.is_empty() && shared.log.history().is_retained_value(&message.room, time, &message.id);
+        data.is_retained &= !data.bytes.is_empty()
+            && shared.log.history().is_retained_value(&message.room, time, &message.id);
     }
 }
 

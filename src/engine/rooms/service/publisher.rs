@@ -190,7 +190,12 @@ impl From<PublishError> for SendError {
 
 impl OwnRun {
     pub(super) fn new(now: Instant) -> Self {
-        OwnRun { place: SequenceNumber::default(), began: now, last_line_at: now, latest_time: Timestamp::default() }
+        OwnRun {
+            place: SequenceNumber::default(),
+            began: now,
+            last_line_at: now,
+            latest_time: Timestamp::default(),
+        }
     }
 }
 
@@ -257,7 +262,12 @@ impl Publisher {
 
     /// Returns the indices of the lines that contain a recovery code or a part of one. `stops_at_first` is
     /// set if the caller sends nothing after the first such line.
-    pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops_at_first: bool) -> Vec<usize> {
+    pub(super) fn find_codes(
+        &mut self,
+        target: &Target<'_>,
+        lines: &[Line],
+        stops_at_first: bool,
+    ) -> Vec<usize> {
         let is_private = target.privacy().is_private(target.room);
         let channel = match lines.first() {
             Some((content, _)) if !content.is_chat() => Channel::Values(target.room.clone()),
@@ -337,8 +347,19 @@ impl Publisher {
         body: &Body,
         draft: Option<&Draft>,
     ) -> Result<Option<SealedMessage>, SendError> {
-        let Target { room, membership, run, version_to_exceed, taken_ms, backlog, clock, endings, steady, now, .. } =
-            target;
+        let Target {
+            room,
+            membership,
+            run,
+            version_to_exceed,
+            taken_ms,
+            backlog,
+            clock,
+            endings,
+            steady,
+            now,
+            ..
+        } = target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
         // The first line begins a new run, so that a reader that was there earlier knows that it should get

@@ -178,7 +178,8 @@ impl Broker {
 
     /// Returns the offsets to read for a connected session whose queue runs low. Sessions take turns.
     pub(in crate::app::frontend::mqtt) fn next_log_request(&mut self) -> Option<Range<u64>> {
-        let is_reading = |session: &Session| session.offline_since.is_none() && session.queue.deferred.is_behind();
+        let is_reading =
+            |session: &Session| session.offline_since.is_none() && session.queue.deferred.is_behind();
         if self.stop.is_some() || !self.sessions.iter().any(is_reading) {
             return None;
         }
@@ -248,8 +249,10 @@ impl Broker {
                 // A measurement of a leaf (a small device that reaches the room through one member) is never
                 // stale.
                 let is_leaf_measurement = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
-                let is_stale =
-                    value.qos == 0 && !data.is_retained && !is_leaf_measurement && *age >= limits::MQTT_STALE_AGE;
+                let is_stale = value.qos == 0
+                    && !data.is_retained
+                    && !is_leaf_measurement
+                    && *age >= limits::MQTT_STALE_AGE;
                 self.sessions[slot].offer_deferred(&publication, position.offset, is_of_own_client, is_stale);
             }
         }

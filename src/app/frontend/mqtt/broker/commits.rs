@@ -238,7 +238,9 @@ impl Broker {
                         (0..from.number_u32()?).map(|_| from.message(age, self.now)).collect();
                     self.outbox.restore(position, &values?);
                 }
-                (SETTLED, series) => self.outbox.on_found_in_room(Position { series, number: from.number_u32()? }),
+                (SETTLED, series) => {
+                    self.outbox.on_found_in_room(Position { series, number: from.number_u32()? })
+                }
                 _ => return Err(Reason::Malformed),
             }
         }

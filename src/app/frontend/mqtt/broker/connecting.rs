@@ -172,8 +172,9 @@ impl Broker {
         self.latest_connection = self.latest_connection.wrapping_add(1).max(1);
         // This state lets the broker notice that the client has moved to another broker (see `wills.rs`).
         let device = Device::new(name, will.as_deref(), self.now);
-        let assigned =
-            name.is_empty().then(|| format!("warren-{}-{}", self.outbox.position.series, self.latest_connection));
+        let assigned = name
+            .is_empty()
+            .then(|| format!("warren-{}-{}", self.outbox.position.series, self.latest_connection));
         let name = assigned.as_deref().unwrap_or(name);
         let slot = self.find_slot(name, user, flags & CLEAN != 0)?;
 
@@ -286,7 +287,13 @@ impl Broker {
 
 /// Writes the CONNACK. `expiry` is the session expiry that the client has asked for, `assigned` the client
 /// identifier that the broker has chosen, and `max_payload_bytes` the maximum size of a payload in bytes.
-fn write_connack(to: &mut Connection, is_present: bool, expiry: u32, assigned: Option<&str>, max_payload_bytes: usize) {
+fn write_connack(
+    to: &mut Connection,
+    is_present: bool,
+    expiry: u32,
+    assigned: Option<&str>,
+    max_payload_bytes: usize,
+) {
     let mut properties = Vec::new();
     if to.is_v5 {
         // A placeholder for the length of the properties. One byte is enough, since the length is below 128.

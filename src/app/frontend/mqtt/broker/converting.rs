@@ -102,7 +102,11 @@ impl Broker {
         if let Some(ms) = taken_ms
             && !leaf::is_downward(value.subject)
         {
-            packet::write_text_property(&mut properties, packet::USER_PROPERTY, &[TAKEN_MS_PROPERTY, &ms.to_string()]);
+            packet::write_text_property(
+                &mut properties,
+                packet::USER_PROPERTY,
+                &[TAKEN_MS_PROPERTY, &ms.to_string()],
+            );
         }
         // A message has also aged while it waited at a leaf or at its hub.
         let waited = Duration::from_millis(taken_ms.map_or(0, |ms| envelope.time_ms.saturating_sub(*ms)));

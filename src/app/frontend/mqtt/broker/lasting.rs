@@ -107,7 +107,9 @@ impl Broker {
     /// otherwise.
     pub(super) fn is_same_room(&mut self, room: &Room, stored_room: &str) -> bool {
         if stored_room != room.as_str() {
-            self.report(format_args!("the stored sessions are dropped: they belong to the room '{stored_room}'"));
+            self.report(format_args!(
+                "the stored sessions are dropped: they belong to the room '{stored_room}'"
+            ));
         }
         stored_room == room.as_str()
     }

@@ -79,9 +79,9 @@ impl Mirror {
                 self.walk = *walk;
             }
             Retained::Subjects(subjects) => {
-                broker
-                    .retained
-                    .remove_evicted(&subjects, serial, &mut |topic| broker.losses.add(Loss::Evicted, 1, topic));
+                broker.retained.remove_evicted(&subjects, serial, &mut |topic| {
+                    broker.losses.add(Loss::Evicted, 1, topic)
+                });
             }
         }
         Ok(())
@@ -108,7 +108,8 @@ impl Broker {
             let is_delivered = !data.bytes.is_empty()
                 || self.retained.may_lack_delivered
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));
-            let arrival = if is_delivered && !is_initial_load { Provenance::Mirrored } else { Provenance::Loaded };
+            let arrival =
+                if is_delivered && !is_initial_load { Provenance::Mirrored } else { Provenance::Loaded };
             self.accept(message, rank, arrival, age);
         }
     }

@@ -100,7 +100,8 @@ impl Broker {
             return Ok(());
         }
         let bytes = if missing > 0 { &[] } else { body.0 };
-        let message = self.validate_message(&Value { subject, qos, properties, bytes }, first_byte & 1 != 0)?;
+        let message =
+            self.validate_message(&Value { subject, qos, properties, bytes }, first_byte & 1 != 0)?;
         let mut incoming = Incoming { message, id, missing, payload: None, reserved: 0 };
         if missing == 0 {
             return self.on_complete(incoming, false, slot, from);
@@ -178,7 +179,8 @@ impl Broker {
 
     /// Writes the receipts that are due, in the order of their messages (4.6).
     pub(super) fn send_receipts(&mut self, to: &mut Connection) {
-        let mut ended = self.uploads.finished_this_turn.iter().find(|(connection, ..)| *connection == to.number);
+        let mut ended =
+            self.uploads.finished_this_turn.iter().find(|(connection, ..)| *connection == to.number);
         let mut is_due = true;
         // A message that lingers, waiting briefly for others to share its envelope, is acknowledged at once.
         let lingers = self.outbox.lingers_until().is_some();
@@ -192,14 +194,19 @@ impl Broker {
             }
             if receipt.envelope.is_some_and(|envelope| self.outbox.unstored_envelopes.contains(&envelope)) {
                 if !to.is_v5 {
-                    to.unstored_disconnect_at.get_or_insert(self.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT));
+                    to.unstored_disconnect_at
+                        .get_or_insert(self.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT));
                     continue;
                 }
                 receipt.commit = self.commits.latest_requested;
                 receipt.code = receipt.code.max(NOT_STORED);
             }
             // After a refusal the client may use the identifier again, so the journal should no longer have it.
-            let finished = if receipt.code == SUCCESS { self.commits.latest_stored } else { self.commits.latest_released() };
+            let finished = if receipt.code == SUCCESS {
+                self.commits.latest_stored
+            } else {
+                self.commits.latest_released()
+            };
             is_due &= receipt.commit <= finished;
             is_due &= receipt.envelope.is_some_and(|envelope| lingers || self.outbox.is_answered(envelope));
             if is_due {

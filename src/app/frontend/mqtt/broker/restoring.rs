@@ -66,7 +66,8 @@ impl Broker {
     /// Takes the next topic whose shed payload a session is waiting for: either the message is owed to
     /// sessions from before a restart, or it is to be sent to a new subscription (a replay).
     fn take_topic_to_fetch(&mut self) -> Option<String> {
-        let of_replay = || self.sessions.iter_mut().find_map(|session| session.queue.replays.awaited_topic.take());
+        let of_replay =
+            || self.sessions.iter_mut().find_map(|session| session.queue.replays.awaited_topic.take());
         self.retained.owed.pop().or_else(of_replay)
     }
 }

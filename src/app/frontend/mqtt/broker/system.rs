@@ -177,7 +177,15 @@ impl Broker {
             subscriptions += session.subscriptions.iter().count();
         }
         let retained = self.retained.count();
-        let gauges = [connected, connected, disconnected, disconnected, connected + disconnected, subscriptions, retained];
+        let gauges = [
+            connected,
+            connected,
+            disconnected,
+            disconnected,
+            connected + disconnected,
+            subscriptions,
+            retained,
+        ];
         let counts = self.counts.0;
         let now = self.now;
         let mut set =

@@ -34,7 +34,8 @@ impl Broker {
         if !has_moved && self.may_publish(slot, &will.topic) {
             // If a packet has arrived here after the ID was seen elsewhere, two devices have this ID. A mark
             // would then make the other broker dispute the will.
-            let is_id_shared = published_elsewhere_at.is_some_and(|published_elsewhere_at| published_elsewhere_at < last_packet_at);
+            let is_id_shared = published_elsewhere_at
+                .is_some_and(|published_elsewhere_at| published_elsewhere_at < last_packet_at);
             let id = if is_id_shared { None } else { id };
             // The will's expiry counts from now on.
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
@@ -95,11 +96,15 @@ impl Broker {
         let device = &mut session.device;
         if kind == MarkKind::Alive {
             let published_at = self.now.0.checked_sub(age.as_millis() as u64).map(Uptime);
-            device.published_elsewhere_at = device.published_elsewhere_at.max(published_at.filter(|published_at| *published_at >= device.connected_at));
+            device.published_elsewhere_at = device
+                .published_elsewhere_at
+                .max(published_at.filter(|published_at| *published_at >= device.connected_at));
             self.drop_will_if_moved(slot);
             return false;
         }
-        if session.offline_since.is_some() || device.state.as_ref().is_none_or(|state| state.is_expired(self.now)) {
+        if session.offline_since.is_some()
+            || device.state.as_ref().is_none_or(|state| state.is_expired(self.now))
+        {
             return false;
         }
         device.is_overwritten |= !is_superseded;

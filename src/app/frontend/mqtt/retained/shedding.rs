@@ -129,7 +129,10 @@ mod tests {
         put(&mut retained, "unsent", 1, Version::Pending(0));
         let bytes = retained.bytes;
         retained.shed();
-        assert!(retained.schedule_for_restored_sessions("a") && !retained.schedule_for_restored_sessions("unsent"));
+        assert!(
+            retained.schedule_for_restored_sessions("a")
+                && !retained.schedule_for_restored_sessions("unsent")
+        );
         let Some([a, b, c]) = retained.wanted("a").and_then(|all| <[_; 3]>::try_from(all).ok()) else {
             panic!("three are wanted");
         };

@@ -56,7 +56,9 @@ impl Queue {
     /// Schedules the retained messages for a subscription, behind the messages that are already waiting.
     pub(in crate::app::frontend::mqtt) fn replay(&mut self, subscription: Subscription, retained: &Retained) {
         if self.replays.is_empty() {
-            for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.options.precedes_replays) {
+            for delivery in
+                self.waiting.iter_mut().rev().take_while(|delivery| !delivery.options.precedes_replays)
+            {
                 delivery.options.precedes_replays = true;
             }
         }
@@ -83,7 +85,8 @@ impl Queue {
                 }
                 match self.replays.next(context.retained, &self.permissions, context.work) {
                     Some(message) => {
-                        let mut options = DeliveryOptions { precedes_replays: true, ..DeliveryOptions::default() };
+                        let mut options =
+                            DeliveryOptions { precedes_replays: true, ..DeliveryOptions::default() };
                         options.add(self.replays.subscription()?, &message);
                         let delivery = Delivery::new(message, options);
                         self.bytes += delivery.size();
@@ -117,7 +120,12 @@ impl Queue {
 impl Delivery {
     /// Fetches the message's large payload, if it has one. If `may_keep_retrying`, a message that is still
     /// the retained one of its topic keeps retrying for as long as no member provides the payload.
-    fn poll_payload(&mut self, to: &Connection, context: &SendContext<'_>, may_keep_retrying: bool) -> Poll<Payload> {
+    fn poll_payload(
+        &mut self,
+        to: &Connection,
+        context: &SendContext<'_>,
+        may_keep_retrying: bool,
+    ) -> Poll<Payload> {
         if self.is_released {
             return Poll::Ready(Ok(None));
         }

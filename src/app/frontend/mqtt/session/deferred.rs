@@ -142,7 +142,9 @@ impl Deferred {
     /// The offset 0 stands for a new history. Any other offset within a span means that a crash has truncated
     /// the log. The node fetches those messages again, and they get about the offsets that they had.
     pub(in crate::app::frontend::mqtt) fn rebase(&mut self, offset: u64) -> usize {
-        for since in self.new_filters.values_mut().chain([&mut self.subscribe_offset, &mut self.connect_offset]) {
+        for since in
+            self.new_filters.values_mut().chain([&mut self.subscribe_offset, &mut self.connect_offset])
+        {
             *since = offset.min(*since);
         }
         let Some(first_cut) = self.spans.iter().position(|span| span.end > offset) else { return 0 };

@@ -53,7 +53,8 @@ impl Home {
 
     /// One turn: what the server writes after these bytes.
     fn talk(&mut self, client: &mut Connection, bytes: &[u8]) -> Vec<u8> {
-        let is_released = client.commit.take_if(|commit| *commit <= self.broker.commits.latest_released()).is_some();
+        let is_released =
+            client.commit.take_if(|commit| *commit <= self.broker.commits.latest_released()).is_some();
         let mut got = if is_released { std::mem::take(&mut client.output) } else { Vec::new() };
         let output = talk(&mut self.broker, client, bytes).expect("a connection");
         if client.commit.is_some() { &mut client.output } else { &mut got }.extend(output);

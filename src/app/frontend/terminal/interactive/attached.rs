@@ -132,7 +132,9 @@ impl Attached {
             let node = async {
                 match &mut self.node {
                     Connection::Linked(link) => Ok(Input::Node(link.receive().await)),
-                    Connection::Lost(reconnecting) => reconnecting.await.map(|link| Input::Reconnected(Box::new(link))),
+                    Connection::Lost(reconnecting) => {
+                        reconnecting.await.map(|link| Input::Reconnected(Box::new(link)))
+                    }
                 }
             };
             match future::race(node, keys).await? {

@@ -38,8 +38,9 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     files::remove_leftovers(&path);
     // The directory of `--history` may be on a disk of its own that hangs. A link to /dev/null keeps its effect.
     let examined = former.clone();
-    let is_file =
-        errands::within(DISK_PATIENCE, move || fs::metadata(examined).is_ok_and(|metadata| !metadata.is_dir()));
+    let is_file = errands::within(DISK_PATIENCE, move || {
+        fs::metadata(examined).is_ok_and(|metadata| !metadata.is_dir())
+    });
     // After a downgrade both files exist, and neither may replace the other.
     let is_taken_over = is_file == Some(true) && !path.exists();
     if is_taken_over && files::durable::rename(&former, &path).is_err() && !path.exists() {

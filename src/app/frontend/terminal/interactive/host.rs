@@ -160,8 +160,11 @@ impl Host<'_> {
                 events.push(Event::MemberJoined { room: room.clone(), peer, nick });
             }
         }
-        self.view.room =
-            self.view.room.take().or(best.map(|(_, room)| room).filter(|room| !is_implicit_lobby(room, node)));
+        self.view.room = self
+            .view
+            .room
+            .take()
+            .or(best.map(|(_, room)| room).filter(|room| !is_implicit_lobby(room, node)));
         if let Ok(lines) = node.outbox().await {
             for line in lines {
                 events.push(Event::Line(Box::new(line)));

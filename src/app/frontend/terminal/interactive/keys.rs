@@ -74,7 +74,9 @@ impl KeyDecoder {
                 Some(Keystroke::Tab) if self.is_pasting || is_indentation => Keystroke::Pasted('\t'),
                 Some(key) if !self.is_pasting => key,
                 Some(Keystroke::Char(c)) => Keystroke::Pasted(c),
-                Some(Keystroke::Enter) if (previous_first_byte, first) != (b'\r', b'\n') => Keystroke::Pasted('\n'),
+                Some(Keystroke::Enter) if (previous_first_byte, first) != (b'\r', b'\n') => {
+                    Keystroke::Pasted('\n')
+                }
                 _ => continue,
             });
         }

@@ -14,7 +14,7 @@ use crate::{
     app::frontend::{
         commands::outbox,
         json, local_time,
-        terminal::{ScreenUpdate, Style, render, format_item},
+        terminal::{ScreenUpdate, Style, format_item, render},
         text,
     },
     base::{features, model::Room},

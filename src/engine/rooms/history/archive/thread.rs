@@ -51,7 +51,15 @@ impl Thread {
             }
         };
         let handle = on_thread::start(Box::new(run), limits::DATABASE_STACK_BYTES);
-        Thread { jobs, done, handle, unanswered_jobs: 0, check_timer: None, missed_checks: 0, has_timed_out: false }
+        Thread {
+            jobs,
+            done,
+            handle,
+            unanswered_jobs: 0,
+            check_timer: None,
+            missed_checks: 0,
+            has_timed_out: false,
+        }
     }
 
     /// Returns the error if the system has refused to start the thread.

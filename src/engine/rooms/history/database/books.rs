@@ -323,7 +323,12 @@ impl Books {
     }
 
     /// Returns the `max_shares` largest shares of a room and perhaps a few others, the largest first.
-    pub(super) fn largest_shares(&self, sql: &Sql<'_>, room: RoomId, max_shares: usize) -> Result<Vec<Share>> {
+    pub(super) fn largest_shares(
+        &self,
+        sql: &Sql<'_>,
+        room: RoomId,
+        max_shares: usize,
+    ) -> Result<Vec<Share>> {
         let recent_shares = &self.tally(room).recent_shares;
         let text =
             "SELECT share, count, cost FROM shares INDEXED BY by_cost WHERE room = ? ORDER BY cost DESC";

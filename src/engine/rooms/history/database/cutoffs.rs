@@ -22,7 +22,7 @@ use super::{
 use crate::engine::{
     limits::HISTORY_BYTES_MOST,
     rooms::history::{
-        limits::{HISTORY_ENTRIES, EVICTION_DIVISOR},
+        limits::{EVICTION_DIVISOR, HISTORY_ENTRIES},
         window::Terms,
     },
 };

@@ -66,7 +66,12 @@ impl Work<'_> {
     /// line with the lowest timestamp was written. That happens when a clock that was days ahead is
     /// corrected. Also returns the shown time of the line with the lowest timestamp, as a substitute for the
     /// wrong times of the returned lines.
-    fn future_dated_lines(&self, room: RoomId, share: &Share, max_rows: usize) -> Result<(Vec<[i64; 1]>, i64)> {
+    fn future_dated_lines(
+        &self,
+        room: RoomId,
+        share: &Share,
+        max_rows: usize,
+    ) -> Result<(Vec<[i64; 1]>, i64)> {
         let text =
             "SELECT said, shown FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
         let [said, shown] = self.sql.numbers(text, &[&room, &share.id], 1)?.pop().unwrap_or_default();

@@ -52,7 +52,8 @@ impl Work<'_> {
             // An evicted message may have had a timestamp in the future, but it was written no later than
             // now.
             tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
-            tally.absent_since = if is_joined { None } else { Some(tally.absent_since.unwrap_or(now.steady)) };
+            tally.absent_since =
+                if is_joined { None } else { Some(tally.absent_since.unwrap_or(now.steady)) };
             // Retained values expire only after the node has run without the room for the whole age limit.
             // One start without the room must not delete values that are years old.
             let absent_since = tally.absent_since.unwrap_or(Steady::MAX);
@@ -131,7 +132,8 @@ impl Work<'_> {
     /// Continues the removal of a forgotten room, or of a denied author's envelopes. Returns `false` if there
     /// is neither.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
-        let room_with_denials = self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
+        let room_with_denials =
+            self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
         // A forgotten room has an empty name.
         if let Some(room) = self.books.find("") {
             self.purge(room)?;
@@ -154,7 +156,9 @@ impl Work<'_> {
             return Ok(());
         }
         self.expire_retained(room, Horizon { steady: Steady::MAX, wall_ms: i64::MAX })?;
-        for run in self.sql.numbers("SELECT room, author, run FROM runs WHERE room = ?", &[&room], max_rows)? {
+        for run in
+            self.sql.numbers("SELECT room, author, run FROM runs WHERE room = ?", &[&room], max_rows)?
+        {
             self.remove_run_if_empty(run)?;
         }
         if !self.has_values_or_runs(room)? {
@@ -195,7 +199,12 @@ impl Work<'_> {
     /// Removes the messages with these `seq` until a step is full, but at least one. An eviction passes
     /// `written_by_ms`, the latest shown time at which they can have been written. The history then counts as
     /// complete only after them.
-    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], written_by_ms: Option<i64>) -> Result<()> {
+    pub(super) fn remove(
+        &mut self,
+        room: RoomId,
+        messages: &[[i64; 1]],
+        written_by_ms: Option<i64>,
+    ) -> Result<()> {
         let mut bytes_left = self.space.step_bytes();
         let mut runs = Vec::new();
         for [seq] in messages {

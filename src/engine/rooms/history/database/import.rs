@@ -138,7 +138,8 @@ impl Database {
         }
         let mut ahead = ReadAhead::default();
         for (number, path) in paths.iter().enumerate() {
-            let max_bytes = if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
+            let max_bytes =
+                if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
             let read = self.read_source((number, path), newest, describe, &mut ahead);
             match read.and_then(|()| self.import_beyond(max_bytes, may_grow, &mut ahead)) {
                 Ok(()) => {}
@@ -182,7 +183,10 @@ impl Database {
             let byte = count / 8;
             let bit = 1_u8 << (count % 8);
             count += 1;
-            if stored_postponed.as_ref().is_some_and(|postponed| postponed.get(byte).is_none_or(|bits| bits & bit == 0)) {
+            if stored_postponed
+                .as_ref()
+                .is_some_and(|postponed| postponed.get(byte).is_none_or(|bits| bits & bit == 0))
+            {
                 return;
             }
             match describe(&room, data) {
@@ -205,7 +209,14 @@ impl Database {
         disk::report_damage(path, damaged, &self.file.faults);
         ahead.messages.sort_unstable_by_key(|old| Reverse((old.entry.time, old.entry.id)));
         let is_postponed_stored = stored_postponed.as_ref() == Some(&postponed);
-        ahead.sources.push(Source { number, path, hash, postponed, is_postponed_stored, is_damaged: damaged > 0 });
+        ahead.sources.push(Source {
+            number,
+            path,
+            hash,
+            postponed,
+            is_postponed_stored,
+            is_damaged: damaged > 0,
+        });
         Ok(())
     }
 

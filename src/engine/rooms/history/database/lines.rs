@@ -24,7 +24,13 @@ use crate::{
 impl View<'_, '_> {
     /// Returns the wanted messages with a timestamp above `after`, sorted by timestamp, up to `max_bytes`
     /// bytes.
-    pub(super) fn lines(&self, room: RoomId, wants: &[Want], after: Timestamp, max_bytes: usize) -> Result<Found> {
+    pub(super) fn lines(
+        &self,
+        room: RoomId,
+        wants: &[Want],
+        after: Timestamp,
+        max_bytes: usize,
+    ) -> Result<Found> {
         let after = time_column(after);
         let mut stretches = Vec::new();
         let mut starts = Vec::new();

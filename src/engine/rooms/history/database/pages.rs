@@ -56,7 +56,8 @@ impl<'a> Pages<'a> {
                 _ => page.len(),
             };
             for pointer in page[header..].chunks_exact(2).take(read_big_endian(&page[3..5]) as usize) {
-                let row = page.get(read_big_endian(pointer) as usize..).and_then(|cell| self.row(page[0], cell));
+                let row =
+                    page.get(read_big_endian(pointer) as usize..).and_then(|cell| self.row(page[0], cell));
                 if let Some(row) = row {
                     visit(&row)?;
                 }

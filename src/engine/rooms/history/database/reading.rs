@@ -85,7 +85,9 @@ impl View<'_, '_> {
                 Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
             }
             Query::Lines { wants, after, max_bytes } => self.lines(room, wants, *after, *max_bytes),
-            Query::Window { window, max_bytes, only_unnumbered } => self.window(room, window, *max_bytes, *only_unnumbered, cutoffs),
+            Query::Window { window, max_bytes, only_unnumbered } => {
+                self.window(room, window, *max_bytes, *only_unnumbered, cutoffs)
+            }
         }
     }
 
@@ -169,7 +171,9 @@ impl Page {
     fn push(&mut self, entry: Option<Entry>) -> bool {
         match entry {
             None => {}
-            Some(entry) if self.entries_left == 0 || self.bytes_left == 0 => self.found.next = Some(entry.time),
+            Some(entry) if self.entries_left == 0 || self.bytes_left == 0 => {
+                self.found.next = Some(entry.time)
+            }
             Some(entry) => {
                 self.entries_left -= 1;
                 self.bytes_left = self.bytes_left.saturating_sub(entry.size());

@@ -108,7 +108,12 @@ fn paths(dir: &Path) -> (PathBuf, PathBuf) {
 
 /// Copies the intact rows into a new database at `new_path`. Returns the number of messages that were copied,
 /// and the number that the old database had counted.
-fn copy(path: &Path, new_path: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> Result<(i64, i64)> {
+fn copy(
+    path: &Path,
+    new_path: &Path,
+    identify: Option<Identify<'_>>,
+    faults: &FaultList,
+) -> Result<(i64, i64)> {
     let main = files::open(path)?;
     let wal = files::open(&file::wal_of(path)).ok();
     let mut header = [0; 72];
@@ -124,7 +129,9 @@ fn copy(path: &Path, new_path: &Path, identify: Option<Identify<'_>>, faults: &F
     sql.batch("BEGIN")?;
     let sizes = [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES];
     let header_page_bytes = read_big_endian(&header[16..18]);
-    for page_bytes in sizes.into_iter().filter(|size| *size == header_page_bytes || !sizes.contains(&header_page_bytes)) {
+    for page_bytes in
+        sizes.into_iter().filter(|size| *size == header_page_bytes || !sizes.contains(&header_page_bytes))
+    {
         Pages::new(&main, wal.as_ref(), page_bytes)?.each_row(&mut |row| {
             if let Some(text) = insertion(row) {
                 let values: Vec<_> = row.iter().map(|value| value as &dyn ToSql).collect();
@@ -250,7 +257,9 @@ fn restore_run(
     identify: Option<Identify<'_>>,
 ) -> Result<()> {
     let stored = work.view().run(room, entry.run())?;
-    if entry.place.run == 0 || stored.as_ref().is_some_and(|run| run.received_lines.missing(entry.span()) == 0) {
+    if entry.place.run == 0
+        || stored.as_ref().is_some_and(|run| run.received_lines.missing(entry.span()) == 0)
+    {
         return Ok(());
     }
     let new = || Some(Run::new(identify?(entry.data.as_ref()?)?.1, entry.place.run, entry.said.at));

@@ -106,7 +106,8 @@ impl View<'_, '_> {
         let mut row_limit = 2 * QUERY_RUNS as u64;
         let mut uses_change_index = true;
         loop {
-            let (text, from) = if uses_change_index { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
+            let (text, from) =
+                if uses_change_index { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
             let mut rows_left = row_limit;
             page.clear();
             self.sql.each(text, &[&room, &from], &mut |row| {
@@ -146,8 +147,15 @@ impl Work<'_> {
         let author = new.id().0 as i64;
         let run = new.id().1 as i64;
         let period = period_of(new.last_written_at);
-        let values =
-            rusqlite::params![room, author, run, signed(new.last_change), new.last_written_at, period, seal(&record)];
+        let values = rusqlite::params![
+            room,
+            author,
+            run,
+            signed(new.last_change),
+            new.last_written_at,
+            period,
+            seal(&record)
+        ];
         // SQLite writes the index of each column that is set, even to the same value.
         let text = if stored.is_some_and(|stored| period_of(stored.last_written_at) == period) {
             "UPDATE runs SET changed = ?4, said = ?5, record = ?7 WHERE room = ?1 AND author = ?2 AND run = ?3"
@@ -184,11 +192,13 @@ impl Work<'_> {
     /// Removes some runs that have been empty since before a time, or the longest empty ones if there are too
     /// many. Returns whether it has found any.
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
-        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / LIMIT_BYTES_PER_EMPTY_RUN);
+        let surplus =
+            self.books.head.empty_runs.saturating_sub(self.space.ceiling / LIMIT_BYTES_PER_EMPTY_RUN);
         let (before, max_rows) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
         let text =
             "SELECT room, author, run, said FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
-        let runs = self.sql.numbers(text, &[&before], max_rows.min(self.space.step_rows() as u64) as usize)?;
+        let runs =
+            self.sql.numbers(text, &[&before], max_rows.min(self.space.step_rows() as u64) as usize)?;
         for &[room, author, run, said] in &runs {
             if self.remove_run_if_empty([room, author, run])? {
                 self.books.edit(room).floors.raise((author as u64, run as u64), said);

@@ -133,7 +133,10 @@ impl Space {
     /// Empties the write-ahead log if that is needed, and reports to the user if the transaction has evicted
     /// messages.
     pub(super) fn on_committed(&mut self, file: &File) {
-        if self.wants_checkpoint || file.owes_checkpoint() || (self.is_due() && file.wal_bytes() > self.wal_limit) {
+        if self.wants_checkpoint
+            || file.owes_checkpoint()
+            || (self.is_due() && file.wal_bytes() > self.wal_limit)
+        {
             file.checkpoint(true);
         }
         if self.has_evicted {
@@ -187,7 +190,8 @@ impl Space {
     /// Records that a row with `data_bytes` bytes was added, changed or removed. The estimate adds only half
     /// a page, since a row shares most index pages with its neighbours.
     pub(super) fn touch(&mut self, data_bytes: u64) {
-        self.changed_bytes = self.changed_bytes.saturating_add(data_bytes).saturating_add(self.page_bytes / 2);
+        self.changed_bytes =
+            self.changed_bytes.saturating_add(data_bytes).saturating_add(self.page_bytes / 2);
     }
 
     /// Whether the transaction is so large that it should be committed.

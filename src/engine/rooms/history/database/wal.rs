@@ -70,7 +70,11 @@ fn scan(wal: &File, page_bytes: usize, on_intact_frame: &mut dyn FnMut([u32; 2],
         let has_salt = frame[8..16] == header[16..24];
         let stored = pair(&frame[16..]);
         let follows = || {
-            checksum(checksum(previous, &frame[..8], is_big_endian), &frame[FRAME_HEADER_BYTES..], is_big_endian) == stored
+            checksum(
+                checksum(previous, &frame[..8], is_big_endian),
+                &frame[FRAME_HEADER_BYTES..],
+                is_big_endian,
+            ) == stored
         };
         if is_intact_so_far {
             is_intact_so_far = has_salt && follows();

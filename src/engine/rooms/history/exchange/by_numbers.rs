@@ -83,7 +83,8 @@ pub(super) async fn compare(
             send(stream, &lines).await?;
             continue;
         }
-        let is_cut = receive(stream, max_bytes(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
+        let is_cut =
+            receive(stream, max_bytes(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
         outcome.has_more = is_cut || end.is_some_and(|(_, has_more)| has_more);
         outcome.checkpoint = if is_cut { None } else { end.map(|(checkpoint, _)| checkpoint) };
     }
@@ -93,7 +94,10 @@ pub(super) async fn compare(
 }
 
 /// Sends this node's runs or wants, and returns those of the peer.
-async fn trade_ranges(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
+async fn trade_ranges(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    ranges: Vec<u8>,
+) -> io::Result<Vec<u8>> {
     write(stream, Step { ranges, ..Step::default() }).await?;
     Ok(read_with_timeout::<Step>(stream).await?.ranges)
 }

@@ -87,7 +87,8 @@ impl Ledger {
         }
         // An imported history has no state. The node has been in the room at least since the latest imported
         // message.
-        let latest = ledger.runs().map(|run| (run.last_written_at, run.time.ms())).max().unwrap_or((0, u64::MAX));
+        let latest =
+            ledger.runs().map(|run| (run.last_written_at, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let joined =
             state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
 

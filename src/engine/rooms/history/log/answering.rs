@@ -42,7 +42,9 @@ impl History {
                 });
                 collect_page(&mut entries, since, PAGE_LIMITS)
             }
-            Query::Page { before, is_chat } => collect_page(&mut log.before(*before, *is_chat), since, PAGE_LIMITS),
+            Query::Page { before, is_chat } => {
+                collect_page(&mut log.before(*before, *is_chat), since, PAGE_LIMITS)
+            }
             Query::Lines { wants, after, max_bytes } => {
                 let earliest = wants.iter().map(|want| Timestamp::from_bits(want.run.1)).min();
                 let mut entries = log
@@ -97,7 +99,11 @@ fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
 }
 
 /// Collects the first entries that arrived at or after `since`, up to `max_entries` entries and `max_bytes` bytes.
-fn collect_page(entries: &mut dyn Iterator<Item = &Entry>, since: Steady, (max_entries, max_bytes): (usize, usize)) -> Found {
+fn collect_page(
+    entries: &mut dyn Iterator<Item = &Entry>,
+    since: Steady,
+    (max_entries, max_bytes): (usize, usize),
+) -> Found {
     let mut found = Found::default();
     let mut bytes = 0;
     for entry in entries.filter(|entry| entry.arrived >= since) {

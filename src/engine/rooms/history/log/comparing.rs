@@ -44,8 +44,19 @@ impl History {
 
     /// Returns the messages of a window. The window is shortened if they are too many, or have more than
     /// `max_bytes` bytes.
-    pub(crate) fn window(&self, room: &Room, window: Window, max_bytes: usize, with_retained: bool) -> Remembered {
-        self.select_window(room, self.logs.get(room).unwrap_or(&Log::default()), (window, max_bytes), with_retained)
+    pub(crate) fn window(
+        &self,
+        room: &Room,
+        window: Window,
+        max_bytes: usize,
+        with_retained: bool,
+    ) -> Remembered {
+        self.select_window(
+            room,
+            self.logs.get(room).unwrap_or(&Log::default()),
+            (window, max_bytes),
+            with_retained,
+        )
     }
 
     /// Like [`Self::window`], but takes the messages from the result of a query.
@@ -97,7 +108,8 @@ impl History {
         let retained_cutoffs = retained_log.cutoffs(Measure::Count, max_retained);
         let mut messages_left = log.since(since);
         let mut retained_left = retained_log.since(retained_from);
-        let mut matches_v0_2 = retained_left.len() == retained_log.entries.len() && retained_left.len() <= limits::RETAINED_SUBJECTS;
+        let mut matches_v0_2 = retained_left.len() == retained_log.entries.len()
+            && retained_left.len() <= limits::RETAINED_SUBJECTS;
         // The vector gets its full capacity at once. If it grew by doubling, each freed buffer would leave a
         // large hole in the heap.
         let max_entries = match window.terms {
@@ -111,7 +123,8 @@ impl History {
         window.bytes = 0;
         // Merges the messages and the retained values by timestamp, until the window is full.
         loop {
-            let [message, value] = [&messages_left, &retained_left].map(|rest| rest.clone().next().map(Entry::sort_key));
+            let [message, value] =
+                [&messages_left, &retained_left].map(|rest| rest.clone().next().map(Entry::sort_key));
             let is_retained = message.is_none() || (value.is_some() && value < message);
             let next = if is_retained { retained_left.next() } else { messages_left.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
@@ -140,8 +153,15 @@ impl History {
             list.push(entry.clone());
         }
         let evicted = retained_log.encode_evicted();
-        let mut selection =
-            Remembered { messages, retained, evicted, has_last: with_retained, window, cost: log.cost(), matches_v0_2 };
+        let mut selection = Remembered {
+            messages,
+            retained,
+            evicted,
+            has_last: with_retained,
+            window,
+            cost: log.cost(),
+            matches_v0_2,
+        };
         selection.end_at(window.until);
         selection
     }

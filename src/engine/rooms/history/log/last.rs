@@ -54,7 +54,9 @@ impl History {
 
     /// Returns the version that the next value of a subject has to exceed.
     pub(crate) fn version(&self, room: &Room, subject: u64) -> Version {
-        self.retained_value(room, subject).map(|current| current.version.unless_void(self.now)).unwrap_or_default()
+        self.retained_value(room, subject)
+            .map(|current| current.version.unless_void(self.now))
+            .unwrap_or_default()
     }
 
     /// Returns how the value with this ID ranks against the subject's current retained value.

@@ -30,8 +30,11 @@ fn exactly_the_lines_are_wanted_that_only_the_neighbour_has_had() {
             || Vec::from_iter((0..6).map(|_| random.u32(..60)).map(|start| (start, start + 1 + start % 5)));
         let (theirs, own) = (draw(), draw());
         let had = spans(&own);
-        let wants =
-            wants(&offered(&theirs, [1, 1]), 100, &|_| Interest { received_lines: Some(&had), needed_from_number: 30, since: -5 });
+        let wants = wants(&offered(&theirs, [1, 1]), 100, &|_| Interest {
+            received_lines: Some(&had),
+            needed_from_number: 30,
+            since: -5,
+        });
         let Some(Query::Lines { wants, .. }) =
             decode_wants(&encode_wants(&wants, Timestamp::default(), 0), 1, 0)
         else {
@@ -50,7 +53,9 @@ fn exactly_the_lines_are_wanted_that_only_the_neighbour_has_had() {
 #[test]
 fn a_small_budget_takes_the_latest_data_and_all_chat_unless_more_would_be_missed() {
     let runs = offered(&[(0, 1000)], [500, 1_000_000]);
-    let wanted = |needed_from_number| ranges(&wants(&runs, 100_500, &|_| Interest { received_lines: None, needed_from_number, since: 0 }));
+    let wanted = |needed_from_number| {
+        ranges(&wants(&runs, 100_500, &|_| Interest { received_lines: None, needed_from_number, since: 0 }))
+    };
     assert_eq!(wanted(u32::MAX), [(0, 900, true), (900, 1000, false)]);
     assert_eq!(wanted(40), [(0, 40, true), (40, 1000, false)]);
 }
@@ -83,6 +88,7 @@ fn holes_that_a_list_has_closed_are_no_receipts() {
     let author = run.id().0;
     // 0.4 gives the author the same list as any other peer.
     let list = encode_runs(&Found { runs: vec![run], ..Found::default() }, Checkpoint::default(), 0, 0);
-    let confirmed = Vec::from_iter(decode_receipts(&list, author, 0)[0].received_lines.iter().flat_map(Span::numbers));
+    let confirmed =
+        Vec::from_iter(decode_receipts(&list, author, 0)[0].received_lines.iter().flat_map(Span::numbers));
     assert_eq!(confirmed, Vec::from_iter((32..61).step_by(2)));
 }

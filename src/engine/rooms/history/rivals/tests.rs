@@ -80,7 +80,8 @@ fn members_agree_and_a_value_beats_all_that_its_writer_had_seen() {
             values.push((value, *seen));
         }
         let expected = winner(&mut member(at(0)), values.iter().map(|(value, _)| value));
-        let mut held: Vec<_> = members.iter().filter_map(|(one, _)| one.retained_value(&room(), 1).cloned()).collect();
+        let mut held: Vec<_> =
+            members.iter().filter_map(|(one, _)| one.retained_value(&room(), 1).cloned()).collect();
         for (history, _) in &mut members {
             fastrand::shuffle(&mut held);
             assert!(winner(history, &held) == expected, "seed {seed}");

@@ -40,7 +40,8 @@ const MAX_EXEMPT_SWEEPS: usize = 16;
 const PEER_RATE: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
 
 /// The rate of exchanges that the peers of one network may begin.
-const NETWORK_RATE: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
+const NETWORK_RATE: Rate =
+    Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
 /// The rate of exchanges that all peers together may begin.
 const TOTAL_RATE: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
 

@@ -99,8 +99,16 @@ impl Access {
             .filter(|time| *time < FAR_FUTURE)
             .max();
         let listing_time = self.after_revision(now).max(next(Timestamp::from_bits(latest.unwrap_or(0))));
-        let mut amendment =
-            Amendment { access: self, keys, own, state, lineage, successor: None, now, time: next(listing_time) };
+        let mut amendment = Amendment {
+            access: self,
+            keys,
+            own,
+            state,
+            lineage,
+            successor: None,
+            now,
+            time: next(listing_time),
+        };
         for (member, name) in keys.roster().members_lacking_names() {
             if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), name.parse()) {
                 amendment.name_guest(&peer, member.via, &name, nick_of(&peer));
@@ -108,14 +116,22 @@ impl Access {
         }
         amendment.close_used_invitations();
         for (peer, newcomer) in keys.awaiting_listing() {
-            amendment.list_newcomer(peer, Member { changed: listing_time.bits(), ..newcomer.clone() }, nick_of(peer));
+            amendment.list_newcomer(
+                peer,
+                Member { changed: listing_time.bits(), ..newcomer.clone() },
+                nick_of(peer),
+            );
         }
         // A guest that is no owner is not among its own newcomers. It issues a notice only to recover the
         // room.
         if let Some(proof) = &keys.admission
             && keys.owner.is_none()
         {
-            amendment.list_newcomer(&own.peer, proof.member(&own.peer, false, listing_time.bits()), nick_of(&own.peer));
+            amendment.list_newcomer(
+                &own.peer,
+                proof.member(&own.peer, false, listing_time.bits()),
+                nick_of(&own.peer),
+            );
         }
         Ok(amendment)
     }
@@ -383,7 +399,8 @@ impl Amendment<'_> {
         state.expire(seconds(now), time.bits());
         state.forget(now.back(limits::REMOVED_AGE).bits());
         if lineage.code().is_some() {
-            state.code = lineage.verified_seal(&access.owner, &[&keys.verified_code_key]).unwrap_or_default().into();
+            state.code =
+                lineage.verified_seal(&access.owner, &[&keys.verified_code_key]).unwrap_or_default().into();
         }
         if successor.is_none()
             && keys.forks.is_empty()

@@ -237,9 +237,11 @@ impl Access {
         keys.verified_code_key = seal.unwrap_or_default().into();
         keys.hold = match heads[..] {
             _ if self.lineage.is_code_disputed() => Some(Hold::CodeDispute),
-            [head] if head == self.owner => {
-                merged.members.iter().any(|member| can_still_read(member, &keys.state)).then_some(Hold::Removal)
-            }
+            [head] if head == self.owner => merged
+                .members
+                .iter()
+                .any(|member| can_still_read(member, &keys.state))
+                .then_some(Hold::Removal),
             [_] => Some(Hold::Succession),
             _ => Some(Hold::Dispute),
         };

@@ -49,7 +49,11 @@ impl Access {
 
     /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a
     /// keeper.
-    pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, sightings: &Sightings) -> Option<Roster> {
+    pub(in crate::engine::rooms::private) fn roster(
+        &self,
+        room: &Room,
+        sightings: &Sightings,
+    ) -> Option<Roster> {
         let keys = self.member()?;
         let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, sightings);
         for device in &mut roster.devices {
@@ -108,7 +112,10 @@ impl Access {
     /// Returns the recovery code's key, as the current notice states it.
     pub(crate) fn recovery_key(&self) -> Option<RecoveryKey> {
         let keys = self.member().filter(|keys| !keys.state.code.is_empty())?;
-        Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.verified_code_key })
+        Some(RecoveryKey {
+            key: keys.state.code.clone(),
+            is_verified: keys.state.code == keys.verified_code_key,
+        })
     }
 
     /// Whether the room has a recovery code whose X25519 key this node cannot verify. Only a recovery with

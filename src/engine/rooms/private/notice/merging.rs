@@ -47,7 +47,9 @@ impl State {
         // thief's.
         let theft_time = removed().filter(is_pardoned_owner).map(|owner| owner.changed).min();
         let forgotten = self.forgotten;
-        for removed in removed().filter(|removed| theft_time.is_none_or(|theft_time| removed.changed < theft_time)) {
+        for removed in
+            removed().filter(|removed| theft_time.is_none_or(|theft_time| removed.changed < theft_time))
+        {
             match self.entry_mut(&removed.peer) {
                 Some(member) if member.pardoned <= recovery && removed.overrides_as_removal(member) => {
                     member.remove(removed.changed)

@@ -163,7 +163,9 @@ impl PrivateRooms {
             return;
         }
         let has_invitation_to_close = |known: &KnownRoom| {
-            let Some(access) = known.access().filter(|access| access.has_lifetime_ended(last_poll_seconds, now_seconds)) else {
+            let Some(access) =
+                known.access().filter(|access| access.has_lifetime_ended(last_poll_seconds, now_seconds))
+            else {
                 return false;
             };
             let is_other_owner = |peer: &_| *peer != self.own.peer && access.is_other_owner(peer);

@@ -210,8 +210,11 @@ impl PrivateRooms {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };
         // The number of the keeper's invitation, 0 for a member, or `None` for a stranger.
-        let keeper_invitation =
-            if access.knows(peer) { Some(0) } else { access.keeper_invitation_of(&self.own.peer, peer, &message.proof) };
+        let keeper_invitation = if access.knows(peer) {
+            Some(0)
+        } else {
+            access.keeper_invitation_of(&self.own.peer, peer, &message.proof)
+        };
         if let Some(keeper_invitation) = keeper_invitation {
             known.sightings.on_exchange(peer, keeper_invitation, message.release(), self.seconds);
             self.file.on_activity();

@@ -120,7 +120,12 @@ impl Questions {
     }
 
     /// Asks all peers except `except`. The questions to members take priority.
-    pub(super) fn ask_all(&mut self, room: &Room, except: Option<&PeerId>, is_member: impl Fn(&PeerId) -> bool) {
+    pub(super) fn ask_all(
+        &mut self,
+        room: &Room,
+        except: Option<&PeerId>,
+        is_member: impl Fn(&PeerId) -> bool,
+    ) {
         for (peer, queue) in self.queues.iter_mut().filter(|(peer, _)| Some(*peer) != except) {
             queue.push(room);
             let at = queue.waiting.iter().position(|other| other == room);
@@ -168,8 +173,9 @@ impl Questions {
     /// last, and ties are broken at random.
     pub(super) fn next(&mut self, now: Instant) -> Option<(PeerId, Room)> {
         let due = self.queues.iter_mut().filter(|(_, queue)| queue.next_question_time(now) == Some(now));
-        let (peer, queue) =
-            due.min_by_key(|(_, queue)| (queue.urgent_count == 0, !queue.failed.is_empty(), fastrand::u16(..)))?;
+        let (peer, queue) = due.min_by_key(|(_, queue)| {
+            (queue.urgent_count == 0, !queue.failed.is_empty(), fastrand::u16(..))
+        })?;
         let room = queue.waiting.pop_front()?;
         queue.urgent_count = queue.urgent_count.saturating_sub(1);
         queue.bucket = QUESTION_RATE.take(queue.bucket, now);
@@ -281,14 +287,16 @@ mod tests {
     fn only_a_peer_that_answers_some_questions_is_asked_the_others_again() {
         let (asked, _) = work_off(&mut asking(2).0, |_| Outcome::ClosedByPeer);
         assert_eq!(asked, [0, 1].map(room));
-        let knows_one = |asked: &Room| if *asked == room(1) { Outcome::Answered } else { Outcome::ClosedByPeer };
+        let knows_one =
+            |asked: &Room| if *asked == room(1) { Outcome::Answered } else { Outcome::ClosedByPeer };
         assert_eq!(work_off(&mut asking(3).0, knows_one).0, [0, 1, 2, 0, 2].map(room));
     }
 
     #[test]
     fn what_has_failed_is_repeated_until_the_peer_is_gone() {
         let (mut questions, peer) = asking(1);
-        let awaits_answer = |questions: &Questions| questions.queues.values().any(|queue| queue.awaits_answer(&room(0)));
+        let awaits_answer =
+            |questions: &Questions| questions.queues.values().any(|queue| queue.awaits_answer(&room(0)));
         work_off(&mut questions, |_| Outcome::Failed);
         assert!(!awaits_answer(&questions));
         questions.repeat_failed();

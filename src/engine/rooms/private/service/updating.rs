@@ -152,10 +152,16 @@ impl ClosedRoom {
         own: &Identity,
     ) -> Result<Box<Access>, Denied> {
         let offered_lineage = Lineage::read(bundle.lineage);
-        let trusted_key =
-            offered_lineage.keys().chain([&notice.owner]).find(|key| self.secret.is_of(key)).ok_or(Denied::Forged)?;
-        let (root, ticket) =
-            if self.has_recovery_secret() { self.trust_by_code(&offered_lineage)? } else { (trusted_key, self.secret.ticket()) };
+        let trusted_key = offered_lineage
+            .keys()
+            .chain([&notice.owner])
+            .find(|key| self.secret.is_of(key))
+            .ok_or(Denied::Forged)?;
+        let (root, ticket) = if self.has_recovery_secret() {
+            self.trust_by_code(&offered_lineage)?
+        } else {
+            (trusted_key, self.secret.ticket())
+        };
         let mut lineage = Lineage::new(root);
         lineage.absorb(&self.secret.room, &offered_lineage);
         if self.has_recovery_secret() {
@@ -164,11 +170,13 @@ impl ClosedRoom {
         if !lineage.heads().contains(&&*notice.owner) {
             return Err(Denied::Forged);
         }
-        let mut access = Access::open(bundle.notice, own, Some(ticket)).map_err(|_| self.record_refusal(notice))?;
+        let mut access =
+            Access::open(bundle.notice, own, Some(ticket)).map_err(|_| self.record_refusal(notice))?;
         access.lineage = lineage;
         // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's
         // key. A peer in a dispute may be unable to do so.
-        let is_lineage_proven = access.adopt_root_and_code(&offered_lineage) && access.lineage.keys().any(|key| key == trusted_key);
+        let is_lineage_proven = access.adopt_root_and_code(&offered_lineage)
+            && access.lineage.keys().any(|key| key == trusted_key);
         access.review();
         if is_lineage_proven { Ok(Box::new(access)) } else { Err(Denied::Forged) }
     }

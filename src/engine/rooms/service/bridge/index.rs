@@ -62,7 +62,8 @@ impl Index {
     /// Returns the first offset at or after `offset` that may have a command of a scope.
     pub(super) fn next_command(&self, scope: u32, offset: u64) -> Option<u64> {
         let before = self.commands.range((scope, 0)..=(scope, offset)).next_back();
-        if offset < self.complete_from || before.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset)
+        if offset < self.complete_from
+            || before.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset)
         {
             return Some(offset);
         }

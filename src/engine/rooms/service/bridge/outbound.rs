@@ -124,7 +124,7 @@ impl Outbound {
             }
         }
         if lost > 0 || has_command {
-            shared.log.commit_ledger(room, shared.clocks.now());
+            shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
     }
 
@@ -151,7 +151,9 @@ impl Outbound {
         let wanted =
             self.next_wanted(far, offset, shared).map_or(offsets.end, |wanted| wanted.min(offsets.end));
         if wanted > offset {
-            return Read::ContinueAt(self.read_retained(far, offset..wanted, lines, shared).unwrap_or(wanted));
+            return Read::ContinueAt(
+                self.read_retained(far, offset..wanted, lines, shared).unwrap_or(wanted),
+            );
         }
         let log = self.indexes.get(&far.room).map(|index| index.log);
         let Some(page) =
@@ -187,7 +189,7 @@ impl Outbound {
         }
         let hole = offset..next.map_or(page.offsets.end, |entry| entry.offsets().start).min(offsets.end);
         // A disk that is out of reach may still have the lines.
-        if shared.log.is_away() && Some(offset) < shared.log.stored_length(&far.room) {
+        if shared.log.is_disk_away() && Some(offset) < shared.log.stored_length(&far.room) {
             self.page = None;
             return Read::End;
         }
@@ -371,6 +373,7 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
 /// clock has run while the node was off.
 fn age_ms(entry: &Entry, shared: &Shared) -> u64 {
     let is_from_before_restart = !entry.said.is_exact && Timestamp::from_ms(entry.shown_ms()).is_plausible();
-    let wall_clock_age_ms = if is_from_before_restart { shared.clocks.time().ms().saturating_sub(entry.shown_ms()) } else { 0 };
+    let wall_clock_age_ms =
+        if is_from_before_restart { shared.clocks.time().ms().saturating_sub(entry.shown_ms()) } else { 0 };
     wall_clock_age_ms.max(entry.said.age(shared.clocks.steady()).as_millis() as u64)
 }

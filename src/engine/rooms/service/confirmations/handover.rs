@@ -111,7 +111,10 @@ impl Confirmations {
             && let Some(state) = shared.membership.joined().get(room)
         {
             let next_number = sending.place(room);
-            state.record_acknowledged(Span { first: next_number.before(next_number.number), lines: next_number.number }, cx.mesh);
+            state.record_acknowledged(
+                Span { first: next_number.before(next_number.number), lines: next_number.number },
+                cx.mesh,
+            );
         }
     }
 
@@ -163,14 +166,17 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
     handover.missing = missing;
     if has_progressed || cx.mesh.has_own_unsent() {
         handover.last_progress = now;
-    } else if handover.last_asked.is_none_or(|last_asked| now >= last_asked + limits::CONFIRM_RETRY_INTERVAL) {
+    } else if handover.last_asked.is_none_or(|last_asked| now >= last_asked + limits::CONFIRM_RETRY_INTERVAL)
+    {
         handover.last_asked = Some(now);
         for peer in &receivers {
             let sends_no_acknowledgements = !cx.mesh.acknowledges(peer);
             if sends_no_acknowledgements && !shared.log.history().is_on() {
                 // Without a history this node has no question that the peer understands.
                 handover.add_candidate(*peer, false, now);
-            } else if sends_no_acknowledgements || now >= handover.last_progress + limits::CONFIRM_RETRY_INTERVAL {
+            } else if sends_no_acknowledgements
+                || now >= handover.last_progress + limits::CONFIRM_RETRY_INTERVAL
+            {
                 shared.exchanges.sweep(
                     room,
                     *peer,
@@ -202,7 +208,11 @@ impl Handover {
     fn add_candidate(&mut self, peer: PeerId, is_visitor: bool, now: Instant) {
         match self.candidates.iter_mut().find(|candidate| candidate.peer == peer) {
             Some(known) => known.is_visitor |= is_visitor,
-            None => self.candidates.push(Candidate { peer, counts_from: now + limits::CONFIRM_MIN_CONNECTED, is_visitor }),
+            None => self.candidates.push(Candidate {
+                peer,
+                counts_from: now + limits::CONFIRM_MIN_CONNECTED,
+                is_visitor,
+            }),
         }
     }
 }

@@ -156,7 +156,12 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
         let Received {
-            ended: Ended { peer, room, began, envelopes, .. }, author_rates, validated_count, datings, lasted, ..
+            ended: Ended { peer, room, began, envelopes, .. },
+            author_rates,
+            validated_count,
+            datings,
+            lasted,
+            ..
         } = received;
         let data = &envelopes[*validated_count];
         let reported_dating = datings[*validated_count];
@@ -191,7 +196,12 @@ impl Intake {
         let author = &envelope.author;
         let time = envelope.time;
         let may_send = *author == shared.membership.local()
-            || shared.membership.moderation().admit_fetched(author, (time, envelope.body.lines()), author_rates, *began);
+            || shared.membership.moderation().admit_fetched(
+                author,
+                (time, envelope.body.lines()),
+                author_rates,
+                *began,
+            );
         let is_ignored = shared.membership.moderation().denies(author) || !may_send;
         let mut entry = Entry::of(&envelope, &header, id, data);
         let shown_ms = entry.shown_ms();
@@ -212,7 +222,7 @@ impl Intake {
         }
         shared.log.post_endings(room, &post, &header.endings, &shared.clocks);
         let source = Fetch {
-            lasted: *lasted,
+            exchange_duration: *lasted,
             is_from_author: post.author == *peer,
             was_live: self.has_seen(&post.author, post.time),
         };
@@ -259,7 +269,7 @@ fn open_fetched(
     let time = message.time();
     let header = message.header();
     // A retained value that was dropped may come back.
-    let was_known = shared.log.has_had(room, &message, &id);
+    let was_known = shared.log.has_received_before(room, &message, &id);
     if was_known && (!message.is_retained() || history.is_retained_value(room, time, &id)) {
         if message.may_have_versions() && (!has_age || header.revision() > 0) {
             accept_version(room, data, shared, cx);
@@ -273,8 +283,11 @@ fn open_fetched(
     }
     // In a private room, a member could encrypt another member's envelope again and again, each time with a
     // new ID.
-    let is_reencrypted_copy = !was_known && privacy.is_confidential(room) && history.has_of(room, time, &author);
-    if is_reencrypted_copy || !privacy.admitted(room, &author, admission.as_ref(), header.permission_time(time)) {
+    let is_reencrypted_copy =
+        !was_known && privacy.is_confidential(room) && history.has_of(room, time, &author);
+    if is_reencrypted_copy
+        || !privacy.admitted(room, &author, admission.as_ref(), header.permission_time(time))
+    {
         return Err(OpenError::Unreadable);
     }
     let envelope = message.verify_signature().map_err(|error| privacy.signature_error(room, error))?;
@@ -302,7 +315,7 @@ fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Sha
         && let Some(time) = keys.time_of(room, data)
         && !shared.clocks.is_future(time)
     {
-        shared.log.store_unread(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
+        shared.log.store_unreadable(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
     }
 }
 

@@ -45,7 +45,11 @@ impl Admissions {
     /// Returns the time against which this node checks its own invitation. Just after a pairing that time is
     /// 0, so that no invitation has expired.
     pub(crate) fn time_as_guest(&self, room: &RoomId, clocks: &Clocks) -> Timestamp {
-        if self.is_recently_paired(room, &self.local, clocks.now()) { Timestamp::default() } else { clocks.time() }
+        if self.is_recently_paired(room, &self.local, clocks.now()) {
+            Timestamp::default()
+        } else {
+            clocks.time()
+        }
     }
 
     /// Returns the time against which a peer's invitation is checked. `proof` shows that invitation.

@@ -177,7 +177,8 @@ impl Membership {
         let mut unverified_keys = Vec::new();
         for room in self.room_names() {
             if let Some(access) = self.privacy.keys.get(room).filter(|access| access.doubts_recovery_key()) {
-                unverified_keys.push((room.to_string(), describe_unverified_key(room, access.recovery_key().is_some())));
+                unverified_keys
+                    .push((room.to_string(), describe_unverified_key(room, access.recovery_key().is_some())));
             }
             if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));

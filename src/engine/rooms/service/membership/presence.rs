@@ -124,7 +124,13 @@ impl Membership {
 
     /// Makes a peer a neighbour if it subscribes to the room's topic. Call it when the peer has proven that
     /// it is a member of a private room, or is back from a silence.
-    pub(crate) fn promote_to_neighbour(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
+    pub(crate) fn promote_to_neighbour(
+        &mut self,
+        room: &Room,
+        peer: PeerId,
+        clocks: &Clocks,
+        cx: &mut Context<'_>,
+    ) {
         if let Some(state) = self.joined.get(room)
             && (self.privacy.is_confidential(room) || state.members().has_pulse(&peer))
             && !state.members().is_neighbour(&peer)
@@ -374,7 +380,9 @@ impl Membership {
             // Forget the members of private rooms that have only an ephemeral invitation, unless they are
             // online.
             for (room, state) in self.joined.iter() {
-                self.privacy.keys.forget_offline_ephemerals(room, &|peer| state.members().member(peer).is_some());
+                self.privacy
+                    .keys
+                    .forget_offline_ephemerals(room, &|peer| state.members().member(peer).is_some());
             }
             self.privacy.tidy(clocks);
         }

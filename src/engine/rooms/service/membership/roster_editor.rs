@@ -163,8 +163,12 @@ impl<'a> RosterEditor<'a> {
         removed_and_kept: [&[PeerId]; 2],
     ) -> Result<Roster, Refusal> {
         check_none_ephemeral(&self.membership.roster(room, self.clocks)?, removed_and_kept[1])?;
-        let mut roster =
-            self.membership.privacy.keys.roster_after_recovery(room, code, removed_and_kept, self.clocks.tick())?;
+        let mut roster = self.membership.privacy.keys.roster_after_recovery(
+            room,
+            code,
+            removed_and_kept,
+            self.clocks.tick(),
+        )?;
         self.membership.add_presence(&mut roster);
         Ok(roster)
     }

@@ -27,7 +27,7 @@ use crate::{
         },
         rooms::{
             private::{OwnershipChange, PrivateEvent, PrivateRooms},
-            service::{Context, AwaitedFile, clocks::Clocks},
+            service::{AwaitedFile, Context, clocks::Clocks},
         },
     },
     net::{
@@ -118,7 +118,13 @@ impl Membership {
     }
 
     /// Subscribes to the current topic of a private room that has just opened or has a new key.
-    fn subscribe_to_current_topic(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
+    fn subscribe_to_current_topic(
+        &mut self,
+        room: &Room,
+        now: Instant,
+        clocks: &Clocks,
+        cx: &mut Context<'_>,
+    ) {
         let Some(name) = self.privacy.keys.topic(room) else { return };
         let Some(state) = self.joined.get_mut(room) else { return };
         let has_moved = state.subscription.move_to(name.as_str(), &self.codecs, cx.mesh, now);

@@ -9,7 +9,9 @@ use crate::{
         features,
         model::{Message, Timestamp},
     },
-    engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::fill_quotes_from_page},
+    engine::rooms::{
+        history::limits::RETAINED_SUBJECTS, limits, service::presentation::fill_quotes_from_page,
+    },
 };
 
 /// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a
@@ -73,7 +75,8 @@ impl Backlog {
         self.messages.reverse();
         self.messages.retain(|message| {
             let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
-            let budget = &mut budgets[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
+            let budget =
+                &mut budgets[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
             *budget = budget.saturating_sub(size(message));
             if *budget > 0 {
                 return true;

@@ -185,7 +185,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
             let since = feed
                 .start_point()
                 .filter(|start_point| !start_point.is_resumed && from == 0)
-                .and_then(StartPoint::left);
+                .and_then(StartPoint::last_read_at);
             let since = since.map_or(Steady::MIN, |since| since - millis(2 * limits::ORDER_MAX_WAIT));
             return Next::Query(Query::FromOffset(from), Page { since, ..Page::new(feed, end) });
         }
@@ -288,7 +288,7 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
         read.next.run != post.place.run
             && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
     });
-    let is_asking = shared.clocks.now() < state.joined + HISTORY_FIRST && !state.order.is_settled()
+    let is_asking = shared.clocks.now() < state.joined_at + HISTORY_FIRST && !state.order.is_settled()
         || schedule.is_running(&feed.room)
         || schedule.is_fetching(&feed.room);
     feed.missing(post) > 0 || leaves_run && is_asking
@@ -338,8 +338,9 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
-            let is_heard =
-                run.since_join.is_some_and(|heard| feed.was_present_for(&head, run.end_offset - 1, heard.written_until));
+            let is_heard = run
+                .since_join
+                .is_some_and(|heard| feed.was_present_for(&head, run.end_offset - 1, heard.written_until));
             feed.give_gap(
                 &Post { is_cut: run.end == End::Unknown, ..head },
                 is_heard,
@@ -353,7 +354,13 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
 
 /// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `cursor_offset`
 /// is the offset that the follower's cursor gets.
-fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, cursor_offset: u64, order: &Order, shared: &Shared) {
+fn report_unseen_starts(
+    feed: &mut Feed,
+    queue: &mut Queue,
+    cursor_offset: u64,
+    order: &Order,
+    shared: &Shared,
+) {
     for run in order.ledger.runs() {
         if let Some(unseen) = run.unseen
             && Some(unseen.offset) <= feed.bookmark
@@ -393,8 +400,9 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let offsets = entry.offsets();
     let (author, entry_run) = entry.run();
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
-    let is_done =
-        feed.fruitless_search.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
+    let is_done = feed
+        .fruitless_search
+        .is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
     if !feed.is_follower()
         || ledger.late_offset < offsets.end
         || is_done
@@ -405,10 +413,11 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let mut wants = Vec::new();
     let is_earlier = |run: &&Run| {
         let id = run.id().1;
-        let by_age = run.said <= entry.said.at;
+        let by_age = run.last_written_at <= entry.said.at;
         // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age
         // agree on that.
-        id == entry_run || ledger.run_order.precedes(author, id, entry_run).unwrap_or(id < entry_run && by_age)
+        id == entry_run
+            || ledger.run_order.precedes(author, id, entry_run).unwrap_or(id < entry_run && by_age)
     };
     let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
     let fits = |is_entry_run: bool| {

@@ -119,7 +119,8 @@ fn pages_and_lines_are_those_of_a_plain_list() {
         let count = (1..=expected.len()).rfind(fits).unwrap_or(1);
         check(&mut database, &Query::Lines { wants, after, max_bytes: most }, &expected, count);
     }
-    let rest = Query::Window { window: window(Some((0, false))), max_bytes: usize::MAX, only_unnumbered: true };
+    let rest =
+        Query::Window { window: window(Some((0, false))), max_bytes: usize::MAX, only_unnumbered: true };
     check(&mut database, &rest, &those(&entries, |entry| entry.place.run == 0), usize::MAX);
 }
 
@@ -212,8 +213,11 @@ fn runs_are_merged_and_found_by_their_changes() {
     assert!(are_same(&database.ask(&Query::Runs(vec![(4, 4), model[0].id()])).runs, &model[..1]));
     for _ in 0..40 {
         let (after, since) = (rng.u64(..3000), rng.i64(0..DAY));
-        let expected: Vec<Run> =
-            model.iter().filter(|run| run.last_change > after && run.last_written_at >= since).cloned().collect();
+        let expected: Vec<Run> = model
+            .iter()
+            .filter(|run| run.last_change > after && run.last_written_at >= since)
+            .cloned()
+            .collect();
         let found = database.ask(&Query::Changed { after, since });
         assert!(are_same(&found.runs, &expected[..expected.len().min(QUERY_RUNS)]), "{after} {since}");
         assert_eq!(found.next.is_some(), expected.len() > QUERY_RUNS);

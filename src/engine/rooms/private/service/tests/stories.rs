@@ -99,7 +99,8 @@ impl Story {
 
     fn act(&mut self) {
         let (family, count) = (&self.family, self.family.nodes.len());
-        let owners: Vec<_> = (0..count).filter(|at| family.nodes[*at].owner_access(&room()).is_ok()).collect();
+        let owners: Vec<_> =
+            (0..count).filter(|at| family.nodes[*at].owner_access(&room()).is_ok()).collect();
         let at = fastrand::usize(..count);
         let may_remove = |owner| {
             ![owner, TRUSTEE].contains(&at)
