@@ -1,6 +1,7 @@
 """Prints the symbols of a MIPS binary that belong side by side, in their order, for the linker.
 
     hot.py FILE
+    hot.py --check FILE    fails if too few of the hot functions are in the binary, which must be a full build
 
 The linker sorts functions for compression, which scatters those that run together. Two lists undo that:
 
@@ -10,7 +11,8 @@ The linker sorts functions for compression, which scatters those that run togeth
   them all spends most of its time decompressing them again. `bench/working-set` makes this list. It has checksums,
   since the names would take a megabyte.
 
-A name that no longer exists does no harm, and a missing one only costs speed.
+A name that no longer exists does no harm, and a missing one only costs speed. So that this does not go unnoticed,
+`cross/build` checks each full build.
 """
 
 import re
@@ -26,6 +28,8 @@ USED = Path(__file__).with_name("used-functions.txt")
 CACHED_BYTES = 6_000_000
 # Some generic functions have names of kilobytes. So many characters tell nearly all of them apart.
 NAME_LENGTH = 240
+# The share of the hot names that must exist. Ordinary changes rename or inline a few.
+LEAST_MATCH = 0.9
 
 
 class Function(NamedTuple):
@@ -50,7 +54,21 @@ def checksum(name: str) -> str:
     return f"{zlib.crc32(name.encode()):08x}"
 
 
+def check(binary: Path) -> None:
+    present = {one.name for one in functions(binary)}
+    names = LIST.read_text().splitlines()
+    found = sum(name in present for name in names)
+    if found < LEAST_MATCH * len(names):
+        sys.exit(
+            f"only {found} of the {len(names)} functions in {LIST.name} are in '{binary}'; "
+            "give that file to `bench/profile --write` and to `bench/working-set`, and build again"
+        )
+
+
 def main() -> None:
+    if sys.argv[1] == "--check":
+        check(Path(sys.argv[2]))
+        return
     present, wanted = functions(Path(sys.argv[1])), [checksum(name) for name in LIST.read_text().splitlines()]
     if present[-1].start - present[0].start > CACHED_BYTES:
         wanted += USED.read_text().split()
