@@ -55,6 +55,8 @@ pub(super) fn date(time_ms: u64) -> String {
 /// Formats a day, counted from 1970-01-01, as `MM-DD` (H. Hinnant, "chrono-Compatible Low-Level Date
 /// Algorithms").
 fn month_and_day(day: i64) -> String {
+    // An era is 400 years, or 146,097 days. Eras and years begin on 1 March here, so that a leap day comes
+    // last, and `month` is 0 for March. 719,468 is the number of days from 0000-03-01 to 1970-01-01.
     let day_of_era = (day + 719_468).rem_euclid(146_097);
     let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
@@ -69,6 +71,7 @@ fn month_and_day(day: i64) -> String {
 /// Returns the year of a day counted from 1970-01-01. Valid until 2100, while every fourth year is a leap
 /// year.
 fn year(day: i64) -> i64 {
+    // Four years have 1,461 days. The 2 puts the first leap day into 1972.
     1970 + (4 * day + 2).div_euclid(1461)
 }
 

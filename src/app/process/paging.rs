@@ -2,11 +2,12 @@
 
 /// Turns read-ahead off for the program's code and constants.
 ///
-/// A router that is short of memory drops single pages of the program. With read-ahead, squashfs then
-/// decompresses a whole block for each gap around the wanted page, and without it only one block. A MIPS
-/// build is large enough for that to take most of the CPU.
+/// A router that is short of memory drops single pages of the program, and reads them again from squashfs,
+/// which has to decompress a whole block each time. Read-ahead also fetches the dropped pages around the
+/// wanted one, at the cost of a block for each run of them. Without it, a page fault costs only one block. A
+/// MIPS build is large enough for read-ahead to take most of the CPU.
 pub(crate) fn read_on_demand() {
-    // The linker defines these.
+    // The linker defines these: the start of the program's image, and the end of its code.
     unsafe extern "C" {
         static __executable_start: u8;
         static etext: u8;

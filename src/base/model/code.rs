@@ -54,6 +54,8 @@ impl Code {
     pub(crate) fn is_in(line: &str) -> bool {
         let line = line.trim();
         let bare = line.trim_matches(|c: char| !c.is_alphanumeric());
+        // A line that is nothing but a code counts even with a wrong checksum. It must have a digit, or any
+        // four words of four letters could match. Within a longer line, `hide` finds only valid codes.
         let is_alone = has_shape(line) || has_shape(bare) && Code::from_letters(bare).is_ok();
         is_alone && line.contains(|c: char| c.is_ascii_digit()) || Code::hide(line) != line
     }
@@ -82,6 +84,8 @@ fn has_shape(word: &str) -> bool {
 
 /// Computes the checksum by Horner's rule in GF(32), modulo x⁵ + x² + 1.
 fn checksum(values: &[u8]) -> u8 {
+    // The shift multiplies the sum by the generator x. If that yields an x⁵, the modulus `0b10_0101` cancels
+    // it. XOR is addition in this field.
     values.iter().fold(0, |sum, value| (sum << 1) ^ ((sum >> 4) * 0b10_0101) ^ value)
 }
 

@@ -19,5 +19,6 @@ pub async fn run(
     output: Output,
     history: Option<PathBuf>,
 ) -> io::Result<()> {
+    // `false` is `is_quiet`: the terminal also shows events about addresses and connections.
     serve(handle, events, input, output, history, false).await
 }

@@ -80,11 +80,13 @@ impl Origin {
     pub(super) fn answer(&self, socket: &Socket, bytes: &[u8]) {
         let mut control = Vec::new();
         match self.destination {
-            // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
+            // 0 is `IPPROTO_IP`, and 8 is `IP_PKTINFO` (ip(7)). The data is `in_pktinfo`: any interface, the
+            // source address, and an unused field.
             Some(IpAddr::V4(ip)) => {
                 add_control(&mut control, [0, 8], [[0; 4], ip.octets(), [0; 4]].as_flattened())
             }
-            // `IPPROTO_IPV6` with `IPV6_PKTINFO` and `IPV6_DONTFRAG` (RFC 3542).
+            // 41 is `IPPROTO_IPV6` (RFC 3542). 50 is `IPV6_PKTINFO`, with the source address and any
+            // interface. 62 is `IPV6_DONTFRAG`, set to 0 so that a large answer may be fragmented.
             Some(IpAddr::V6(ip)) => {
                 add_control(&mut control, [41, 50], &[&ip.octets()[..], &[0; 4]].concat());
                 add_control(&mut control, [41, 62], &[0; 4]);

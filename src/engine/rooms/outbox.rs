@@ -47,12 +47,13 @@ use crate::{
 /// Maximum bytes of the texts of all waiting lines. An edit rewrites the whole file.
 const MAX_TEXT_BYTES: usize = 512 * 1024;
 
-/// Maximum size of the file, in bytes. The file has a text twice once it is signed. A deletion, which has the
-/// most signatures, takes less than 16 kB. Half of the file may be outdated.
+/// Maximum size of the file, in bytes. A signed line's text is stored twice: as text, and in its envelope.
+/// The 16 kB for each line cover the rest even of a deletion, which has the most signatures. The sum is
+/// doubled, since changes are appended and half of the file may be outdated.
 const FILE_BYTES: u64 = 2 * (2 * MAX_TEXT_BYTES + 16 * 1024 * limits::LINES) as u64;
 
-/// How long new lines wait for the receipts of older ones when a member returns. It covers [`limits::EXCHANGES_WITHOUT_RECEIPT`]
-/// exchanges.
+/// How long new lines wait for the receipts of older ones when a member returns. It is long enough for
+/// [`limits::EXCHANGES_WITHOUT_RECEIPT`] exchanges, in which this node compares histories with that member.
 const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 
 /// The unconfirmed chat lines of all rooms, and the file that stores them.
@@ -73,7 +74,7 @@ pub(super) struct Outbox {
     /// While the disk fails: when to check it again. Until it works, the unsigned lines in the file are held
     /// back, since a restart would send them a second time.
     pub(super) disk_retry_at: Option<Instant>,
-    /// The state of the rate limit [`limits::QUESTIONS`].
+    /// The state of [`limits::QUESTIONS`], the rate limit for asking neighbours which lines they have.
     pub(super) questions: Option<Bucket>,
 }
 
@@ -419,7 +420,8 @@ impl Line {
         self.client.is_none() || self.is_stored.load(Ordering::Relaxed)
     }
 
-    /// Whether the line still makes sense as a new line, if its envelope reaches nobody.
+    /// Whether the line may be signed and sent again as a new line if its envelope reaches nobody. That makes
+    /// no sense for an edit, a deletion, or a line that has been deleted meanwhile.
     pub(super) fn can_be_repeated(&self) -> bool {
         // `text()` returns the text, and whether it is an action.
         self.corrects.is_none() && self.content.text().0 != DELETED_TEXT

@@ -10,8 +10,8 @@ pub const LISTED_PEERS: usize = 1024;
 /// The default of `--keep-bytes` on a small machine: about 11,000 messages in all rooms together.
 pub const HISTORY_BYTES: usize = 4 * 1024 * 1024;
 
-/// How long messages are kept with `--keep off`, so that those lost with a dead connection can still be
-/// recovered.
+/// How long messages are kept even with `--keep off`. It covers the time to notice a dead connection and to
+/// find another path, so that the messages lost with that connection can still be recovered.
 pub const HISTORY_AGE_LEAST: Duration = HISTORY_YOUNG;
 
 /// Minimum value of `--keep-disk`. Less would not hold a database with its journal.

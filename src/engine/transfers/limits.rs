@@ -15,8 +15,8 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// or verified again when a transfer resumes.
 pub const PIECES_PER_SYNC: u64 = 32;
 
-/// Number of bytes that a transfer leaves free, or a tenth of a smaller file system. A router with full flash
-/// cannot save its settings.
+/// A transfer leaves this many bytes free, or a tenth of the file system if that is less. A router with full
+/// flash cannot save its settings.
 pub const FILE_SPARE_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Maximum number of transfers in a node's list. Finished ones stay until their slot is needed, so that a
@@ -60,4 +60,6 @@ pub const TRANSFER_RETRY_MOST: Duration = Duration::from_secs(60);
 /// Minimum interval between two reports of a transfer's progress. It is short enough for a progress bar.
 pub const TRANSFER_REPORT: Duration = Duration::from_millis(500);
 
+// The unfinished transfers of both directions never fill the list, and those with one peer take at most half
+// of a connection's streams.
 const _: () = assert!(2 * TRANSFERS_OPEN < TRANSFERS && 4 * TRANSFERS_PER_PEER <= YAMUX_STREAMS);

@@ -4,8 +4,8 @@
 //! port.
 //!
 //! While the process's memory is exhausted, each service is limited to a few channels, so that many downloads
-//! from one port do not lock out, say, SSH. The driver creates a [`MemoryGate`] for each poll. It does no
-//! I/O.
+//! from one port do not lock out, say, SSH. `driver.rs` creates a new [`MemoryGate`] each time that it polls
+//! a tunnel. The gate only counts, and does no I/O.
 
 use super::session::Channel;
 use crate::base::{flat::FlatMap, memory::Usage};
@@ -17,7 +17,8 @@ const GUARANTEED_CHANNELS: usize = 6;
 pub(super) struct MemoryGate(Option<FlatMap<String, usize>>);
 
 impl MemoryGate {
-    /// Counts the channels that have a socket, if the memory is exhausted and any channel lacks one.
+    /// Counts the channels that have a socket (`E`), if the memory is exhausted and any channel lacks one.
+    /// Otherwise the gate admits all channels.
     pub(super) fn new<E>(usage: Option<Usage>, channels: &[(Channel, Option<E>)]) -> Self {
         let has_new = || channels.iter().any(|(_, endpoint)| endpoint.is_none());
         let is_limiting = usage.is_some_and(|usage| usage.is_exhausted() && has_new());

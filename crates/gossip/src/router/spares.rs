@@ -1,10 +1,10 @@
 //! Spare parents: while messages arrive late, a node leaves a second peer unchoked for each busy author.
 //!
 //! In the trees of `tree.rs`, a node gets each author's messages from one peer, its *parent*. It *chokes* the
-//! other peers, which then only announce the messages. A *route* is the node's record of one author's parent.
-//! So a lost packet delays a whole subtree until it is retransmitted, which takes TCP a round trip and
-//! 200 ms. A request would save little of that time, so a second copy has to be in flight already. The
-//! *spare* is the peer whose copy arrives second.
+//! other peers, which then only announce the messages. With a single parent, a lost packet delays a whole
+//! subtree until it is retransmitted, which takes TCP a round trip and 200 ms. Requesting the message from
+//! another peer would save little of that time, so a second copy has to be in flight already. The *spare* is
+//! the peer whose copy arrives second.
 //!
 //! The receiving node decides alone, with the ordinary choke and unchoke messages. A message is *late* if the
 //! parent delivers it well after another peer has announced it, or well after the spare has delivered it. A
@@ -19,7 +19,8 @@ use libp2p::PeerId;
 use super::{Router, author_tag};
 use crate::{limits, peer::Peer, store::StoredMessage, wire::Note};
 
-/// Number of spare copies that each late message earns. Spares therefore stay while more than 0.4 % are late.
+/// Number of spare copies that each late message earns. Spares therefore stay while more than one message in
+/// 256 (0.4 %) is late.
 pub(super) const SPARES_PER_LATE_MESSAGE: u16 = 256;
 
 /// Maximum number of spare copies that can be saved up. Losses come at random intervals.
@@ -57,7 +58,7 @@ pub(super) struct SpareBudget {
     is_metered: bool,
 }
 
-/// The spare of one route.
+/// The spare of one *route*, which is the node's record of one author's parent.
 #[derive(Clone, Copy)]
 pub(super) struct Spare {
     /// The spare's [`Peer::number`], or 0 if there is no spare.
@@ -141,8 +142,11 @@ impl Router {
         spare_budget.messages -= 1;
         entry.wants_copy = true;
         if number == route.spare.peer {
+            // The spare has delivered this message before the parent.
             entry.overdue_parent = route.parent;
         }
+        // Each message counts as a miss until its second copy arrives. A search starts at the first miss if
+        // there is no spare, or else at `MAX_SPARE_MISSES`, and is repeated every `SPARE_SEARCH_INTERVAL`.
         route.spare.misses = route.spare.misses.wrapping_add(1);
         let search_at = if route.spare.peer == 0 { 1 } else { MAX_SPARE_MISSES };
         if route.spare.misses % SPARE_SEARCH_INTERVAL == search_at {

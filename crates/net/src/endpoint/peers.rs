@@ -27,7 +27,7 @@ use crate::{
 /// no stream on them, so data that was written last has at least this long to arrive.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-// A dead direct connection is closed before it can replace a relayed one.
+// A check must find a dead direct connection before a sweep closes the relayed ones in its favour.
 const _: () = assert!(2 * CHECK_TIMEOUT.as_millis() < SWEEP_INTERVAL.as_millis());
 
 /// How a peer is connected.
@@ -100,7 +100,7 @@ impl Peers {
 
     /// Notes a dial that the program has requested.
     pub(super) fn on_dial(&mut self, id: ConnectionId, address: Multiaddr) {
-        // Admission refuses more dials than the table has room for.
+        // This cannot fail: the endpoint's limits refuse any dial for which the table has no room.
         let _ = self.table.asked.insert(id, address);
     }
 
@@ -135,7 +135,8 @@ impl Peers {
         entry.is_wanted |= self.table.asked.remove(&id).is_some();
         if endpoint.is_relayed() {
             self.circuits.entry(peer).or_default().was_spare = false;
-            // The peer may have restarted or moved, which the transports take half a minute to notice.
+            // A new circuit suggests that the peer has restarted or moved, which the transports take half a
+            // minute to notice. So its direct connections count as dead until they pass a check.
             for (older, connection) in entry.connections.iter_mut() {
                 if !scope::is_circuit(&connection.addr) {
                     connection.is_alive = false;
@@ -143,7 +144,7 @@ impl Peers {
                 }
             }
         }
-        // Admission refuses more connections than the table has room for.
+        // This cannot fail: the endpoint's limits refuse any connection for which the table has no room.
         let _ = entry.connections.insert(id, connection);
         if self.circuits.contains_key(&peer) && !entry.is_relayed() {
             self.next_sweep.get_or_insert(now + SWEEP_INTERVAL);
@@ -163,7 +164,8 @@ impl Peers {
 
     /// Chooses the peer to disconnect when a new connection to `newcomer` exceeds the limit.
     ///
-    /// `None`: no network has more than its share.
+    /// Returns `None` if no IP network has more connections than the newcomer's, so that the newcomer itself
+    /// has to go.
     pub(super) fn displaced_by(
         &self,
         newcomer: PeerId,

@@ -264,7 +264,8 @@ impl Uplinks {
         self.examination = Some(examination.run(self.table.clone()).boxed());
     }
 
-    /// Applies the result of an examination: the uplinks before the working one count as silent.
+    /// Applies the result of an examination. The uplinks that rank before the working one become `Silent`
+    /// (the peers do not answer through them), and the others `Standby` (usable).
     fn on_examined(&mut self, found: Examination) -> UplinkChange {
         self.examination = None;
         self.targets = found.targets;
@@ -289,7 +290,8 @@ impl Uplinks {
     fn choose(&mut self) -> UplinkChange {
         let routes = routes();
         self.lacks_routes = routes.routed.is_empty();
-        // The source addresses that the kernel itself would choose for IPv4 and for IPv6.
+        // The source addresses that the kernel itself would choose for IPv4 and for IPv6. The port is
+        // arbitrary.
         let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
         let ipv6_only = if kernel.is_none() { ipv6 } else { None };
         let links = self.links_of(&routes.defaults, kernel);
@@ -318,6 +320,7 @@ impl Uplinks {
         let first = |state| self.links.iter().find(|link| link.state == state);
         let exit = first(UplinkState::Standby).or(first(UplinkState::Silent)).map(|link| link.exit);
         let egress = exit.map(Egress::Uplink).or(nat64.map(Egress::Nat64)).unwrap_or(Egress::Kernel);
+        // If the selected uplink is the one that the kernel takes anyway, the sockets leave the choice to it.
         let is_other = |exit: &Exit| kernel != Some(exit.ip.into());
         self.table.set(Table {
             default: if exit.as_ref().is_none_or(is_other) { egress } else { Egress::Kernel },

@@ -99,7 +99,8 @@ impl Lease {
         let mut table = self.leases.lock();
         let leased = table.entry(self.peer);
         if !leased.wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
-            // Tasks that have ended leave their wakers behind. The others register again.
+            // Tasks that have ended leave their wakers behind. So a list that is too long is emptied by
+            // waking them all: the tasks that still wait then register again.
             if leased.wakers.len() >= leased.leases + limits::LEASE_WAKERS {
                 leased.wake();
             }
@@ -189,7 +190,8 @@ impl Leased {
         (self.dialing_leases > 0).then(|| self.dialled + self.pause)
     }
 
-    /// Whether no dial has failed since the lease began, or made progress.
+    /// Whether the back-off is at zero: the peer has not been dialled since the lease began, or since
+    /// [`Lease::on_progress`].
     pub fn is_first_dial(&self) -> bool {
         self.pause.is_zero()
     }

@@ -13,8 +13,8 @@ use warren_base::{delay::Delay, protobuf::write_varint, timeout::io_timeout};
 
 use super::{Caller, Protocol, StreamEvent, Streams, frame};
 
-/// Maximum number of requests that a `Responder` reads or answers concurrently. A request that causes a dial
-/// holds its slot for seconds if a NAT drops the dial.
+/// Maximum number of requests that a `Responder` reads or answers concurrently. An AutoNAT request, which is
+/// answered by dialling the client back, holds its slot for seconds if a NAT drops that dial.
 const RESPONSES: usize = 128;
 
 /// Maximum number of concurrent requests from one peer. A rendezvous client registers in all its namespaces
@@ -68,7 +68,7 @@ enum Step {
 }
 
 impl Responder {
-    /// Serves one request on each stream.
+    /// Serves one request on each stream. Inbound streams are accepted only if `is_offered`.
     pub fn new(streams: &Streams, name: StreamProtocol, is_offered: bool) -> Self {
         let mut active = Protocol::new(streams, name, RESPONSES, false).with_share(RESPONSES_PER_PEER);
         active.offer(is_offered);
@@ -77,6 +77,7 @@ impl Responder {
 
     /// Serves any number of requests on each stream, one after the other.
     pub fn keeping_streams(self, streams: &Streams) -> Self {
+        // `false`: the protocol is not offered to peers.
         let idle = Protocol::new(streams, IDLE, IDLE_STREAMS, false).with_share(RESPONSES_PER_PEER);
         Responder { idle: Some(idle), ..self }
     }

@@ -63,9 +63,12 @@ fn is_reachable_from_outside(
     is_confirmed_reachable: bool,
 ) -> bool {
     let Ok(addr) = text.parse::<Multiaddr>() else { return false };
+    // A WebTransport address that matches none of the node's `listening` addresses is one that only STUN has
+    // seen. Addresses of other transports pass this test.
     let is_own_or_mapped = text
         .split_once("/webtransport")
         .is_none_or(|(quic, _)| listening.iter().any(|listener| listener.starts_with(quic)));
+    // An address that ends with another peer ID is that of a relay.
     let is_relay = !text.ends_with(peer);
     scope::ip_of(&addr).is_none_or(|ip| {
         scope::is_public(ip) && (is_confirmed_reachable || is_relay || ip.is_ipv4() && is_own_or_mapped)

@@ -6,11 +6,9 @@
 //! After a failure the node continues in memory. From time to time it makes an *attempt*: the thread checks
 //! the disk, and the loop then writes again all that the disk lacks.
 //!
-//! A room's *ledger* records which of each author's numbered messages have arrived. The ledger's *counts* are
-//! the number of those arrivals, and the length of the room's *log*: its messages in the order of their
-//! delivery, each at an *offset*. A *retained value* is the message that members keep as the current one of
-//! its *subject*, a label such as `kitchen/temp`. The *steady time* is this node's count of the milliseconds
-//! for which it has been running.
+//! A room's *log* is its messages in the order of their delivery, each at an *offset*. Its *ledger* records
+//! which of each author's numbered messages have arrived. The ledger's *counts* are the number of those
+//! arrivals, and the length of the log.
 
 mod opener;
 mod skew;
@@ -53,18 +51,20 @@ const COMMIT_DELAY: Duration = Duration::from_secs(1);
 /// author without a disk is lost.
 const COMMIT_DEFERRED: Duration = Duration::from_secs(30);
 
-/// With `--sync lazy`, how long a retained value waits for further ones before it is committed.
+/// With `--sync lazy`, how long a retained value waits for further ones before it is committed. A *retained
+/// value* is the message that members keep as the current one of its subject, a label such as `kitchen/temp`.
 const RETAINED_COMMIT_DELAY: Duration = Duration::from_secs(2);
 
-/// Minimum interval between two such commits: at most 8,640 a day, each with the new messages alone.
+/// With `--sync lazy`, the minimum time from the previous commit to one for retained values. That makes at
+/// most 8,640 such commits a day, each of which writes only the new messages.
 const RETAINED_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum bytes of messages that wait for the database. Beyond that, the node accepts no more from clients
 /// or neighbours.
 const MAX_UNWRITTEN_BYTES: usize = 1024 * 1024;
 
-/// The number of checks without an answer from the thread after which the disk counts as failed. A hard disk
-/// takes up to 10 s to spin up.
+/// While the thread has a job, the loop checks every 2 s whether it has answered. After this many checks
+/// without an answer, the disk counts as failed. A hard disk takes up to 10 s to spin up.
 const MAX_MISSED_CHECKS: u32 = 8;
 
 /// The pauses between attempts to use a failed disk. A disk that works again is in use within a minute.
@@ -82,8 +82,9 @@ pub(crate) struct Archive<A, W> {
     unwritten_bytes: usize,
     /// Bytes of the envelopes that were written since the latest commit was requested.
     uncommitted_bytes: usize,
-    /// The bound of `unwritten_bytes`. On a small flash, more would outgrow the write-ahead log, and stall
-    /// the room for so long that peers give up.
+    /// The bound of `unwritten_bytes`: [`MAX_UNWRITTEN_BYTES`], or one transaction's worth if that is less.
+    /// On a small flash, more would outgrow the write-ahead log, and stall the room for so long that peers
+    /// give up.
     max_unwritten_bytes: usize,
     /// When the next commit is due.
     commit_due: Option<Instant>,
@@ -91,7 +92,8 @@ pub(crate) struct Archive<A, W> {
     undeferred_due: Option<Instant>,
     /// The callers that wait for the next commit.
     waiters: Vec<W>,
-    /// The steady time of the commit that is under way, and the callers that wait for it.
+    /// The steady time of the commit that is under way, and the callers that wait for it. The *steady time*
+    /// is this node's count of the milliseconds for which it has been running.
     commit: Option<(Steady, Vec<W>)>,
     /// When the latest commit was requested, or the latest failure occurred.
     last_commit_or_failure: Instant,
@@ -136,8 +138,8 @@ struct RoomWrites {
     written: Counts,
     committing: Counts,
     committed: Counts,
-    /// Whether the thread, the commit under way, and the disk have the ledger with the ID that it got at this
-    /// start of the node.
+    /// A ledger gets a new ID at each start of the node. These flags tell whether the ledger with that ID has
+    /// been sent to the thread, is in the commit under way, and is on the disk.
     has_written_start: bool,
     has_committing_start: bool,
     has_committed_start: bool,
@@ -341,7 +343,8 @@ impl<A, W> Archive<A, W> {
         self.thread.send(Job::Tidy(tidy));
     }
 
-    /// Returns when to commit, to make an attempt, or to fetch the news.
+    /// Returns when to commit or to make an attempt. Returns `now` if [`Self::next_event`] has an event, or
+    /// if writing can resume.
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         if !self.events.is_empty() || self.can_resume {
             Some(now)
@@ -529,6 +532,7 @@ impl<A, W> Archive<A, W> {
         self.events.extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
             writes.has_committed_start = writes.has_committing_start;
+            // A room whose deletion this commit has stored loses its entry, unless it was written to since.
             let is_forgotten = writes.commits_until_forgotten == 1 && writes.written == Counts::default();
             writes.committed = writes.committing;
             writes.commits_until_forgotten = writes.commits_until_forgotten.saturating_sub(1);

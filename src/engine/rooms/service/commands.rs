@@ -2,9 +2,7 @@
 //! that owns the state.
 //!
 //! A *line* is one message, and a *client* is a frontend or program that gives commands. A *roster* lists the
-//! devices of a private room. A *retained* value is the current one of its subject. The *body* of a *large
-//! value* is its payload, which is fetched separately, and a *claim* names the message for whose sake a body
-//! is kept.
+//! devices of a private room. A *retained* value is the current one of its subject.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -118,8 +116,8 @@ impl Rooms {
         }
     }
 
-    /// Publishes several messages. If they share the answer channel in `client`, sending stops at the first
-    /// refusal.
+    /// Publishes several messages. `client` is the client's number, and optionally one answer channel for all
+    /// the messages. With that channel, sending stops at the first refusal.
     pub(crate) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -308,8 +306,11 @@ impl Rooms {
         self.shared.log.on_memory(usage);
     }
 
-    /// Whether a message is older than the room's age limit. The claim's ID is zero if only the body is
-    /// known.
+    /// Whether the message that `claim` names is older than the room's age limit. The claim's ID is zero if
+    /// only the body is known.
+    ///
+    /// The *body* of a *large value* is its payload, which is fetched separately. A *claim* names the message
+    /// for whose sake a body is kept.
     pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
         self.clocks().steady() - claim.arrived > millis(self.log().max_age(room, claim.is_attachment))
     }

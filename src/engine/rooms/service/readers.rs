@@ -1,12 +1,8 @@
 //! Gives the log's posts to the readers: at once to readers that keep up, and page by page to readers that
 //! are behind. `Rooms` calls it for each post that the log appends.
 //!
-//! A *post* is a validated message, and its *offset* is its position in this node's log of the room. A *feed*
-//! is the state of one reader in one room. A *follower* is a reader with a cursor, from which it can resume.
-//!
-//! A *line* is one message, and a *run* is the lines that an author has numbered since one start. A *gap*
-//! reports lost lines. A *backlog* collects earlier messages to show them in one piece. A *neighbour* is a
-//! connected member.
+//! A *post* is a validated message, also called a *line*, and its *offset* is its position in this node's log
+//! of the room. A *reader* is a client that receives a room's posts, and a *feed* is its state in that room.
 
 mod backlog;
 mod log_pages;
@@ -51,13 +47,14 @@ pub(super) struct Readers {
     pages: Vec<Page>,
     /// Earlier messages that wait to be shown together. Only rooms with such messages have an entry.
     backlogs: FlatMap<Room, Backlog>,
-    /// Until when some followers of a room wait for the first comparison with a neighbour.
+    /// Until when some followers of a room wait for the first comparison of histories with a neighbour (a
+    /// connected member). A *follower* is a reader with a cursor, from which it can resume.
     pauses: FlatMap<Room, Instant>,
 }
 
 impl Readers {
-    /// Reports the gap before an appended post, and calls [`Delivery::offer_to`] for each reader. `end` is
-    /// the offset just after the post.
+    /// Reports the *gap* (the lost lines) before an appended post, and calls [`Delivery::offer_to`] for each
+    /// reader. `end` is the offset just after the post.
     pub(super) fn deliver(
         &mut self,
         room: &Room,
@@ -76,7 +73,7 @@ impl Readers {
         if appended.gap > 0 {
             report_gap(room, post, appended.gap, is_ending, shared, cx);
         }
-        // The author has crashed while this node listened, so the last lines of its run may be lost.
+        // The author has crashed while this node listened, so the last lines before the crash may be lost.
         if post.is_cut && appended.was_listening {
             // A gap of 0 lines has an unknown size.
             report_gap(room, post, 0, is_ending, shared, cx);
@@ -115,7 +112,8 @@ impl Readers {
     }
 
     /// Makes a client a reader of a room from `start` on. With `wants_retained`, the client first gets the
-    /// retained values. `own_run` returns the ID of this node's current run in a room.
+    /// retained values. `own_run` returns the ID of this node's current run in a room. A *run* is the lines
+    /// that an author has numbered since one start.
     pub(super) fn follow(
         &mut self,
         room: Option<Room>,
@@ -127,13 +125,16 @@ impl Readers {
     ) -> Result<Answer, Refusal> {
         let room = shared.membership.resolve_room(room)?;
         let is_behind = !start.is_now();
+        // A node *visits* a room while it only sends or listens there, and wants no history. A reader that
+        // needs earlier messages ends that, and `was_visited` is set if this reader is the first.
         let was_visited = (is_behind || wants_retained) && shared.want_history(&room);
         let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
         let cursor = start_point.cursor.clone();
         // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch.
-        // That can happen in two cases. This node's new lines do not wait for its own lines from before a
-        // restart. And a node that has only visited the room has not fetched any lines from before the visit.
+        // That can happen in two cases. First, the cursor comes from another log (it is not `is_native`), and
+        // stands in an earlier run of this node: the lines of the current run do not wait for the rest of
+        // that run. Second, the node has only visited the room, and so lacks all lines from before the visit.
         let own_earlier_position = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);

@@ -30,8 +30,9 @@ use crate::{
 /// The pauses between the offers of one file.
 const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
 
-/// The error kind that marks an offer that needs version 2 of the protocol, to a peer that has only version
-/// 1.
+/// The error kind by which `send` reports that an offer needs version 2 of the protocol, while the peer has
+/// only version 1. The kind is only a marker. `Unsupported` is taken: it means that the peer offers no
+/// version at all.
 const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
 
 /// One transfer in the node's list.
@@ -46,8 +47,8 @@ pub(super) struct Slot {
     pub(super) reported_state: Option<State>,
     /// Whether the offset has changed since it was last reported to frontends.
     pub(super) has_progress: bool,
-    /// The service's count of changes when this slot last changed. The slot with the lowest count is reused
-    /// first.
+    /// The service's count of changes when this slot last changed. When a new transfer has to replace a
+    /// finished one, the slot with the lowest count goes first.
     pub(super) last_change_number: u64,
     /// The job that waits for a thread. The job for an inbound stream also waits for acceptance.
     pub(super) job: Option<Job>,
@@ -92,7 +93,7 @@ pub(super) enum CommandError {
     BrokenUpload,
 }
 
-/// A future that waits for a peer without a thread. It yields `None` on a timeout.
+/// A future that waits for a peer. Unlike a [`Job`], it occupies no thread. It yields `None` on a timeout.
 pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<StreamProgress>>> + Send>>;
 
 /// The step that a [`Wait`] has completed on its stream.
@@ -248,6 +249,7 @@ impl Slot {
                 self.lease = None;
                 self.end(State::Failed, obstacle::TOO_OLD);
             }
+            // The stream has broken. `advance` then starts the next offer.
             Some(_) => self.record.transfer.state = State::Waiting,
         }
     }

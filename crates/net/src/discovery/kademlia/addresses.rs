@@ -32,8 +32,9 @@ impl BestAddresses {
         let family = u8::from(hop.is_some_and(|ip| ip.is_ipv6()));
         // From 0 to 3: QUIC over IPv4, TCP over IPv4, QUIC over IPv6, TCP over IPv6.
         let way = 2 * family + u8::from(!scope::is_quic(&addr));
-        // Circuits first, since they work if any address does; local ones late, since every home has the same.
-        // `first_turn` is the round of the first address of a kind. Other transports come last.
+        // Within a round, the lower kind wins. Circuits come first, since they work if any address does. Then
+        // come public addresses, and then local ones, since every home has the same. `first_turn` is the
+        // round of a kind's first address: transports other than QUIC and TCP begin only after all others.
         let (kind, first_turn) = match hop {
             _ if !scope::is_transport_address(&addr) => (10, limits::DHT_ADDRESSES),
             _ if scope::is_circuit(&addr) => (family, 0),
@@ -64,6 +65,7 @@ pub(super) fn announced(mut own: Vec<Multiaddr>, networks: &scope::Networks) -> 
     let circuit = |addr: &Multiaddr| Some((scope::relay_of(addr)?, scope::next_hop(addr)?.is_ipv6()));
     let mut best = BestAddresses::default();
     for addr in &own {
+        // A loopback address is announced only if this node would dial such an address itself.
         let is_private = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback()) && !networks.may_dial(addr);
         let via = circuit(addr);
         if !is_private && (via.is_none() || best.addrs.iter().all(|other| circuit(other) != via)) {

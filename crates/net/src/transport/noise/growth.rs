@@ -53,10 +53,12 @@ impl Growth {
 
     /// Tracks the message boundaries in bytes that were just read.
     pub(super) fn on_read(&mut self, mut bytes: &[u8]) {
+        // A build without a memory budget (`memory::IS_BUILT`) tracks nothing, and so never delays a read.
         while memory::IS_BUILT
             && !self.has_grown
             && let [first, ..] = *bytes
         {
+            // Consume as much of the current message as has arrived, or else one byte of the next length.
             let count = self.missing.clamp(1, bytes.len());
             bytes = &bytes[count..];
             if self.missing > 0 {

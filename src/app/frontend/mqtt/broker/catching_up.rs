@@ -30,8 +30,8 @@ const FULL_BYTES: usize = limits::MQTT_QUEUE_BYTES - limits::MQTT_CONGESTED_BYTE
 /// Size up to which a queue is refilled from the log. It is too small to make publishers wait.
 const REFILL_BYTES: usize = limits::MQTT_CONGESTED_BYTES / 4 * 3;
 
-/// The next page is read when a queue has shrunk to its refill limit divided by this number, so that the
-/// client need not wait for the page.
+/// The next page is read when a queue has shrunk to a third of its refill limit, so that the client need not
+/// wait for the page.
 const REFILL_THRESHOLD_DIVISOR: usize = 3;
 
 /// Where the node keeps the messages of the room.
@@ -126,9 +126,10 @@ impl Broker {
         self.log.end = self.log.end.max(offsets.end);
     }
 
-    /// Handles an envelope that was not offered to a session. If the envelope comes from this node's clients,
-    /// the session may be waiting for it. Any other message that the session has subscribed to must stay out
-    /// of the session's spans, or the session would get it from the log.
+    /// Handles an envelope of which `handle` has passed no message to a session that defers messages. If the
+    /// envelope comes from this node's clients, the session may be waiting for it to return from the room.
+    /// Any other message that the session has subscribed to must stay out of the session's spans, or the
+    /// session would get it from the log after all. So such a message closes the last span.
     fn review_unoffered(&mut self, slot: usize, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, age, is_outdated, .. } = envelope;
         if message.content.is_chat() {
@@ -164,6 +165,7 @@ impl Broker {
         let stored_bytes = match self.history {
             HistoryKind::Off => return usize::MAX,
             HistoryKind::Memory => return FULL_BYTES,
+            // With a journal, `stored_bytes` does not apply.
             HistoryKind::Disk { .. } if self.commits.is_on => usize::MAX,
             HistoryKind::Disk { stored_bytes } => stored_bytes,
         };

@@ -46,6 +46,7 @@ impl Restorer {
             return;
         };
         self.request = None;
+        // Any work makes the server run another turn, in which the sessions can use the payloads.
         broker.work += 1;
         let mut payloads = answer.unwrap_or_default().into_iter();
         for wanted in std::mem::take(&mut self.messages) {

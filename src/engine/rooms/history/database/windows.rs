@@ -57,12 +57,16 @@ impl View<'_, '_> {
         // The timestamp of the first message that is left out because of the budget.
         let mut first_omitted_time = i64::MAX;
         let cut = if only_unnumbered { None } else { Some(cutoffs.cut(self, room, window.terms)?) };
+        // A cut gives the times up to which messages exceed the budget: one time for the whole room, or one
+        // for each *share*, which is the messages of one class of one author. `walk_kinds` visits the
+        // messages whose kind has all bits of a mask, so the mask 0 selects every message.
         match cut {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
             Some(Cut::Common(cutoff)) => {
                 // Messages after `needed` are compared even if they do not fit into the budget.
                 let first = cutoff.min(needed).saturating_add(1).max(since);
                 self.walk_kinds(room, 0, first, Forward, &mut take)?;
+                // Look at only the oldest message from `since` on, to find out whether any was left out.
                 self.walk_kinds(room, 0, since, Forward, &mut |key| {
                     if key.time < first {
                         first_omitted_time = key.time;

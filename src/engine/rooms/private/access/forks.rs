@@ -4,10 +4,6 @@
 //!
 //! The *lineage* is the chain of the owners' keys, and a *head* is a key that has not been replaced. A
 //! *rival* is a notice by another head. `docs/design/succession.md` has the rules.
-//!
-//! An *epoch* is the period in which one room key is in use, and a *frame* is an encrypted message. The
-//! *code* is the room's recovery code, a secret that makes any node an owner. A *keeper* stores the room's
-//! messages but cannot read them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -39,7 +35,7 @@ pub(super) struct Fork {
     pub(super) signer: Vec<u8>,
     /// The secret of that key, if this node is an owner in the fork.
     pub(super) owner: Option<Zeroizing<KeyBytes>>,
-    /// The secret of its epoch.
+    /// The secret of its *epoch*, the period in which one room key is in use.
     pub(super) secret: Zeroizing<KeyBytes>,
     /// Its decrypted members and invitations.
     pub(super) state: State,
@@ -54,7 +50,8 @@ pub(in crate::engine::rooms::private) struct NoticeBundle<'a> {
     pub(in crate::engine::rooms::private) forks: &'a [Vec<u8>],
     /// The sender. `None` means this node.
     pub(in crate::engine::rooms::private) from: Option<&'a PeerId>,
-    /// [`Lineage::settled`] after an amendment by this node. It is 0 if the sender is a peer.
+    /// The new value of [`Lineage::settled`] if this node has changed the room: the number of recovery codes
+    /// that can no longer start a dispute here. It is 0 if the sender is a peer.
     pub(in crate::engine::rooms::private) settled: u32,
 }
 
@@ -67,7 +64,7 @@ pub(crate) enum Hold {
     Succession,
     /// The owners' key has competing successors, or the lineage has no room for another succession.
     Dispute,
-    /// A recovery code was replaced by two different codes.
+    /// A *recovery code*, the secret that makes any node an owner, was replaced by two different codes.
     CodeDispute,
 }
 
@@ -80,16 +77,16 @@ impl Access {
         !self.forks().is_empty()
     }
 
-    /// Whether a merge may yet bring the unknown key of the frame in `data`. An old frame may instead have a
-    /// key that notices no longer list.
+    /// Whether the frame (encrypted message) in `data` has an unknown key that a merge may yet bring. If this
+    /// node may lack old keys, which notices no longer list, only a frame younger than [`FORK_AGE`] counts.
     pub(crate) fn may_be_of_fork(&self, data: &[u8], now: Timestamp) -> bool {
         let (Some(keys), Ok(frame)) = (self.member(), Frame::read(data)) else { return false };
         keys.ring.iter().all(|epoch| !frame.is_for(epoch.topic()))
             && (!keys.ring.may_lack_old_epochs() || frame.time() > now.back(FORK_AGE))
     }
 
-    /// Returns a fork under the current owners' key, to pass to an owner. Returns `None` if this node is an
-    /// owner.
+    /// Returns the notice of a fork that the current owners' key has signed, to pass to an owner for merging.
+    /// The name means that the notice has lost against the current one. `None` if this node is an owner.
     pub fn lost(&self) -> Option<&Arc<[u8]>> {
         let forks = &self.member().filter(|keys| keys.owner.is_none())?.forks;
         forks.iter().find(|fork| fork.signer == self.owner).map(|fork| &fork.notice)
@@ -120,6 +117,7 @@ impl Access {
         if self.digest() != digest {
             self.review();
         }
+        // Being shut out is final only if there is a single head. Otherwise the notice may be a rival.
         if updated == Err(Denied::NotInvited) && self.lineage.heads().len() == 1 {
             return updated;
         }
@@ -143,7 +141,7 @@ impl Access {
     ///
     /// A notice contains the lineage, where no peer can change or drop a link. The code comes from the
     /// lineage that a peer has `offered` only if an older version has written the notice, or this node is a
-    /// keeper.
+    /// *keeper*, which stores the room's messages but cannot read them.
     pub(in crate::engine::rooms::private) fn adopt_root_and_code(&mut self, offered: &Lineage) -> bool {
         let (signed, seal) = match self.member() {
             Some(keys) => (Lineage::read(&keys.state.lineage), &keys.state.code[..]),
@@ -219,6 +217,9 @@ impl Access {
         keys.forks.retain(|fork| {
             // No owner would accept this fork: it belongs to the other side of a dispute over the code.
             let Some(recovery) = self.lineage.recovery_before(&fork.signer) else { return false };
+            // A fork under the current owners' key is merged in full. One under another key may be a thief's,
+            // so only its removals count. The first fork of each other head is a rival: it also removes the
+            // members that it does not list, and is always kept.
             let before = merged.clone();
             let is_rival = fork.signer != self.owner && unseen_heads.contains(&&*fork.signer);
             unseen_heads.retain(|head| *head != fork.signer);
@@ -292,6 +293,8 @@ impl Access {
         let notice = Notice::read(data).filter(|notice| notice.room() == Some(self.id))?;
         self.lineage.recovery_before(&notice.owner)?;
         let party = PartyKeys::of_member(own, &self.id).ok()?;
+        // Unless the caller has the epoch's secret, it is decrypted from the notice: with this node's key as
+        // a member, or else with the key of the invitation (the ticket) with which this node has joined.
         let by_ticket = || notice.open(BoxContent::Epoch, &PartyKeys::new(&self.ticket?.seed).ok()?.seal);
         let secret = Zeroizing::new(
             secret.or_else(|| notice.open(BoxContent::Epoch, &party.seal)).or_else(by_ticket)?,
@@ -362,7 +365,8 @@ impl MemberKeys {
     }
 }
 
-/// Whether a member is removed, but can still open the notice that has `state`.
+/// Whether a member is removed, but can still open the notice that has `state`. That is so if `state` lists
+/// it as a member, or if the invitation that admitted it (`via`) is still open there.
 fn can_still_read(member: &Member, state: &State) -> bool {
     member.is_removed
         && (state.entry(&member.peer).is_some_and(|listed| !listed.is_removed)

@@ -148,8 +148,9 @@ impl RoomLog {
 
     /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
-        // The node's monotonic clock stands still while the node is off, so a confirmed wall clock may show
-        // that the entry is older.
+        // The steady time stands still while the node is off, so a confirmed wall clock may show that the
+        // entry is older. `date_by_age` then moves the entry's date back, and the correction is negative. Its
+        // last argument, the travel time from a neighbour, is 0 here.
         let wall_clock_correction = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
         entry.arrived + wall_clock_correction < clocks.steady() - millis(self.max_age(room, entry.is_chat()))
     }
@@ -172,6 +173,7 @@ impl RoomLog {
     pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
+        // The run is 0 if the line has no number.
         let is_below = match entry.place.run {
             0 => self
                 .store()
@@ -179,7 +181,8 @@ impl RoomLog {
                 .is_some_and(|extent| extent.covers(entry)),
             _ => Some(entry.said.at) < floor,
         };
-        // A retained value is not reported, since it is still accepted if it is the latest of its subject.
+        // A retained value (`subject` is not 0) is not reported, since it is still accepted if it is the
+        // latest of its subject.
         if is_below && entry.subject == 0 {
             self.report_floor(room);
         }
@@ -290,10 +293,13 @@ impl RoomLog {
             }
             _ => self.find(room, query, committed),
         };
-        // A page has the latest messages first.
+        // A page has the latest messages first, so the unstored ones are returned before any from the disk.
+        // A `next` of any value tells the requester that there are more.
         if matches!(query, Query::Page { .. }) && !unstored.entries.is_empty() {
             return Found { next: Some(Timestamp::default()), ..unstored };
         }
+        // For other queries the disk's part comes first. If it is complete, `next` is pointed at the unstored
+        // part, which the requester gets once the disk has nothing more.
         if found.next.is_none() {
             found.entries.retain(|entry| unstored.entries.iter().all(|other| other.id != entry.id));
             found.runs.retain(|run| unstored.runs.iter().all(|other| other.id() != run.id()));

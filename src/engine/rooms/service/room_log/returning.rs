@@ -86,6 +86,8 @@ impl RoomLog {
             {
                 let later = mem::replace(&mut state.order.ledger, ledger);
                 state.order.ledger.append(&later);
+                // The readers have yet to get the stored messages. `true`: the database has become available
+                // only after the join.
                 store.rooms_to_restore.push((room.clone(), length, true));
                 if later.joined.is_some() {
                     self.listen_since_first_stay(&room, membership.is_private(&room), clocks);

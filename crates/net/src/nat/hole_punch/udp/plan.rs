@@ -66,8 +66,8 @@ pub enum Part {
 }
 
 impl Nat {
-    /// Whether two nodes can punch their NATs without a relay: one NAT has to use the same port for all destinations.
-    /// `None`: that depends on a NAT which is not known.
+    /// Whether two nodes can punch their NATs with no relayed connection between them. For that, one NAT has
+    /// to use the same port for all destinations. Returns `None` if the answer depends on an unknown NAT.
     #[doc(hidden)]
     pub fn can_punch(own: Option<Nat>, other: Option<Nat>) -> Option<bool> {
         match (own, other) {
@@ -88,8 +88,10 @@ impl Nat {
         };
         let seen: Vec<SocketAddrV4> = verdict.external.iter().copied().filter_map(v4).collect();
         let last = verdict.observations.last().and_then(|last| v4(last.mapped));
+        // `seen` has the external addresses that STUN servers have reported. `[.., _]` means at least one.
         match (&seen[..], verdict.allocation) {
-            // Also if only one server has responded: most NATs have this mapping.
+            // This arm also applies if only one server has responded, which proves nothing about the mapping:
+            // most NATs are endpoint-independent.
             ([addr], _) if !verdict.mapping.depends_on_destination() => {
                 Some(Nat::EndpointIndependent { addr: *addr, knows_blocks: true })
             }
@@ -221,6 +223,8 @@ fn predictions(last: u16, step: i16) -> Vec<u16> {
 /// between.
 fn sweep(last: u16, step: i16, is_probe: bool) -> Vec<u16> {
     let step = if step < 0 { -1 } else { 1 };
+    // This is `x` above. For the probing peer it starts at `-PUNCH_SWEEP_BACK`, since `last` may not be the
+    // port that was allocated last, and grows by one every `PUNCH_SWEEP_PER_OFFSET` packets.
     let offset = |k: i32| {
         if is_probe { k / limits::PUNCH_SWEEP_PER_OFFSET as i32 - limits::PUNCH_SWEEP_BACK as i32 } else { 0 }
     };

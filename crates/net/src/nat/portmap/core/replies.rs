@@ -17,7 +17,7 @@ use crate::nat::{
 };
 
 impl GatewayCore {
-    /// Handles a PCP response to a MAP request.
+    /// Handles a PCP response to a MAP request. The result code 0 means success.
     pub(super) fn on_pcp(&mut self, response: &Mapped, now: Instant) {
         let is_match = |mapping: &Mapping| {
             mapping.nonce == response.nonce
@@ -27,7 +27,8 @@ impl GatewayCore {
         let Some(index) = self.mappings.iter().position(is_match) else { return };
         if self.mappings[index].is_unwanted {
             if response.code == pcp::NOT_AUTHORIZED && self.own.is_ipv6() {
-                // miniupnpd 2.3.1 refuses to delete a pinhole that it has renewed, but shortens its lease.
+                // miniupnpd 2.3.1 refuses to delete a pinhole (an opening in an IPv6 firewall) that it has
+                // renewed. It does shorten the lease, though, so ask for one second.
                 let Mapping { nonce, requested, .. } = &self.mappings[index];
                 let client = self.own;
                 let protocol = requested.protocol;
@@ -48,7 +49,7 @@ impl GatewayCore {
         let Mapped { code, external, lifetime, .. } = *response;
         match code {
             0 if external.port() != 0 => self.grant(index, external, lifetime, None, now),
-            // The response to an earlier deletion.
+            // A success without a port answers an earlier deletion.
             0 => {}
             code => self.refuse(index, pcp::name(code), lifetime, now),
         }
@@ -78,7 +79,8 @@ impl GatewayCore {
                     }
                     return;
                 }
-                // The second response to a repeated request has no new information.
+                // `tries` counts the requests since the last response. If it is 0, this is a second response
+                // to a repeated request, and has no new information.
                 if self.mappings[index].tries == 0 || external == 0 {
                     return;
                 }
@@ -100,6 +102,7 @@ impl GatewayCore {
         let why = natpmp::name(code);
         // Opcode 0 is the request for the external address.
         if opcode == 0 && self.address.tries > 0 {
+            // A method that has granted no mapping yet is given up. Otherwise the request is repeated later.
             if !self.is_supported {
                 return self.next_method(Support::Refused(why.into()), now);
             }
@@ -131,10 +134,11 @@ impl GatewayCore {
         else {
             return;
         };
-        // This happens only once, since methods get more time afterwards.
+        // The switch back happens only once: it sets `is_slow`, which gives all methods more time to respond.
         if !self.is_supported && !self.is_slow && *self.report.support(method) == Support::Silent {
             self.is_slow = true;
             self.begin(at, now);
+            // Count a request for the address as outstanding, or `on_natpmp` would ignore the late response.
             self.address.tries = 1;
         }
     }

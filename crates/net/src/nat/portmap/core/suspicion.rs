@@ -19,6 +19,7 @@ impl GatewayCore {
             }
             _ => return,
         };
+        // The minimum time between two announcements that cause a renewal.
         let soon = 2 * limits::PORTMAP_ANNOUNCED;
         // `resume` is set while this node pauses because no protocol has worked. The epoch counts the seconds
         // since the gateway's start, so a jump in it reveals a restart.
@@ -27,6 +28,7 @@ impl GatewayCore {
             return;
         }
         self.announced = Some(now);
+        // A random delay keeps the gateway's clients from renewing all at once (RFC 6887, section 14.1.3).
         let wait = limits::PORTMAP_ANNOUNCED.mul_f64(self.rng.f64());
         if self.resume.is_some() {
             self.resume = Some(now + wait);

@@ -151,6 +151,7 @@ impl ConnectionState {
             &mut self.silence;
         let size = match restraint {
             Some(Restraint::Knocks { knock_header, since, due }) if *due <= now && self.lost.is_none() => {
+                // The next pause is the whole time since `since` and a second more, so the pauses double.
                 *due = now + (now - *since) + limits::QUIC_PING_AGAIN;
                 buf.extend_from_slice(knock_header);
                 limits::QUIC_KNOCK_BYTES
@@ -170,7 +171,7 @@ impl ConnectionState {
                     keep_alive.on_sent(now);
                 }
                 if *answers_knocks && knock_header.is_none() {
-                    // Only a packet with a short header is suitable.
+                    // Only a packet with a short header is suitable. Its first bit is 0 (RFC 9000, 17.3).
                     *knock_header = buf
                         .first_chunk()
                         .copied()
@@ -179,6 +180,7 @@ impl ConnectionState {
                 return Some(transmit);
             }
         };
+        // A nudge is all zeros, and a knock is padded with zeros.
         buf.resize(size, 0);
         Some(Transmit {
             destination: self.remote,

@@ -38,8 +38,8 @@ const BULK_FEW_BYTES: usize = 1024;
 /// few round trips through a busy router.
 const BULK_FLOOD: Duration = Duration::from_secs(3);
 
-/// Number of streams that may stay unread without stalling the other streams of the connection. Gossip and a
-/// catch-up can both be waiting for the same disk.
+/// Number of streams that may stay unread without stalling the other streams of the connection. Gossip and
+/// the stream that fetches missed messages can both be waiting for the same disk.
 const QUIC_BACKLOG_STREAMS: usize = 2;
 
 /// Minimum step by which a connection's window grows for unread streams, in bytes. Each step costs a frame.
@@ -157,8 +157,9 @@ impl ConnectionState {
 
     /// Closes the connection if its window is enlarged by a backlog, and returns whether it was.
     ///
-    /// This is called when no stream has readable data. The peer may then have filled the backlog with data
-    /// behind a gap, which only closing the connection frees.
+    /// This is called when memory has to be freed, but no stream has readable data to discard. The peer may
+    /// then have filled the backlog with data that follows missing bytes of its stream. Such data cannot be
+    /// read, and only closing the connection frees it.
     pub(super) fn end_backlog(&mut self) -> bool {
         let had_one = std::mem::take(&mut self.bulk.backlog) > 0;
         if had_one {
@@ -181,7 +182,8 @@ impl ConnectionState {
             let extra = self.bulk.extra;
             let usual = self.usual_window();
             let wanted = self.bulk.demand.window().min(room).saturating_sub(usual);
-            // Each growth costs a frame, so small steps are skipped.
+            // Each growth costs a frame, so small steps are skipped. The window shrinks by at most the bytes
+            // just read, since granted credit cannot be taken back.
             if wanted < extra || wanted > extra + usual / 4 {
                 self.set_extra(wanted.max(extra.saturating_sub(count)));
             }
@@ -221,6 +223,7 @@ impl ConnectionState {
     pub(super) fn write(&mut self, stream: StreamId, bytes: &[u8]) -> Result<usize, WriteError> {
         let written = self.write_in_turn(stream, bytes);
         let Bulk { streams, flooding, .. } = &mut self.bulk;
+        // The arrival time of the latest datagram stands in for the current time.
         let now = self.received;
         let is_other = !streams.is_empty() && !streams.contains(&stream);
         if is_other && written == Err(WriteError::Blocked) && bytes.len() > BULK_FEW_BYTES {
