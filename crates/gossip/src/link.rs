@@ -1,10 +1,11 @@
 //! Abridging: between two warren nodes, a stream does not repeat what it has carried before.
 //!
-//! A [`Link`] sits between the router and the two streams of a connection, and does no I/O. It replaces short
-//! RPCs by *records*, from which the other end restores the RPCs byte for byte. So routers, message IDs and
-//! signatures are unaware of records. Only bytes that have left the router's queues are abridged, and each
-//! stream starts with empty state, so both ends always remember the same. That state is a small dictionary,
-//! whose entries are called *slots*. With all slots and offers in use, a link takes 24 kB of memory.
+//! A [`Link`] sits between the gossipsub router and the two streams of a connection, and does no I/O. It
+//! replaces short RPCs by *records*, from which the other end restores the RPCs byte for byte. So routers,
+//! message IDs and signatures are unaware of records. A record refers to a small dictionary of earlier bytes,
+//! whose entries are called *slots*. Both ends always have the same dictionary, because each stream starts
+//! with an empty one, and RPCs are abridged only after they have left the router's queues. With all slots and
+//! offers (see below) in use, a link takes 24 kB of memory.
 //!
 //! A peer gets records only in the topics for which it has sent an *offer* with a valid [`Proof`], which
 //! shows that it may read the topic. The caller supplies an [`Abridger`] for each topic, which makes the
@@ -32,8 +33,8 @@ use super::{
 };
 use crate::limits::TOPICS;
 
-/// Size of the largest RPC that is abridged. It fits a 4 KiB frame of warren's private rooms, but not a batch
-/// from a pipe.
+/// Size of the largest RPC that is abridged. A 4 KiB frame of warren's private rooms is within this limit,
+/// but a large batch of messages, such as piped input produces, is not.
 const RPC_BYTES: usize = 4096 + 256;
 
 /// Rate at which one connection abridges RPCs. Further RPCs are sent whole, so a fast stream costs almost no
@@ -48,12 +49,13 @@ pub const IS_BUILT: bool = cfg!(feature = "abridging");
 /// holds a [`Proof`] or is empty.
 const OFFER: u64 = 0x77_7280;
 
-/// The first byte of an RPC that has only a message.
+/// The first byte of an RPC that has only a message: the protobuf key of field 2, `publish`.
 const PUBLISH: u8 = 0x12;
-/// The first byte of an RPC that has only control entries.
+/// The first byte of an RPC that has only control entries: the protobuf key of field 3, `control`.
 const CONTROL: u8 = 0x1a;
 
-// The first bytes of records. No protobuf begins with one of them, since there is no wire type 6.
+// The first bytes of records. No protobuf begins with one of them: their lowest three bits would be the wire
+// type 6, which does not exist.
 const MESSAGE_RECORD: u8 = 0x06;
 const CONTROL_RECORD: u8 = 0x0e;
 const QUESTION_RECORD: u8 = 0x16;
@@ -75,7 +77,7 @@ pub(super) struct Link {
     inbound: Slots,
     /// The state of the rate limit [`ABRIDGING_RATE`].
     bucket: Option<Bucket>,
-    /// Whether the peer waits for a sign of life.
+    /// Whether the peer has sent a `QUESTION`, and waits for a sign of life.
     pub(super) is_asked: bool,
 }
 
@@ -149,6 +151,7 @@ impl Link {
     fn record_offers(&mut self, rpc: Fields<'_>) {
         let mut offers = rpc.filter(|(tag, _)| *tag == OFFER);
         for (_, topic) in wire::subscriptions(rpc) {
+            // `message_id` serves as a general hash function in this file, here for the topic's name.
             let hash = short_id(&message_id(topic));
             self.offers.retain(|(other, _)| *other != hash);
             if let Some((_, Value::Bytes(proof))) = offers.next()
@@ -240,6 +243,7 @@ fn join(kind: u8, topic: &[u8], abridger: &dyn Abridger, parts: &Parts) -> Optio
     let mut message = Vec::new();
     let mut rpc = Vec::new();
     RawMessage { data: &abridger.join(parts)?, topic, ..RawMessage::default() }.encode(&mut message);
+    // Field 2 of an RPC is `publish`.
     write_bytes(&mut rpc, 2, &message);
     Some(rpc)
 }

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-/// Maximum part of `--keep-bytes`, the memory for histories, that retained messages cannot use. Below this
-/// cap, that part is a quarter.
+/// Retained messages may use `--keep-bytes`, the memory for histories, except for a reserve for other
+/// messages. The reserve is a quarter of that memory, but at most this many bytes.
 ///
-/// A router then has 3 MB for retained messages, of which an MQTT server holds a copy. A machine with 512 MB
-/// has 12 MB or more: 2,800 messages that a private room pads to 4 kB.
+/// A home router then has 3 MB for retained messages, of which an MQTT server holds a copy. A machine with
+/// 512 MB has 12 MB or more for them: 2,800 messages that a private room pads to 4 kB.
 const MAX_UNRETAINED_RESERVE_BYTES: usize = 1024 * 1024;
 
 /// Limits on the age and total size of the messages that a node keeps.

@@ -32,8 +32,8 @@ const GROUPS: usize = 14;
 const DIGITS: usize = GROUPS * GROUP;
 
 /// Maximum number of distinct group lengths in a code within a longer text: the usual length, that of the
-/// last group, and that of a typo. Sentences and logs have more. Without this test, one in 16 million of
-/// their passages would pass the checksum by chance.
+/// last group, and that of a typo. The words of sentences and logs vary more in length. Without this limit,
+/// one in 16 million of their passages would pass the 3-byte checksum by chance.
 const GROUP_LENGTHS: u32 = 3;
 
 /// The secret with which any machine can become the owner of a private room.
@@ -54,7 +54,9 @@ impl RecoveryCode {
     /// Returns the first code in a text: either the whole text in any spelling that parses, or whole words
     /// within it.
     pub(crate) fn find(text: &str) -> Option<&str> {
-        // The offsets of the latest words, indexed by the number of letters and digits before each word.
+        // A candidate is a series of whole words with exactly `DIGITS` letters and digits. `count` is the
+        // number of letters and digits so far, and `at` is the byte offset. `starts` is a ring that holds
+        // both values for the start of each recent word, at the index `count % DIGITS`.
         let mut starts = [None; DIGITS];
         let mut count = 0;
         let mut at = 0;
@@ -62,11 +64,13 @@ impl RecoveryCode {
             if !word.is_empty() {
                 starts[count % DIGITS] = Some((count, at));
                 count += word.len();
+                // The candidate that ends with this word must be grouped like a code, or be the whole text.
                 if let Some((before, start)) = starts[count % DIGITS]
                     && count - before == DIGITS
                     && let Some((found, rest)) = text[start..].split_at_checked(at + word.len() - start)
                     && (is_grouped(found) || before == 0 && words(rest).all(<[u8]>::is_empty))
-                    // A program may send millions of numbers or hashes, of which one would pass the check.
+                    // Skip candidates with only hexadecimal digits: a program may send millions of numbers
+                    // or hashes, of which one would pass the checksum.
                     && found.bytes().any(|byte| byte.is_ascii_alphabetic() && !byte.is_ascii_hexdigit())
                     && found.parse::<Self>().is_ok()
                 {
@@ -80,6 +84,8 @@ impl RecoveryCode {
 
     /// Whether a typed line contains a code or a mistyped code, which would reveal nearly all of the secret.
     pub(crate) fn is_in(line: &str) -> bool {
+        // A mistyped code fails the checksum, so it is recognised by its shape: at most two groups too long,
+        // with at least 11 groups of four, one of which has both a digit and a letter after F.
         let resembles_code = |text: &str| {
             let groups = || text.split(['-', ' ']).filter(|group| group.len() == GROUP);
             let is_mixed = |group: &str| {

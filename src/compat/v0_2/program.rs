@@ -44,7 +44,7 @@ pub enum Failure {
     Threads(io::Error),
     #[error("cannot receive signals: {0}")]
     Signals(io::Error),
-    /// There is no control socket, although the user set one explicitly.
+    /// The control socket given with `--control` cannot be created.
     #[error("{0}")]
     Control(String),
     /// `warren ctl` failed.
@@ -118,7 +118,7 @@ pub fn ssh(args: Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Failure
     Ok(clients::ssh(args.into(), execute)?)
 }
 
-/// Runs `warren serve`.
+/// Runs `warren serve`. `spawn` starts the served command as a child process.
 pub fn serve(args: Serve, spawn: Spawn) -> Result<(), Failure> {
     Ok(clients::serve(args.into(), spawn)?)
 }

@@ -27,7 +27,7 @@ pub(crate) const NOTHING_TO_DO: &str = "nothing to do";
 pub struct Picture<'a> {
     /// The named hosts that the node relies on.
     pub named: &'a [NamedHost],
-    /// The first room.
+    /// The first of the rooms that the node has joined.
     pub room: Option<&'a Room>,
     /// The number of other members in all rooms.
     pub members: usize,
@@ -140,6 +140,8 @@ impl WaysIn<'_> {
         }
         let peer_in =
             |state| self.named.iter().find(|host| host.kind != HostKind::Stun && host.state == state);
+        // Find the reason why peers cannot get in. The mainline DHT counts as a way in if it answers and
+        // the NAT's ports are not random.
         let why = match (self.mainline, peer_in(HostState::Up)) {
             (Some(dht), _) if dht.is_silent => "the mainline DHT does not answer".into(),
             (Some(dht), _) if dht.nodes == 0 && dht.queries > 0 => {

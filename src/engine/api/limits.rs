@@ -14,7 +14,8 @@ pub const EVENT_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const LARGE_LABEL_BYTES: usize = 255;
 
 /// Maximum number of bytes of a large payload in one JSON line. Such a payload is stored in pieces of a fixed
-/// size. This is a whole number of pieces, whose base64 fits the line length of version 0.2.
+/// size, and this limit is a whole number of pieces. In base64, it still fits into the longest line that
+/// warren 0.2 accepts.
 pub(crate) const PART_BYTES: usize = 4 * BODY_PIECE_BYTES;
 
 /// Maximum number of messages that a frontend sends before it waits for an answer. This is also the length of
@@ -25,8 +26,8 @@ pub(crate) const SENDS: usize = 128;
 /// longer messages already fill an envelope, the signed unit in which a batch of messages travels.
 pub(crate) const SEND_BYTES: usize = 1024;
 
-/// Time after which a command with several messages is answered with those sent so far, so that its client
-/// knows that the node is alive.
+/// Time after which a command that sends several messages is answered even if it has sent only some of them,
+/// so that its client knows that the node is alive.
 pub(crate) const SEND_LINES_TIME: Duration = Duration::from_secs(5);
 
 /// Default number of messages in the answer to a request for history.

@@ -26,7 +26,8 @@ pub(super) struct LinkReports {
     due: Option<Instant>,
 }
 
-/// A few cheap facts, at least one of which changes when a link closes or the list of leaves changes.
+/// A few facts that are cheap to compare at each poll. At least one of them changes when a link closes or the
+/// list of leaves changes.
 #[derive(PartialEq, Eq)]
 struct Summary {
     /// The number of links that are up.

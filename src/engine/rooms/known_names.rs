@@ -78,12 +78,14 @@ impl KnownNames {
             return;
         }
         self.forget(room);
+        // The limit counts only public names. It is twice the number of rooms that a node can be in.
         if self.names.len() - self.private().count() >= 2 * ROOMS
             && let Some(at) = self.names.iter().position(|(_, is_private)| !is_private)
         {
             self.names.remove(at);
         }
         self.names.push((room.clone(), is_private));
+        // Public names alone are no reason to write the file.
         if self.names.iter().any(|(_, is_private)| *is_private) {
             self.is_changed = true;
         }

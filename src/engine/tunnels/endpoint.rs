@@ -38,7 +38,7 @@ use crate::{
     net::transport::{Route, readiness::PolledSocket},
 };
 
-/// The channel on which a frontend receives the answer to its command.
+/// The in-process queue on which a frontend receives the answer to its command.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
 /// The settings of this node for the channels that it opens.
@@ -54,9 +54,9 @@ pub(super) struct Initiator {
 pub(super) struct PollResources<'a> {
     /// The buffer for reads.
     pub(super) buffer: &'a mut [u8],
-    /// The way to send datagrams outside the stream, if there is one.
+    /// The QUIC connection that carries UDP datagrams outside the tunnel's stream, if there is one.
     pub(super) route: Option<Route<'a>>,
-    /// Whether `route` was full when the poll began.
+    /// Whether the send queue of `route` was full when the poll began.
     pub(super) was_full: bool,
 }
 
@@ -75,9 +75,10 @@ pub(super) struct TunnelEnd {
     /// Whether the frontend learns of a broken channel through a second answer, because it has neither a
     /// greeting nor a `failure`.
     reports_break: bool,
-    /// Whether the socket accepts no more data. It may still have an answer to read.
+    /// Whether a write to the socket has failed. The local program's last data may still be there to read.
     is_broken: bool,
-    /// Whether a write has reported a reset. Reads then report a normal end instead.
+    /// Whether a write has reported a reset. The kernel reports it only once, so a later read returns 0
+    /// bytes, which must not be taken for a normal end.
     is_reset: bool,
     /// Whether all of the peer's data was written, and the socket was shut down for writing.
     is_shut_down: bool,
@@ -254,6 +255,7 @@ impl TunnelEnd {
         cx: &mut Context<'_>,
     ) -> Result<bool, Reason> {
         let socket = self.socket.get_ref();
+        // Only the initiator has a `reply`, so `None` is the responder.
         match (&self.reply, channel.is_accepted) {
             (_, false) if channel.reset.is_some() => return Err(Reason::Lost),
             (Some(reply), false) if reply.is_closed() => return Err(Reason::Lost),
@@ -261,8 +263,8 @@ impl TunnelEnd {
                 let Some(greeting) = self.greeting.take() else { return Ok(true) };
                 // The frontend may have stopped waiting.
                 let _ = reply.try_send(Ok(Answer::Done));
-                // A client that waits for the greeting has read everything before it, so the socket has
-                // space.
+                // A client that waits for the greeting has read everything before it. So the socket has
+                // space, and a short write counts as a failure.
                 if !greeting.is_empty() && socket.send(greeting.as_bytes()).ok() != Some(greeting.len()) {
                     return Err(Reason::Lost);
                 }
@@ -278,7 +280,8 @@ impl TunnelEnd {
         Ok(channel.is_accepted)
     }
 
-    /// Writes the channel's received bytes to the socket. It is ready if any were consumed.
+    /// Writes the channel's received bytes to the socket, or discards them if the write fails. Returns
+    /// `Ready` if any were consumed.
     fn write(&mut self, channel: &mut Channel, log: &mut SendLog, cx: &mut Context<'_>) -> Poll<()> {
         let unread = channel.unread();
         let has_data = !unread.is_empty();

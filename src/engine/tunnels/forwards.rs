@@ -97,6 +97,8 @@ impl Forward {
             }
             Err(refusal) => self.set_fault(Some(refusal.to_string())),
         }
+        // This interval is borrowed from other retries of things that the configuration names. Here it does
+        // not grow, and `poll` waits for it only while the port is not bound.
         self.retry = Delay::new(NAMED_RETRY_FIRST);
     }
 

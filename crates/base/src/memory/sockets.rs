@@ -7,14 +7,17 @@ use socket2::Socket;
 
 use super::{Pressure, limits};
 
-/// Receive buffer of a local client's socket on a small machine: 250 Mbit/s at 1 ms.
+/// Receive buffer of a local client's socket if the memory budget is small. It allows 250 Mbit/s at a
+/// round-trip time of 1 ms.
 const SOCKET_BYTES: usize = 32 * 1024;
 
-/// Receive buffer of such a socket under memory pressure, and its limit of unsent data.
+/// Receive buffer of such a socket under memory pressure. It is also the limit of unsent data, with or
+/// without pressure.
 const SOCKET_LEAST_BYTES: usize = 8 * 1024;
 
-/// Segment size of such a socket, as on Ethernet. With the 64 KiB of the loopback interface, not one segment
-/// would fit into its buffer, and the kernel would give the other end a buffer for twenty.
+/// TCP segment size of such a socket, as on Ethernet. The loopback interface has segments of 64 KiB. Not one
+/// of those would fit into the receive buffer, and the kernel would give the other end a buffer for twenty
+/// such segments.
 const SEGMENT_BYTES: u32 = 1460;
 
 /// Limits the buffers of a TCP socket if the memory budget is small. Call this before the socket connects or
@@ -24,7 +27,7 @@ pub fn bound(socket: &Socket) {
         return;
     };
     let bytes = if usage.pressure() == Pressure::None { SOCKET_BYTES } else { SOCKET_LEAST_BYTES };
-    // A kernel that refuses these only buffers more, and the measurement shows that.
+    // Errors are ignored: the kernel then only buffers more, which counts in the measured memory usage.
     let _ = socket.set_tcp_mss(SEGMENT_BYTES);
     let _ = socket.set_recv_buffer_size(bytes);
     let _ = socket.set_tcp_notsent_lowat(SOCKET_LEAST_BYTES as u32);

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A store leaves one part in this many of its disk free.
+/// A store leaves `size / FREE_PART` bytes of its disk free: a tenth.
 const FREE_PART: u64 = 10;
 
 /// The size and free space of a file system, in bytes. As in df(1), blocks reserved for root are excluded.

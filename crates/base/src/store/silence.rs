@@ -87,7 +87,8 @@ fn keep_watching() {
             call.lasted += limits::DISK_LOOK;
         }
         for call in &*calls {
-            // The files of a directory fail together, so a node that stops waits for their disk only once.
+            // A call also counts as silent if another call in the same directory is. So a node that is
+            // stopping waits for a dead disk once, and not once for each file.
             let is_silent = |other: &Call| {
                 other.lasted >= limits::DISK_SILENCE && dir_of(&other.path) == dir_of(&call.path)
             };

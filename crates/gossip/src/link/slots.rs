@@ -7,8 +7,9 @@
 
 use warren_base::protobuf::take;
 
-/// Number of labels that a stream remembers. Each author in each topic needs one, and so do a topic's control
-/// entries. Beyond this number, the oldest label is replaced, and is sent again when it is needed.
+/// Number of labels that a stream remembers. Each author in each topic needs one, and so do a topic's
+/// gossipsub control messages, such as IHAVE. Beyond this number, the oldest label is replaced, and is sent
+/// again when it is needed.
 pub(super) const SLOTS: usize = 32;
 
 /// Maximum size of a label, whose length has to fit into one byte. With warren's longest names, a label has
@@ -54,8 +55,8 @@ impl Slots {
         record.extend_from_slice(&[at as u8, new_label.len() as u8, counters.len() as u8]);
         record.extend_from_slice(new_label);
         let slot = self.open(at, new_label)?;
-        // Each group of 8 counter bytes begins with a mask of those that have changed. This is the mask's
-        // index.
+        // The counters are sent in groups of 8 bytes: a mask with one bit for each byte that has changed,
+        // and then only those bytes. `mask` is the index in `record` of the current group's mask.
         let mut mask = 0;
         for (index, byte) in counters.iter().enumerate() {
             if index % 8 == 0 {

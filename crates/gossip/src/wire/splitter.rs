@@ -1,8 +1,9 @@
 //! Cuts a peer's stream into RPCs that do not exceed the configured maximum size.
 //!
 //! The connection handler passes all inbound bytes through a [`Splitter`]. go-libp2p and js-libp2p answer a
-//! request with one RPC, however many messages it names. The fields of an RPC mean the same in separate RPCs,
-//! so a long RPC is passed on field by field, and is never buffered whole.
+//! request with one RPC, however many messages it names. An RPC above the maximum size is called *long*. Its
+//! protobuf fields mean the same in separate RPCs, so each field is passed on as an RPC of its own, and a
+//! long RPC is never buffered whole.
 
 use warren_base::protobuf::{MOST_VARINT, take, varint, write_varint};
 
@@ -15,8 +16,8 @@ use crate::limits;
 /// accepts 4 MiB.
 pub(super) const MAX_LONG_RPC_BYTES: usize = 4 * 1024 * 1024;
 
-/// The key of a field with a wire type that does not exist. Skipped bytes are passed on with this prefix, so
-/// that the router counts them as useless and slows their sender down.
+/// A protobuf key with the wire type 7, which does not exist. Bytes that cannot be used (*skipped* bytes) are
+/// passed on with this prefix, so that the router counts them as useless and slows their sender down.
 const MALFORMED: &[u8] = &[7];
 
 /// The state of reading one inbound stream.
@@ -74,8 +75,8 @@ impl Splitter {
                 };
                 (&[][..], rpc)
             } else {
-                // Within a long RPC. A malformed field counts as endless, so that the rest of the RPC is
-                // skipped.
+                // Within a long RPC. A field's header is at most two varints, so with fewer bytes it may just
+                // be incomplete. A malformed field counts as endless, so that the rest of the RPC is skipped.
                 let length = match next_field_length(rest) {
                     None if rest.len() < self.left.min(2 * MOST_VARINT) => break,
                     length => length.unwrap_or(usize::MAX),
@@ -109,6 +110,7 @@ impl Splitter {
 /// header is incomplete or malformed.
 fn next_field_length(bytes: &[u8]) -> Option<usize> {
     let mut rest = bytes;
+    // The key's lowest three bits are the wire type: 0 varint, 1 fixed64, 2 length-delimited, 5 fixed32.
     let value = match varint(&mut rest)? & 7 {
         0 => varint(&mut rest).map(|_| 0)?,
         1 => 8,

@@ -36,8 +36,8 @@ pub struct NetworkWatch {
     changes: Option<Changes>,
     /// The state that was read last.
     known: NetworkState,
-    /// The gateways, and the addresses that are not [inner](crate::outward) ones. An inner address is a
-    /// private one that does not lead to the Internet, such as that of a container bridge.
+    /// The state at the latest call of `has_moved`, without the [inner](crate::outward) addresses. An inner
+    /// address is a private one that does not lead to the Internet, such as that of a container bridge.
     outer: NetworkState,
 }
 
@@ -51,6 +51,7 @@ impl NetworkWatch {
         let changes =
             changes.inspect_err(|e| logs::debug!("changes of the network are not noticed: {e}")).ok();
         let mut watch = NetworkWatch { changes, known: network_state(), outer: NetworkState::default() };
+        // This call only initialises `outer`.
         watch.has_moved();
         watch
     }
@@ -131,8 +132,8 @@ impl Checks {
         }
     }
 
-    /// Like [`Self::request_all`], but shortens the timeouts by `spent`, the time that the peer already had
-    /// to respond otherwise.
+    /// Like [`Self::request_all`], but shortens the timeouts by `spent`, the time for which the peer has
+    /// already left another request unanswered.
     #[doc(hidden)]
     pub fn request_late(&mut self, peer: PeerId, entry: &ConnectedPeer, spent: Duration) {
         let earlier = self.queue.len();

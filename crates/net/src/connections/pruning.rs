@@ -26,7 +26,7 @@ pub struct Link {
     pub ip: Option<IpAddr>,
     /// The IP address of the peer or of its relay.
     pub hop: Option<IpAddr>,
-    /// How many connections there are to the peer.
+    /// How many connections there are to the peer, without those that are closing.
     pub count: usize,
     /// Whether the peer dialled this node.
     pub is_inbound: bool,
@@ -68,6 +68,7 @@ pub fn verdict(links: &[Link], networks: &Networks, now: Instant) -> PruneVerdic
     if links.len() <= limits::CONNECTIONS_HIGH {
         return verdict;
     }
+    // `is_neighbour` is about IP networks, not rooms: this machine, or one in a private network of it.
     let owner = |link: &Link| link.ip.filter(|ip| !networks.is_neighbour(*ip)).map(Prefix::of_owner);
     let age = |link: &Link| now.saturating_duration_since(link.since);
     let mut left: Vec<&Link> = links.iter().collect();
@@ -101,9 +102,11 @@ pub fn verdict(links: &[Link], networks: &Networks, now: Instant) -> PruneVerdic
 }
 
 /// Selects the peer that loses a connection to `newcomer` when the limit is reached. Returns `None` if no
-/// network has more connections than the newcomer's, which must then be closed. `links` are the other
-/// connections, including earlier ones to the newcomer.
+/// network has more connections than the newcomer's would have, and the newcomer must then be closed. `links`
+/// are the other connections, including earlier ones to the newcomer.
 pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option<PeerId> {
+    // Returns the IP address whose network is charged for a link: the peer's, or else its relay's. Protected
+    // peers, and direct peers in this machine's private networks, are exempt.
     let origin = |link: &Link| {
         let is_near = |ip: IpAddr| link.ip.is_some() && networks.is_neighbour(ip);
         let counts = |ip: &IpAddr| link.worth < PeerValue::Protected && !is_near(*ip);
@@ -121,8 +124,9 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
 /// [`limits::ROOM_LINKS`] neighbours. Only outbound connections are closed, relayed ones first, then the
 /// youngest. `rooms` holds the neighbours in each topic.
 ///
-/// The end that dialled closes a connection: the other end may need it. Both ends may close some at the same time and
-/// have fewer than intended; but not fewer than the mesh of the room, which is never closed.
+/// Inbound connections stay, since the peers that dialled them may need them. Those peers may close them at
+/// the same time, and leave this node fewer neighbours than intended. But the room's mesh always remains,
+/// since its connections are never closed.
 pub fn surplus(links: &[Link], rooms: &[FlatSet<PeerId>], now: Instant) -> PruneVerdict {
     let mut counts: Vec<usize> = rooms.iter().map(FlatSet::len).collect();
     let may_go_at = |link: &Link| link.since + limits::CONNECTION_YOUNG;

@@ -15,7 +15,7 @@ use rustix::net::{
 };
 use socket2::Socket;
 
-/// Size of the ancillary buffer. A forwarded port on loopback has two sockets.
+/// Size of the ancillary buffer, for two sockets: a forwarded port on loopback has one for each IP family.
 const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(2));
 
 /// Sends one or two sockets, together with a few bytes, over a Unix socket.

@@ -42,7 +42,8 @@ const EXPORT_MESSAGES: usize = 250;
 const MESSAGES: &str = "messages.jsonl";
 const ATTACHMENTS: &str = "attachments";
 
-/// The fields of a line, in their order. The `reference` of an attachment is left out, since it contains a key.
+/// The fields of each JSON line in `messages.jsonl`, in their order. The `reference` of an attachment is left
+/// out, since it contains a key.
 const FIELDS: &str =
     "room timeMs messageId peerId nick nickTaken kind text edited replyTo name mediaType size";
 
@@ -83,6 +84,7 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
     }
     let mut client = job.node.connect()?;
     let first = ask(&mut client, &page_request().maybe("room", room.as_ref()))?.value;
+    // `mesh` is the number of peers in the room's gossipsub mesh, which also counts keepers.
     let is_alone = client.ask(&Object::command("rooms"))?.value.list("rooms").iter().any(|room| {
         room.text("room") == first.text("room")
             && room.list("members").is_empty()
@@ -113,6 +115,7 @@ impl Export {
         let path = self.folder.join(MESSAGES);
         let failed = |e| unwritable(&path, &e);
         files::make_private_dir(&self.folder.join(ATTACHMENTS)).map_err(failed)?;
+        // The scratch file for the pages is unlinked at once, so that it vanishes when it is closed.
         let mut pages =
             create(&path).and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(failed)?;
         let mut lengths = Vec::new();
@@ -151,6 +154,7 @@ impl Export {
         let id = message.text("messageId").get(..ID_DIGITS).unwrap_or_default();
         let mut name = name::safe(&[id, "-", message.text("name")].concat());
         let folder = self.folder.join(ATTACHMENTS);
+        // If the file system rejects the name, try a short ASCII form of it.
         let file = create(&folder.join(&name)).or_else(|_| {
             name = name::plain(&name);
             create(&folder.join(&name))
@@ -174,6 +178,7 @@ impl Export {
 
     /// Reads an attachment from the node, part by part, into `file`, which is at `path`.
     fn fetch(&mut self, attachment: &JsonValue, mut file: File, path: &Path) -> Result<(), CtlError> {
+        // With `stored`, the node does not ask its peers for an attachment that it lacks.
         let read =
             Object::command("read").text("room", attachment.text("room")).flag("stored", self.is_alone);
         let read = read.text("reference", attachment.text("reference"));
@@ -208,7 +213,7 @@ fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlE
 /// Returns the messages and attachments of an answer, oldest first.
 fn messages_oldest_first(page: &JsonValue) -> Vec<&JsonValue> {
     let mut all: Vec<&JsonValue> = page.list("messages").iter().collect();
-    // Attachments are listed apart, each with its position among the messages.
+    // The answer lists attachments apart, under `large`, each with its position among the messages.
     for large in page.list("large") {
         all.insert((large.number("index").unwrap_or_default() as usize).min(all.len()), large);
     }

@@ -1,4 +1,5 @@
-//! The subscriptions of one session, and the matching of topics against their filters.
+//! The subscriptions of one MQTT session, and the matching of topics against their filters. Numbers such as
+//! 4.7.2 are sections of the MQTT 5 specification.
 
 use super::packet::has_wildcard;
 use crate::{app::frontend::limits, base::model::Pattern};
@@ -16,7 +17,7 @@ pub(super) const CONNECTIONS: &str = "$SYS/broker/connection/";
 #[derive(Clone)]
 pub(super) struct Subscription {
     pub(super) filter: Pattern,
-    /// The byte of subscription options, with the bits above.
+    /// The byte of subscription options. `QOS`, `NO_LOCAL` and `RETAIN_AS_PUBLISHED` are its masks.
     pub(super) options: u8,
     /// The subscription identifier, or 0 if there is none.
     pub(super) id: u32,
@@ -27,7 +28,7 @@ pub(super) struct Subscription {
 pub(super) struct Subscriptions {
     exact: Vec<Subscription>,
     with_wildcards: Vec<Subscription>,
-    /// The memory that the subscriptions count for.
+    /// The estimated memory of the subscriptions: for each one, its filter and a fixed overhead.
     pub(super) bytes: usize,
     /// Number of subscriptions that may match the broker's statistics.
     pub(super) statistics_filters: usize,

@@ -1,14 +1,19 @@
-//! The comparison by numbers, which members use since 0.4. An author numbers its lines from 0 in each *run*.
-//! Each side lists the numbers that it has of each run, and the other side answers with the ranges that it
-//! *wants*. This needs no clock, and its cost depends on what has changed since the two last compared, not on
-//! the length of their histories. This module has the encodings and chooses the wants, and
-//! `exchange/by_numbers.rs` does the I/O.
+//! Compares two members' histories by the numbers of their messages, as members do since release 0.4. This
+//! module has the encodings and chooses what to ask for, and `exchange/by_numbers.rs` does the I/O.
 //!
-//! If both greetings have a `request`, each side sends its runs, reads the other's, and sends its wants. Then
-//! the responder sends the wanted lines, followed by the initiator. After that they greet again, and compare
-//! the rest by time: retained values, and messages without numbers. If the lines take several exchanges, only
-//! the first and the last of those have that second greeting. Each part is a [`Step`](super::sync::Step), and
-//! all its numbers are varints:
+//! An author numbers its messages (*lines*) from 0 after each start, and each such series is a *run*. Each
+//! side lists the numbers that it has of each run, and the other side answers with the ranges that it
+//! *wants*. This needs no clock, and its cost depends on what has changed since the two last compared, not on
+//! the length of their histories. For that, a node's *ledger* records which lines have arrived, and counts
+//! those arrivals as its *changes*. A *checkpoint* is the ID of a start of that node, and a count of changes.
+//!
+//! The comparison is a part of an *exchange*: a stream that the initiator opens to the responder, and on
+//! which each side first sends a greeting. If both greetings have a `request`, each side sends its runs,
+//! reads the other's, and sends its wants. Then the responder sends the wanted lines, followed by the
+//! initiator. After that they greet again, and compare the rest by time: retained values, and messages
+//! without numbers. If the lines take several exchanges, only the first and the last of those have that
+//! second greeting. Each part is a [`Step`](super::sync::Step), which has the fields `ranges`, `envelopes`
+//! and `handled`. All numbers below are varints:
 //!
 //! ```text
 //! request = id, changes, age           the checkpoint in the other's ledger; runs whose last line is older are not wanted
@@ -20,11 +25,6 @@
 //! ```
 //! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2
 //! if the rest is left for the next exchange.
-//!
-//! A *line* is one message, and a new run begins at each start of its author. The comparison is a part of an
-//! *exchange*, a stream that the *initiator* opens to the *responder*. A node's *ledger* records which lines
-//! have arrived, and counts those arrivals as its *changes*. A *checkpoint* is the ID of a start of that
-//! node, and a count of changes. A *receipt* is the evidence for an author that a neighbour has its lines.
 
 use super::{
     ledger::{Checkpoint, Ledger},
@@ -60,7 +60,8 @@ pub(crate) struct Offered {
 pub(crate) struct Interest<'a> {
     /// The lines that have arrived here already, which are never wanted.
     pub(crate) received_lines: Option<&'a Spans>,
-    /// Lines from this number on would count as lost, so they are wanted whatever their age and size.
+    /// The first line number whose absence would count as a loss. This line and all later ones are wanted,
+    /// whatever their age and size.
     pub(crate) needed_from_number: u32,
     /// Earlier lines are wanted if they were written at or after this time, and fit into the budget.
     pub(crate) since: Steady,
@@ -77,12 +78,14 @@ pub(crate) fn encode_request(checkpoint: Checkpoint, since: Steady, now: Steady)
 /// Decodes a peer's request into the query for the runs that it asks for.
 pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> Option<Query> {
     let [id, changes, age] = varints(&mut bytes)?;
+    // List the changes after the checkpoint, or all changes if its ID names no known start of this node.
     let after = ledger.counts_of(id).map_or(0, |counts| counts.changes.min(changes));
     Some(Query::Changed { after, since: time_of(age, now) })
 }
 
-/// Encodes the list of runs for `peer`, which treats the ranges of its own runs as receipts. `end` is the
-/// checkpoint of this node's ledger at the time of the query.
+/// Encodes the list of runs for `peer`. It treats the ranges of the runs that it has written as *receipts*:
+/// evidence that this node has those lines. `end` is the checkpoint of this node's ledger at the time of the
+/// query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
     // If the list is cut short, its checkpoint is that of its last change.
     let latest = if found.next.is_some() { found.runs.iter().map(|run| run.last_change).max() } else { None };
@@ -91,9 +94,10 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
     for run in &found.runs {
         let (author, id) = run.id();
         let [chat, data] = run.bytes;
-        // All runs have to fit into one step.
+        // All runs have to fit into one step, so the number of spans of each run is limited.
         let mut received_lines = run.received_lines.clone();
-        // This merges spans if there are too many, so the list may include lines that never arrived.
+        // This merges spans if there are too many, so the list may include lines that never arrived. With
+        // `u32::MAX`, no hole is exempt. For the author, the doubtful (inexact) lines are removed again.
         received_lines.close_holes(u32::MAX);
         if author == peer {
             received_lines.remove_inexact();
@@ -144,8 +148,8 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
 pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<Offered> {
     let mut runs = decode_runs(bytes, now);
     runs.retain(|run| run.id.0 == author);
-    // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no
-    // receipt.
+    // A member with release 0.4 may have merged spans, and so list lines that never arrived. That is possible
+    // if the list has the maximum number of spans. Its first span is then no receipt.
     for run in &mut runs {
         run.received_lines.mark_inexact_if_full();
         run.received_lines.remove_inexact();
@@ -153,8 +157,8 @@ pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<
     runs
 }
 
-/// Chooses the lines to ask for. The runs share the `budget` as authors share a history: of the largest runs,
-/// only the latest lines are wanted.
+/// Chooses the lines to ask for. `budget` is in bytes. If the runs exceed it, small runs are wanted whole,
+/// and of the largest runs only the latest lines. A run's chat and its other messages count separately.
 pub(crate) fn wants<'a>(
     runs: &[Offered],
     budget: u64,
@@ -171,6 +175,7 @@ pub(crate) fn wants<'a>(
     let mut wants = Vec::new();
     for run in runs {
         let Interest { received_lines, needed_from_number, since } = interest(run);
+        // The first line number from which on the run's chat fits the cap, and the same for its other lines.
         let [chat, data] =
             run.bytes.map(|bytes| run.first_number_that_fits(bytes, share_cap).min(needed_from_number));
         let all = chat.max(data);
@@ -185,6 +190,8 @@ pub(crate) fn wants<'a>(
             for offered in run.received_lines.iter().map(Span::numbers) {
                 let mut start = offered.start.max(part.start);
                 let end = offered.end.min(part.end);
+                // Want the parts of `start..end` that lie between this node's own spans. The empty span at
+                // `end` yields the part after the last of them.
                 let own = received_lines.into_iter().flat_map(Spans::iter).map(Span::numbers);
                 for own in own.chain(std::iter::once(end..end)) {
                     let numbers = start..own.start.min(end);

@@ -1,20 +1,16 @@
-//! A *window* is the span of timestamps that one exchange compares. A long history is compared in a **sweep**
-//! of windows, the oldest first. So an exchange costs the same however long the history is, and messages
-//! arrive nearly in order.
+//! A *window* is the span of timestamps that one exchange compares. An *exchange* is one stream, from an
+//! initiator to a responder, on which two neighbours compare their histories of a room. A long history is
+//! compared in a **sweep** of windows, the oldest first. So an exchange costs the same however long the
+//! history is, and messages arrive nearly in order.
 //!
-//! Each side of an exchange sends a window in its greeting, together with its budget and its state:
+//! Each side sends a window in its first message, the *greeting*, together with its state and its *budget*
+//! (the bytes of messages that it can keep):
 //!
 //! ```text
 //! Hello::window = from, until, needed, budget, bytes, flags, run, next << 32 | gap_end       8 bytes each, big-endian
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
 //!                 8 it waits for messages of a neighbour, 16 its disk has failed, halvings << 8
 //! ```
-//!
-//! An *exchange* is one stream on which two neighbours compare their histories of a room. The *initiator*
-//! opens it to the *responder*, and the *greeting* is the first message of each side. A *budget* is the
-//! number of bytes of messages that a member can keep. A *run* is the series of messages (*lines*) that an
-//! author numbers from 0 after a start. A *gap* is a range of lines that were given up as lost. Numbers such
-//! as 0.2 are releases of warren.
 
 use super::limits;
 use crate::{
@@ -31,10 +27,10 @@ pub(crate) struct Window {
     pub(crate) until: Timestamp,
     /// Messages after this timestamp are compared even if they do not fit into the budget.
     pub(crate) needed: Timestamp,
-    /// `None` if the side runs 0.2, which compares all of its messages at once.
+    /// `None` if the side runs warren 0.2, which compares all of its messages at once.
     pub(crate) terms: Option<Terms>,
-    /// Bytes of the initiator's messages in the window. The responder shortens the window so that it has at
-    /// most [`Self::step`] more.
+    /// Bytes of the initiator's messages in the window. The responder shortens the window until its own
+    /// messages in it take at most `bytes + step()` bytes.
     pub(crate) bytes: usize,
     /// How often [`Self::step`] is halved, so that an exchange finishes in time on a slow link.
     pub(crate) halvings: u8,
@@ -72,8 +68,8 @@ impl Terms {
 }
 
 impl Window {
-    /// Returns by how many bytes the responder's messages in the window may exceed the initiator's. So many
-    /// fit into one exchange, with a length prefix for each message.
+    /// Returns by how many bytes the responder's messages in the window may exceed the initiator's. That
+    /// many bytes fit into one exchange, after 2 bytes are set aside for each message's length prefix.
     pub(crate) fn step(&self) -> usize {
         (HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES) >> self.halvings
     }
@@ -102,7 +98,7 @@ impl Window {
             return Window { until: Timestamp::END, needed: Timestamp::END, ..Window::default() };
         };
         let [from, until, needed, budget, bytes, flags, run, numbers] = words.map(u64::from_be_bytes);
-        // Sums of these must not overflow.
+        // Sizes are capped at 1 GiB, so that their sums cannot overflow.
         let size = |bytes: u64| bytes.min(1 << 30) as usize;
         Window {
             from: Timestamp::from_bits(from),
@@ -123,11 +119,12 @@ impl Window {
     }
 }
 
-/// How far a node has got in an author's current run.
+/// How far a node has got in an author's current *run*: the series of messages (*lines*) that the author has
+/// numbered from 0 since its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     /// The run and number of the next line to deliver.
     pub(crate) next: SequenceNumber,
-    /// The number of the first line after the latest gap, or 0.
+    /// The number of the first line after the latest *gap* (lines that were given up as lost), or 0.
     pub(crate) gap_end: u32,
 }

@@ -4,7 +4,7 @@
 //! A *line* is one message, and a *run* is the sequence of lines that an author has numbered from 0 since a
 //! start. A line is *heard* if it was written while this node listened, so that its absence is a loss. A
 //! *reader* is a client that follows the room, and its *cursor* records how far it has read. `Steady` is this
-//! node's monotonic time, and a line's `said` tells in that time when it was written.
+//! node's monotonic time, and a line's `written.at` tells in that time when it was written.
 
 use std::time::Instant;
 
@@ -23,11 +23,13 @@ const MAX_TRACKED_READERS: usize = 4;
 
 /// The times since which this node and its readers expect a room's lines.
 pub(crate) struct Listening {
-    /// Since when the node would have noticed new lines. With a disk, it is the time of the first join.
+    /// Since when the node would have noticed new lines. If the history is on disk, this outlasts restarts:
+    /// it is the time at which the node first joined the room.
     pub(crate) start: Steady,
     /// Lines from before this time are fetched only as history, or if their absence would be a loss.
     pub(crate) horizon: Steady,
-    /// Up to this time, the node may have had lines of runs that its ledger of arrived lines has forgotten.
+    /// The ledger, which records the arrived lines of each run, forgets old runs. A line that was written up
+    /// to this time may have arrived even if the ledger does not list it.
     pub(crate) forgotten_until: Steady,
     /// This node's own ID. Its earlier runs had ended before it joined the room.
     pub(crate) local: Option<PeerId>,
@@ -62,8 +64,8 @@ impl Listening {
         self.caught_up_at.is_some_and(|caught_up_at| caught_up_at + limits::ORDER_SETTLE <= time)
     }
 
-    /// Whether an author's run that may have lasted `until` this time can have lines from while this node
-    /// listened.
+    /// Whether a run of `author` that ended at `until` at the latest can have lines that were written while
+    /// this node listened.
     pub(super) fn overlaps(&self, author: &PeerId, until: Steady) -> bool {
         until >= self.start && self.local != Some(*author)
     }
@@ -91,6 +93,7 @@ impl Listening {
         run: Option<&Run>,
         follows_heard: bool,
     ) -> Option<u32> {
+        // `run.next` is the first line that was neither appended to the room's log nor given up as lost.
         let partly_appended = run.filter(|run| run.next > 0);
         let is_new =
             follows_heard || first.written.at >= self.start && first.written.at > self.forgotten_until;
@@ -99,8 +102,8 @@ impl Listening {
     }
 
     /// Returns the number at which a run continues, if this node has caught up and has appended a part of the
-    /// run. Any further lines were out of reach until now, so their author may have queued them while this
-    /// node listened.
+    /// run to the room's log. No neighbour had further lines when this node caught up, so their author may
+    /// have queued them while this node listened.
     pub(super) fn continuation_number(&self, run: &Run) -> Option<u32> {
         (self.caught_up_at.is_some() && run.next > 0).then_some(run.next)
     }

@@ -20,10 +20,12 @@ pub(super) struct Table {
     bucket: usize,
     /// The peers, ordered by when they last identified themselves, the latest last.
     routes: Vec<Route>,
-    /// A peer suspected of being gone, and a newcomer that found no room and replaces it if its dial fails.
+    /// An entry that may be gone, and a newcomer for which there was no room. If the dial of that entry
+    /// fails, the newcomer replaces it.
     spare: Option<(PeerId, Route)>,
 }
 
+/// One entry of the table: a peer with its addresses.
 struct Route {
     contact: Contact,
     hash: Hash,
@@ -74,6 +76,8 @@ impl Table {
             return None;
         }
         logs::debug!("the routing table has no room for {peer}");
+        // A rival is an entry whose removal would make room: one in the same bucket, and also in the same
+        // network if that network has reached its limit.
         let is_rival = |other: &&Route| other.bucket == bucket && (!is_crowded || other.owner == owner);
         let mut rivals = self.routes.iter().filter(is_rival).map(|other| other.contact.0);
         let doubted = rivals.find(|other| !is_alive(other))?;
@@ -91,6 +95,7 @@ impl Table {
         route.failures += 1;
         if let Some((_, spare)) = self.spare.take_if(|(doubted, _)| doubted == peer) {
             self.remove(peer);
+            // All entries count as alive here, so that this asks for no further dial.
             self.add(spare.contact, spare.owner, &|_| true);
         } else if route.failures >= limits::DHT_FAILURES {
             self.remove(peer);

@@ -26,13 +26,13 @@ use crate::{limits::ADDRESS_BYTES, protocols::frame::malformed, scope::Networks}
 const DHT_ANSWER_BYTES: usize = 4 * 1024 * 1024;
 
 /// Maximum size of a received request. It has at most one peer, for which go-libp2p sends up to 8 KiB and
-/// rust-libp2p 16.
+/// rust-libp2p up to 16 KiB.
 const DHT_REQUEST_BYTES: usize = 64 * 1024;
 
 /// Maximum size of a sent message. rust-libp2p, and so warren 0.2, reads no more than 16 KiB.
 const DHT_SENT_BYTES: usize = 16_000;
 
-/// The types of messages. The others are about values, which this node does not keep.
+/// The values of `Message.type`. The missing 0 is `PUT_VALUE`: this node stores no values.
 pub(super) const GET_VALUE: u8 = 1;
 pub(super) const ADD_PROVIDER: u8 = 2;
 pub(super) const GET_PROVIDERS: u8 = 3;
@@ -66,6 +66,7 @@ impl Message {
     /// Encodes the message with its length prefix. Peers that would exceed [`DHT_SENT_BYTES`] are
     /// omitted; providers take priority.
     pub(super) fn encode(&self) -> Vec<u8> {
+        // A protobuf key is 8 times the field number, plus the wire type, which is 0 for a varint.
         let mut body = vec![8 * TYPE as u8, self.kind];
         write_bytes(&mut body, KEY as u64, &self.key);
         for (tag, peers) in [(PROVIDERS, &self.providers), (CLOSER, &self.closer)] {
@@ -202,6 +203,8 @@ impl Reader {
             if self.part == Part::Bytes && self.number == 0 {
                 self.on_bytes();
             }
+            // Check for the end of the current `Peer`, or else of the message (`end` is then 0). Neither may
+            // end in the middle of a field.
             let (tag, end) = self.within.unwrap_or_default();
             if self.left == end {
                 if self.part != Part::Tag || self.shift > 0 {
@@ -218,7 +221,7 @@ impl Reader {
         match (self.shift, usize::from(byte & 0x7f)) {
             (0..28, bits) => self.number |= bits << self.shift,
             (70.., _) => return Err(malformed()),
-            // No number that matters here has more bits.
+            // No number that matters here has more than 28 bits, so any higher bit just sets bit 28.
             (_, bits) => self.number |= bits.min(1) << 28,
         }
         self.shift += 7;
@@ -240,6 +243,8 @@ impl Reader {
                 self.left = number;
             }
             Part::Tag => {
+                // The key is 8 times the field number, plus the wire type: 0 varint, 2 length-delimited,
+                // 1 and 5 fixed size.
                 (self.tag, self.part, self.number) = match number % 8 {
                     0 => (number / 8, Part::Number, 0),
                     2 => (number / 8, Part::Size, 0),

@@ -362,8 +362,8 @@ impl StunDriver {
         let mut found: Vec<Target> = found.collect();
         self.unresponsive.sort_last(&mut found);
         self.depth = depth;
-        // If the NAT may use one port for all destinations, the client skips tests that could change that
-        // port.
+        // If the NAT may use one external port for all destinations (endpoint-independent mapping), the
+        // client skips tests that could change that port.
         self.client.keeps_port = self.findings[Family::V4 as usize].may_be_independent();
         logs::debug!("checking the NAT with {} STUN servers: {depth:?}", found.len());
         for family in Family::ALL {
@@ -378,7 +378,8 @@ impl StunDriver {
     fn open_alternates(&mut self) {
         let all = self.config.serve.iter().flat_map(|serve| &serve.beside).take(limits::STUN_SOCKETS);
         for addr in all {
-            // Port 0 is any port, so it is opened once.
+            // An address with port 0 gets any port, and so equals no socket's address. It is opened only
+            // while there is no alternate socket.
             let is_open = |socket: &SideSocket| socket.local() == *addr || addr.port() == 0;
             if self.alternates.iter().any(is_open) {
                 continue;
@@ -454,14 +455,16 @@ impl StunDriver {
         self.named.set(servers.get(..*named).unwrap_or(servers), now);
     }
 
-    /// Derives the verdict for a family whose check has settled or finished, and schedules the next check.
+    /// Derives the verdict for an IP family, and schedules the next check. With `is_done`, the check has
+    /// ended. Otherwise it has only *settled*: its results suffice, but some servers may still respond.
     fn conclude(&mut self, family: Family, is_done: bool, now: Instant) {
         let is_requested = self.schedule.needs_fresh(now);
         let findings = &mut self.findings[family as usize];
         findings.withheld = self.client.withheld(family);
         let conclusion = findings.conclude(is_done, is_requested, now);
         if conclusion.is_another_nat {
-            // The new NAT does not admit packets from the addresses that were contacted.
+            // The machine is behind a new NAT, which has no state for the addresses contacted so far. If its
+            // filtering is still unknown (`is_complete` is false), another check is scheduled.
             self.client.forget_contacted();
             if !conclusion.is_complete {
                 self.schedule.on_change(now);

@@ -23,7 +23,9 @@ use warren_base::{
 
 use crate::{nat::limits, scope::Prefix};
 
+/// The limit of one owner.
 const OWNER: Rate = per_second(limits::STUN_OWNER_RATE, limits::STUN_OWNER_BURST);
+/// The global limit. The second bucket, for connected hosts, has the same rate.
 const ALL: Rate = per_second(limits::STUN_RATE, limits::STUN_BURST);
 /// The survey allowance of one host.
 const SURVEY: Rate = per_second(1, limits::SURVEY_ANSWERS);
@@ -69,6 +71,7 @@ pub(super) struct RateLimiter {
 impl RateLimiter {
     pub(super) fn new(now: Instant) -> Self {
         let connected = ConnectedHosts::default();
+        // A `Bucket` is the time at which it is full again, so `now` is a full bucket.
         RateLimiter {
             owners: FlatMap::default(),
             all: now,

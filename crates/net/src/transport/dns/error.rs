@@ -112,7 +112,8 @@ impl<E: std::error::Error + 'static> std::error::Error for Error<E> {
     }
 }
 
-/// Has no source, because an I/O error of the name server must not be mistaken for one of the host.
+/// Has no `source`, because an I/O error in reaching the name server must not be mistaken for an error in
+/// reaching the dialled host.
 impl std::error::Error for LookupError {}
 
 impl From<io::Error> for ServerError {

@@ -69,7 +69,7 @@ impl SideSocket {
                     received.push_back(Datagram::new(meta, socket.local, bytes));
                 }
             });
-            // An error only reports that an earlier response did not arrive, so it is ignored.
+            // The result is ignored: a receive error only reports that an earlier response did not arrive.
             if polled.is_pending() {
                 return Poll::Pending;
             }

@@ -113,7 +113,7 @@ impl Editor {
         while start > 0 {
             let earlier = clusters::start(&self.text, start);
             before += width(&self.text[earlier..start]);
-            // Some columns are left for what comes behind the cursor.
+            // Leave a quarter of the columns, plus two, for the text after the cursor.
             if before > columns - columns.min(columns / 4 + 2) {
                 break;
             }
@@ -135,7 +135,7 @@ impl Editor {
     /// Takes the line for sending, and adds it to the history.
     fn enter(&mut self) -> Edit {
         let mut text = std::mem::take(&mut self.text);
-        // Escape the leading slash of a multi-line paste, so that it is sent as text. `/msg` and `/join` stay
+        // Double the leading slash of a multi-line paste, so that it is sent as text. `/msg` and `/join` stay
         // commands: a direct message must not go to the room.
         let is_text = std::mem::take(&mut self.begins_pasted) && text.trim_end().contains('\n');
         if is_text && text.starts_with('/') && !text.starts_with("/msg ") && !text.starts_with("/join ") {
@@ -170,7 +170,8 @@ impl Editor {
         rest[word..].find(char::is_whitespace).map_or(self.text.len(), |at| self.cursor + word + at)
     }
 
-    /// Moves one line back or forward in the history.
+    /// Shows the previous line of the history if `is_earlier`, and otherwise the next one. After the latest
+    /// line comes the text that was typed before.
     fn recall(&mut self, is_earlier: bool) {
         let at = self.recalled.as_ref().map_or(self.history.len(), |(at, _)| *at);
         let next = if is_earlier { at.checked_sub(1) } else { Some(at + 1) };

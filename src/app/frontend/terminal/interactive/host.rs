@@ -45,7 +45,7 @@ use crate::{
 struct Host<'a> {
     view: View<'a>,
     output: Output,
-    /// The latest prompt update that was sent, without the completions.
+    /// The latest `status` line that was sent, without `rooms` and `nicks` (the words for Tab completion).
     state: String,
 }
 
@@ -68,6 +68,7 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
     events.want_chat();
     events.want_history();
     events.listen();
+    // The answer to the upgrade request, whether an error or `ok`, always has the command ID 0.
     host.view.room = match join_requested_rooms(hello, node).await {
         Ok(room) => room,
         Err(why) => return host.send(json::error(Some("upgrade"), Some("0"), "closed", &why)).await,
@@ -112,6 +113,7 @@ async fn join_requested_rooms(hello: &JsonValue, node: &Handle) -> Result<Option
 /// select that room on its own, since it would then name the lobby with each line, and rejoin it after a
 /// restart of the node.
 fn is_implicit_lobby(room: &Room, node: &Handle) -> bool {
+    // `room(None)` returns the first room, and `false` means that it is not private.
     is_lobby(room) && node.room(None) == Some((room.clone(), false))
 }
 
@@ -244,7 +246,7 @@ impl Host<'_> {
             .text("status", &view.status())
             .text("prompt", &view.prompt())
             .maybe("room", view.room.as_ref().or(first))
-            // A room that could not be joined may be private.
+            // `joined` is `None` if the node is not in the room. It then counts as private, since it may be.
             .flag_if("private", joined.is_none_or(|(_, is_private)| is_private));
         if std::mem::replace(&mut self.state, state.clone().line()) != self.state || has_new_words {
             let words = view.words.completions();

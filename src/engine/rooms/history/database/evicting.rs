@@ -28,7 +28,8 @@ impl Work<'_> {
             if self.books.all().any(|(_, tally)| tally.has_queue) && self.space.stretch_for_queue() {
                 continue;
             }
-            // With so little space, each message would evict one that was just acknowledged.
+            // If the file may not even grow to its minimum size, nothing is evicted: each new message would
+            // evict one that was just acknowledged.
             let is_cramped = self.space.ceiling < self.space.min_file_bytes;
             let max_rows = MAX_EVICTED_ROWS.min(self.space.step_rows());
             let has_evicted = if is_cramped { false } else { self.evict(max_rows)? };
@@ -62,10 +63,12 @@ impl Work<'_> {
         Ok(!victims.is_empty())
     }
 
-    /// Returns the `seq` of a share's numbered lines with the highest timestamps, if they arrived before the
-    /// line with the lowest timestamp was written. That happens when a clock that was days ahead is
-    /// corrected. Also returns the shown time of the line with the lowest timestamp, as a substitute for the
-    /// wrong times of the returned lines.
+    /// Finds lines that a wrong clock has dated in the future, for example by days, so that they would
+    /// otherwise be evicted last. These are the share's numbered lines with the highest timestamps, if they
+    /// arrived before the line with the lowest timestamp was written (the column `said`).
+    ///
+    /// Returns their `seq`, and the shown time of the line with the lowest timestamp, as a substitute for
+    /// their wrong times.
     fn future_dated_lines(
         &self,
         room: RoomId,
@@ -97,11 +100,13 @@ impl Work<'_> {
     ) -> Result<Vec<[i64; 1]>> {
         let tally = self.books.tally(room);
         let mut victims = Vec::new();
-        // Among many authors with a message or two, the largest share is not a flooder's. Then the room's
-        // oldest messages are evicted, except those of very small shares.
+        // If even the largest share is below 1/32 of the room, there are many authors with a message or two,
+        // and no flooder. Then the room's oldest messages are evicted, except those of shares below half of
+        // the mean size.
         if largest.cost < tally.total.cost / EVICTION_DIVISOR as i64 {
             let mean = tally.total.cost / tally.shares.max(1) as i64;
             let mut seen = 0;
+            // The mask 0 selects messages of all kinds.
             self.view().walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |key| {
                 let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&key.seq])?;
                 if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean / 2 {
@@ -112,7 +117,8 @@ impl Work<'_> {
             })?;
         }
         if victims.is_empty() {
-            // Equal shares take turns, a small part at a time.
+            // Shrink the largest share to the size of the second, but at least by 1/32. So equal shares
+            // take turns, a small part at a time.
             let mut excess = (largest.cost - second.map_or(0, |second| second.cost))
                 .max(largest.cost / EVICTION_DIVISOR as i64);
             let text = "SELECT seq, ifnull(size, 0) FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";

@@ -45,7 +45,7 @@ struct CachedAddress {
 pub(super) struct Update {
     pub(super) peer: PeerId,
     pub(super) addrs: Vec<Multiaddr>,
-    /// The lifetime in seconds. 0 is a goodbye.
+    /// The lifetime in seconds. 0 is a *goodbye*, by which the peer withdraws these addresses.
     pub(super) ttl: u32,
     pub(super) segment: Segment,
     pub(super) source: IpAddr,
@@ -57,7 +57,8 @@ impl Known {
         self.due
     }
 
-    /// Stores an announcement. `new_peers` is the rate limit of its source.
+    /// Stores an announcement. `new_peers` limits how often its source may introduce a new peer or new
+    /// addresses.
     pub(super) fn apply(
         &mut self,
         update: Update,
@@ -158,7 +159,8 @@ impl Known {
 }
 
 impl LanPeer {
-    /// Stores the addresses of an announcement. Returns an event if any are new.
+    /// Stores the addresses of an announcement. Returns an event if any are new. `is_new` says that the peer
+    /// itself is new, in which case the caller has already taken a token from `new_peers`.
     fn apply(
         &mut self,
         update: Update,
@@ -169,7 +171,8 @@ impl LanPeer {
         let ttl = Duration::from_secs(update.ttl.into()).clamp(limits::MDNS_TTL_LEAST, limits::MDNS_TTL_MOST);
         self.source = update.source;
         let mut found = is_new;
-        // All new addresses of one announcement count as one event: they are dialled together.
+        // All new addresses of one announcement take only one token, since they are dialled together.
+        // `is_allowed` is `None` until that token was requested.
         let mut is_allowed = is_new.then_some(true);
         for addr in update.addrs {
             let known = self.addrs.iter().position(|record| record.addr == addr);

@@ -1,9 +1,10 @@
 //! Carries the datagrams of forwarded UDP ports as QUIC datagrams (RFC 9221), so that a lost datagram delays
 //! no other.
 //!
-//! libp2p knows only streams, so each tunnel (one forwarded flow) has a [`Carrier`], which finds the
-//! connections of its peer in [`Carriers`]. A datagram that does not fit one packet, such as WireGuard's with
-//! its usual MTU, is split into two halves. Each QUIC datagram has this format, with big-endian numbers:
+//! libp2p knows only streams, so these datagrams bypass it. Each tunnel (which carries the forwarded ports
+//! between two peers) has a [`Carrier`], which finds the QUIC connections of its peer in [`Carriers`]. A
+//! datagram that does not fit one packet, such as WireGuard's with its usual MTU, is split into two halves.
+//! Each QUIC datagram has this format, with big-endian numbers:
 //!
 //! ```text
 //! tag: 4 bytes    identifies the receiving tunnel

@@ -42,6 +42,7 @@ impl ConnectionState {
     /// Reads and discards the available data of a stream. Asking the peer to stop would be an error (RFC
     /// 9114, section 6.2.1).
     fn discard(&mut self, stream: StreamId) {
+        // `true` reads the data in order.
         if let Ok(mut chunks) = self.quic.recv_stream(stream).read(true) {
             while let Ok(Some(_)) = chunks.next(usize::MAX) {}
             self.is_dirty |= chunks.finalize().should_transmit();
