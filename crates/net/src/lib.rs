@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
-// Unused code is looked for in the full build: a smaller one does not need all that its parts share.
+// Only the full build warns of unused code: a smaller build uses only some of the helpers that features
+// share.
 #![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
 
 // The unit tests include a harness of `tests/fuzz`, which uses the paths of the main crate.
@@ -87,7 +88,8 @@ pub mod internal {
     }
 }
 
-/// Gives an error one text for both forms. libp2p and rustls print some of the errors that they wrap with `{:?}`.
+/// Implements `Debug` for an error by its `Display` text, because libp2p and rustls print some of the errors
+/// that they wrap with `{:?}`.
 macro_rules! debug_as_display {
     ($error:ty) => {
         impl std::fmt::Debug for $error {

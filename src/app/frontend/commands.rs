@@ -82,7 +82,8 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
             |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
         return match fields.text("slash").and_then(typed) {
             Ok(UserCommand { command, asked }) => {
-                // `kept` makes the node's outbox keep a message until another member has it.
+                // If the program has asked for it, `kept` makes the node's outbox keep a message until
+                // another member has it.
                 let command =
                     if features::OUTBOX.is_built && fields.mode().is_kept { command.kept() } else { command };
                 Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked), warning: None })
@@ -178,6 +179,7 @@ impl Row {
     /// Converts a parsed command line to a JSON command whose `cmd` is `name`.
     pub(super) fn call(&self, name: &str, values: &Values) -> Result<Object, BadLine> {
         let mut call = Object::command(name);
+        // An argument's `field` is its name on the command line, and `key` is its JSON field, if it has one.
         for argument in self.arguments.iter().filter(|argument| !argument.key.is_empty()) {
             let words = self.words(values, argument.field);
             if !words.is_empty() {

@@ -141,6 +141,8 @@ async fn serve(mut stream: tcp::Stream, handler: Handler, is_responding: &Atomic
         let request = match next_request(&mut stream, &mut buffer).await? {
             Some(Ok(request)) => request,
             Some(Err(refusal)) => {
+                // The two flags say that this is no answer to HEAD, and that the connection is not kept
+                // alive.
                 let written = write(&mut stream, refusal.bytes(false, false));
                 with_timeout(limits::HTTP_ANSWER_TIME, written, "the client does not read the response")
                     .await?;

@@ -1,8 +1,9 @@
 //! The value of `--offline-after`, and the timers of failure detection that are derived from it.
 //!
-//! A member sends heartbeats to the members that watch it. A watcher that misses a heartbeat asks the room
-//! for the silent member, and gives that member time to answer. The watcher also pings the other members to
-//! which it is connected. Each timer is a fixed percentage of the `--offline-after` time.
+//! A member sends heartbeats to the members that watch it. A watcher that misses a heartbeat asks in the room
+//! whether the silent member is still online, and gives that member time to answer. The watcher also pings
+//! the other members to which it is connected. Each timer is a fixed percentage of the `--offline-after`
+//! time.
 
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ impl OfflineAfter {
     }
 
     /// How long a ping may take without being late. This is also the least time between two answers of this
-    /// node when the room is asked about it.
+    /// node when watchers ask whether it is still online.
     pub(crate) fn ping(self) -> Duration {
         self.percent(15)
     }

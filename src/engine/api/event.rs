@@ -1,9 +1,7 @@
 //! The events that a node sends to its clients without being asked. `event_bus.rs` delivers them.
 //!
 //! A client that *follows* a room reads its messages in order, and keeps a *cursor* that records how far it
-//! has read. A *step* is the update of that cursor that comes with an event. A *retained* message is the
-//! current value of its subject. A *leaf* is a device that takes part in a room through one member, its
-//! *hub*.
+//! has read. A *step* is the update of that cursor that comes with an event.
 
 use std::{ops::Range, time::Duration};
 
@@ -36,8 +34,8 @@ pub(crate) enum Event {
     PathChanged { peer: PeerId, addr: Multiaddr, is_relayed: bool },
     /// The last connection to a peer is closed.
     PeerDisconnected { peer: PeerId, cause: String },
-    /// A client has created a private room, and the node has joined it. This event goes to the same clients as
-    /// [`Event::Said`].
+    /// A client has created a private room, and the node has joined it. As with [`Event::Said`], that client
+    /// receives the event only if it wants to receive its own messages.
     RoomFounded(Room),
     /// A private room has become readable, because a member was reached.
     RoomOpened(Room),
@@ -53,7 +51,7 @@ pub(crate) enum Event {
     RoomTyping { room: Room, peer: PeerId, nick: Option<Nick> },
     /// A chat message was received.
     Message(Message),
-    /// Data was received, or another client of this node sent it.
+    /// A message other than chat was received, or another client of this node sent it.
     Data(Message),
     /// Messages of one room from before this node joined it, or from while the node was offline, the oldest
     /// first. One event has either chat with its attachments, or other data.
@@ -62,7 +60,7 @@ pub(crate) enum Event {
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
-    /// For terminals: this node has edited or deleted a message with this text.
+    /// For terminals: this node has edited or deleted a message. The string is the message's former text.
     Withdrawn(String),
     /// Messages of an author will not be delivered: no reachable member has them, or the history dropped them
     /// before a slow reader got to them. `peer` is `None` for authors that do not number their messages.
@@ -71,7 +69,8 @@ pub(crate) enum Event {
         peer: Option<PeerId>,
         nick: Option<Nick>,
         count: u32,
-        /// Whether `nick` names a leaf, and `peer` is its hub.
+        /// Whether `nick` names a leaf: a device that takes part in the room through one member, its hub.
+        /// `peer` is then that hub.
         is_of_leaf: bool,
     },
     /// For a client that follows a room: a gap or an event with one message, and the cursor's step past it.
@@ -79,12 +78,13 @@ pub(crate) enum Event {
     /// A message that arrives too late to be in order has no step. A reader that wants batches receives a whole
     /// batch in place of one message.
     At(Box<Event>, Option<Step>),
-    /// For a client that follows a room with its retained messages: the client has received all those that the
-    /// node had at the start.
+    /// For a client that follows a room with its retained messages (the current value of each subject): the
+    /// client has received all those that the node had at the start.
     RetainedEnd(Room),
     /// For the MQTT server: a message of the room that it follows.
     Envelope(Box<WholeEnvelope>),
-    /// For the MQTT server: a member of its room is a broker with this name, or with `None` is not a broker.
+    /// For the MQTT server: a member of its room is an MQTT broker with this name. `None` means that the
+    /// member is not a broker.
     Broker(PeerId, Option<Nick>),
     /// A chat message was added to the outbox, where it waits until another member has it, or has changed its
     /// state there.

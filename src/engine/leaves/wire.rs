@@ -17,7 +17,8 @@ pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub(crate) struct Greeting {
-    /// The ID that the sender's log has since the sender's latest start. Its offsets refer to that log.
+    /// The ID that the sender's log has had since the sender last started. The offsets of the sender's
+    /// messages refer to that log.
     #[prost(fixed64, tag = "1")]
     pub(super) log: u64,
     /// With `stored_offset`, the position in the receiver's log up to which the sender has stored the
@@ -53,7 +54,8 @@ pub(crate) struct Greeting {
     /// See [`Frame::clock_ms`].
     #[prost(sint64, optional, tag = "12")]
     pub(super) clock_ms: Option<i64>,
-    /// Whether the leaf has no history on disk, and answers probes. Version 0.5 does not send this.
+    /// Whether the leaf has no history on disk, and answers probes (see `Frame::is_probe`). Version 0.5 does
+    /// not send this.
     #[prost(bool, tag = "13")]
     pub(super) is_diskless: bool,
     /// The number of the receiver's gaps that the sender has stored. Version 0.5 does not send this.
@@ -64,9 +66,11 @@ pub(crate) struct Greeting {
 /// A batch of messages for the other end's room, with an acknowledgement and other state of the link.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Frame {
+    /// The messages, each of which is called a line. A gap is a line too.
     #[prost(message, repeated, tag = "1")]
     pub(super) lines: Vec<BridgedLine>,
-    /// The acknowledgement: the number of further messages from the receiver that the sender has stored.
+    /// The acknowledgement: how many of the receiver's messages the sender has stored in addition to those
+    /// that it has acknowledged before.
     #[prost(uint32, tag = "2")]
     pub(super) stored: u32,
     /// Whether the sender waits for the acknowledgement of all its messages so far.
@@ -75,8 +79,8 @@ pub(crate) struct Frame {
     /// The approximate number of further messages that are queued at the leaf.
     #[prost(uint64, tag = "4")]
     pub(super) backlog: u64,
-    /// Sent with a leaf's acknowledgement: the `end` offset of each large payload for which it has only a
-    /// gap.
+    /// Sent with a leaf's acknowledgement: the large payloads for which the leaf has only a gap. Each is
+    /// given by the `end` of its line, which is the offset just after it in the hub's log.
     #[prost(uint64, repeated, tag = "5")]
     pub(super) missed: Vec<u64>,
     /// The hub's steady clock (a count of milliseconds that nobody can set) when it sent the frame, from
@@ -92,8 +96,9 @@ pub(crate) struct Frame {
     pub(super) is_probe: bool,
 }
 
-/// The kinds of a leaf's active faults. Their messages are not sent, since they can name files and addresses,
-/// which only an operator, a peer that may control the leaf, may read.
+/// The kinds of a leaf's active faults, the problems that it currently reports. Their texts are not sent,
+/// since they can name files and addresses. Only an operator, a peer that may control the leaf, may read
+/// those.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct FaultReport {
     #[prost(string, repeated, tag = "1")]

@@ -5,8 +5,7 @@
 //! are made on request from what the node already knows, and cause no traffic.
 //!
 //! A *roster* is the member list of a private room. A leaf is *enrolled* once its hub has accepted it, and a
-//! *link* is the stream between the two. A *keeper* stores a private room's history but cannot read it. A
-//! *fault* is a current problem that a node reports until its cause is gone.
+//! *link* is the stream between the two.
 
 use std::time::Instant;
 
@@ -40,7 +39,8 @@ use crate::{
 const OVERDUE_MINUTES: u32 = 15;
 
 /// Maximum bytes of the faults of other devices in one answer, so that a fault of all 4,096 leaves does not
-/// add megabytes to it. Further devices keep only the kind of their first fault.
+/// add megabytes to it. Further devices keep only the kind of their first fault. A *fault* is a current
+/// problem that a node reports until its cause is gone.
 const FAULT_BYTES: usize = 256 * 1024;
 
 /// Bytes that a fault takes in JSON beside its kind and its text.
@@ -108,7 +108,7 @@ impl<'a> DeviceView<'a> {
     }
 
     /// Adds the members that are online in a room without a roster: a public room, or one that this node
-    /// cannot read.
+    /// cannot read. The latter is the case for a *keeper*, which only stores a private room's history.
     fn add_present_members(&self, room: &Room, devices: &mut Vec<DeviceStatus>) {
         let membership = self.rooms.membership();
         let is_keeper = membership.private().get(room).is_some_and(|access| access.is_keeper());
@@ -164,8 +164,8 @@ impl<'a> DeviceView<'a> {
         if !own.is_linked {
             device.is_relayed = None;
         }
-        // A crossing records how far messages were exchanged with one other end. A leaf has only one, for its
-        // hub.
+        // A *crossing* records how far this node has exchanged messages over one link, and when it has last
+        // seen the other end. A leaf has only one, for its hub.
         let crossing = self.rooms.log().crossings(&own.room).and_then(|crossings| crossings.all.first());
         device.last_seen = device.last_seen.or(crossing.map(|one| one.seen).filter(|seen| *seen > 0));
         Some(device)
@@ -211,7 +211,7 @@ impl<'a> DeviceView<'a> {
     }
 
     /// Lists the leaves of a room, and their open invitations. With a `subject`, each leaf shows whether it
-    /// has the retained message.
+    /// has that subject's retained message, which is its current value.
     pub(super) fn fleet(&self, room: &Room, subject: Option<&Subject>) -> Fleet {
         self.leaves
             .get()
@@ -285,6 +285,7 @@ impl<'a> DeviceView<'a> {
         if !features::LEAVES.is_built || crossings.is_some_and(|all| all.has_leaf_for(subject.as_str())) {
             return None;
         }
+        // A subject under `to/NAME/` is addressed to the leaf of that name.
         let Some((leaf::TO, name)) = leaf::scope(subject.as_str()).split_once('/') else {
             return crossings?.has_leaves().then_some(NoLeaf::OtherSubject);
         };
@@ -344,6 +345,7 @@ fn unknown_name_warning(name: &str, room: &Room, leaves: &[LeafEntry<'_>]) -> Op
     if has(LeafState::Enrolled) {
         return None;
     }
+    // Names that look alike have the same key.
     let key = leaf::name_key(name);
     let is_similar = |leaf: &&LeafEntry<'_>| leaf.state == LeafState::Enrolled && leaf.key == key;
     let problem = if has(LeafState::Waiting) {

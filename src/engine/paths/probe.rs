@@ -41,7 +41,7 @@ use crate::{
 const PROBE_BYTES: usize = 48 * 1024;
 
 /// Number of bytes that a probe sends at first. That doubles with each round trip, so a slow link is not
-/// filled for long.
+/// filled for long. Three rounds send 1 + 2 + 4 sevenths of `PROBE_BYTES`.
 const PROBE_FIRST_BYTES: usize = PROBE_BYTES / 7;
 
 const _: () = assert!(PROBE_BYTES as u64 / limits::PROBE_DURATION.as_secs() < SLOW_RATE as u64);
@@ -53,7 +53,8 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// Timeout for the handshake of a probe. Both transports send their first packet three times within this.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Number of bytes in the last probe, which only tests whether a full packet passes.
+/// Number of bytes in the last probe of a connection that has returned nothing so far. That probe only tests
+/// whether a full-size packet passes.
 const LAST_PROBE_BYTES: usize = 2048;
 
 /// The measurements of one trial.
@@ -93,6 +94,8 @@ impl Measure for Probes {
             measure_new_connection(&mut transport, tcp),
         );
         let (quic, tcp) = unless_stalled(both).await?;
+        // A failed QUIC connection counts as the rate 0 if QUIC has worked before. After any other failure,
+        // there is nothing to compare.
         let quic = quic.or(has_quic.then_some(0))?;
         let tcp = tcp?;
         logs::debug!("the witness returns {quic} bytes a second by QUIC, and {tcp} by TCP");

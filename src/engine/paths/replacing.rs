@@ -61,7 +61,7 @@ struct Trial {
     connection: Option<ConnectionId>,
     /// The host at which the two transports are compared.
     witness: Option<(PeerId, IpAddr)>,
-    /// The TCP address of the witness.
+    /// The TCP address of the witness, which is dialled if the verdict closes its QUIC connection.
     tcp: Option<Multiaddr>,
 }
 
@@ -92,6 +92,7 @@ impl Paths {
         {
             return;
         }
+        // Connection IDs increase, so this is the newest connection.
         let connection = quic_connections(table, peer).max();
         // Prefer a bootstrap peer or relay as the witness. Any other peer may be behind a NAT that admits no
         // new connection.
@@ -125,7 +126,8 @@ impl Paths {
         }
     }
 
-    /// Returns a peer as a witness, if this node has dialled it directly outside its local networks.
+    /// Returns a peer as a witness, if this node has dialled it directly outside its local networks. The
+    /// result has the peer with its IP address, and its addresses for QUIC and for TCP.
     fn witness(&self, peer: PeerId, connections: &Connections) -> Option<((PeerId, IpAddr), Witness)> {
         let book = &connections.book;
         let (ip, addr) = self
@@ -173,13 +175,15 @@ impl Replacing {
                     return tcp;
                 }
             }
-            // `is_void` says whether the connection's packets still vanish.
+            // `Silent` means that the probes got nothing back. The transport keeps `is_void` true for as long
+            // as the connection's packets vanish.
             Verdict::Silent if report.is_void.load(Relaxed) => {
                 logs::info!("no data reaches {} any more: closing that connection", report.peer);
                 if let Some(id) = connection {
                     network.close(id);
                 }
             }
+            // `Slow` means that TCP is no remedy, so no further trial is started for a while.
             Verdict::Slow => self.pauses.pause_all_symptoms(now),
             Verdict::Silent | Verdict::Keep => self.pauses.pause_symptom(report.symptom, now),
         }

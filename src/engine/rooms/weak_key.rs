@@ -6,9 +6,12 @@
 
 use libp2p::identity::PublicKey;
 
-/// The eight points of small order by their `y`, with the lowest byte first: 0, 1, -1 and two others, and the
-/// encodings of 0 and 1 as `p` and `p + 1`. The highest bit is the sign of `x`. Source: libsodium,
-/// `ge25519_has_small_order`.
+/// The encodings of the eight points of small order. A key is the point's `y`, with the lowest byte first,
+/// and has the sign of `x` in its highest bit. That bit is cleared here, so the eight points have five
+/// entries.
+///
+/// The entries are 0, 1, the two values for the points of order 8, and `p - 1`, where `p` is 2^255 - 19. The
+/// last two are `p` and `p + 1`, further encodings of 0 and 1. Source: libsodium, `ge25519_has_small_order`.
 const SMALL_ORDER_POINTS: [[u8; 32]; 7] = [
     [0; 32],
     sparse(0x01, 0, 0),

@@ -113,7 +113,8 @@ impl Tunnel {
         // since boot.
         let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let mut session = Session::new(is_initiator, random);
-        // Tell the peer how many channels this end takes.
+        // Tell the peer how many channels this end takes. Each needs a file descriptor, so that is the number
+        // of spare descriptors, within fixed bounds.
         session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES));
         Tunnel {
             // The first tag is the number by which the peer's datagrams address this end.
@@ -154,6 +155,7 @@ impl Tunnel {
         // once. Otherwise this task and those that carry the stream would each have to be woken for every
         // refill. A long queue is not refilled like that: the tunnel would outrun those tasks, and other
         // channels would wait behind its data.
+        // `TUNNEL_CALLS` limits the reads or writes in a row, so that other work gets its turn.
         for _ in 0..TUNNEL_CALLS {
             if !self.session.log.is_queue_short() || !self.write_full_queue(cx)? {
                 break;
@@ -171,6 +173,7 @@ impl Tunnel {
         self.down_since = if is_up { None } else { self.down_since.or(Some(now)) };
         let is_unused = self.opener.is_some() && self.session.channels.is_empty();
         self.is_unused.store(is_unused, Ordering::Relaxed);
+        // The tunnel times out when it has had no working link, or as the initiator no channel, for too long.
         let end = self
             .down_since
             .or(is_unused.then_some(self.last_active))
@@ -268,6 +271,7 @@ impl Tunnel {
         let Some(carrier) = &self.carrier else { return };
         for _ in 0..4 * TUNNEL_CALLS {
             let Some(bytes) = carrier.receive(cx) else { return };
+            // Each datagram begins with the ID of its channel.
             if let Some((id, datagram)) = bytes.split_first_chunk()
                 && let Some((channel, Some(endpoint))) =
                     self.session.channels.iter_mut().rfind(|(channel, _)| channel.id.to_be_bytes() == *id)
@@ -316,6 +320,8 @@ impl Tunnel {
         let before = log.len();
         let count = channels.len();
         channels.retain_mut(|(channel, endpoint)| {
+            // A channel without an endpoint was opened by the peer, and has no socket yet. While memory is
+            // exhausted, the gate may make it wait for one.
             if endpoint.is_none() {
                 if channel.reset.is_none() && !gate.admits(&channel.service) {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
@@ -332,6 +338,7 @@ impl Tunnel {
             if let Err(reason) = endpoint.poll((channel, log), &mut resources, now, cx) {
                 channel.abort(reason, log);
             }
+            // A queued channel has a working link, but waits for room in the peer's limit of channels.
             let is_queued = is_up && channel.is_waiting();
             let deadline = endpoint.deadline(channel, is_queued, has_waiting_channels, now);
             if deadline.is_some_and(|deadline| deadline <= now) {
@@ -373,7 +380,8 @@ impl Tunnel {
     fn end(&mut self, reason: Reason, now: Instant, cx: &mut Context<'_>) {
         logs::debug!("the tunnel with {} ends: {reason:?}", self.peer);
         self.inputs.close();
-        // This takes in the channels that wait in the queue. Its error only reports that the queue is closed.
+        // This turns the pending `Open` inputs into channels, so that they are closed below too. Its error
+        // only reports that `inputs` is closed.
         let _ = self.poll_inputs(now, cx);
         while let Some((_, endpoint)) = self.session.channels.pop() {
             if let Some(endpoint) = endpoint {

@@ -35,10 +35,12 @@ impl Router {
         }
         let topic = self.topics.insert(name)?;
         let hash = hash(name.as_bytes());
+        // If this node has left the topic recently, `left` is the end of the backoff that began then.
         self.left_topics.retain(|(_, until)| *until > now);
         let left = self.left_topics.iter().find(|(other, _)| *other == hash).map(|(_, until)| *until);
         for peer in self.peers.values_mut() {
             peer.outbox.subscribe(true, name);
+            // `other_topics` has the hashes of the peer's topics that this node has not joined.
             if peer.other_topics.remove(hash) {
                 peer.subscribed.insert(topic);
             }
@@ -145,8 +147,9 @@ impl Router {
     }
 
     /// Whether a connection has recently carried much data in either direction, so that a ping or its answer
-    /// may be queued behind more. A peer whose stream is full may send no receipts, so it gets the time that
-    /// a yamux window takes at 256 kbit/s.
+    /// may be queued behind more. That is so while this node still owes the peer receipts, or shortly after
+    /// the peer's latest progress in reading. A peer whose stream is full may send no receipts, so it gets
+    /// extra time: as much as a yamux window takes at 256 kbit/s.
     #[doc(hidden)]
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
         let has_taken = |peer: &Peer| {
@@ -208,8 +211,9 @@ impl Router {
     fn on_subscriber(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
         let in_mesh = self.mesh(topic).count();
         let Some(peer) = self.peers.get_mut(id) else { return };
-        // Each change causes an event, so ignore a peer that keeps leaving and joining. An honest one cannot
-        // leave more topics than it has.
+        // Each change causes an event, so ignore a peer that keeps leaving and joining. The budget's `left`
+        // counts how often it has left a topic in this heartbeat. An honest peer cannot leave more topics
+        // than it has.
         if peer.budget(now).left > self.bounds.peer_topics {
             return;
         }
@@ -283,7 +287,8 @@ impl Router {
         let mut missing = Vec::new();
         for id in peer.charge_ids(ids, now) {
             useful += id.len();
-            // An ID of another length than ours is foreign, and is known by its hash.
+            // An ID of another length than ours is *foreign*, and is known by its hash. `own` is `Ok` if the
+            // ID has our length.
             let own = <&MessageId>::try_from(id);
             // The hash of a foreign ID is inverted. Otherwise a peer could offer the data of a short message as
             // an ID, and the message itself would count as a duplicate.
@@ -345,9 +350,10 @@ impl Router {
         if peer.mesh.contains(topic) {
             return;
         }
-        // A full mesh still accepts a peer that this node dialled. If it is not above D_high yet, it also
-        // accepts a further source that it needs: a peer that is not idle, and that is in another IP network
-        // than the present sources. See `Sources` in `heartbeat.rs`.
+        // A mesh is full at `high` peers, gossipsub's D_high. It then still accepts a peer that this node
+        // dialled. At exactly `high`, it also accepts a further source of messages that it needs: a peer that
+        // is not idle, and that is in another IP network than the present sources. See `Sources` in
+        // `heartbeat.rs`.
         let is_welcome = peer.is_outbound || (in_mesh == high && sources.would_gain(peer));
         let backoff = peer.backoff_of(topic, now);
         if backoff.is_some() {
@@ -424,6 +430,7 @@ impl Router {
                 latest.push(entry);
             }
         }
+        // `latest` has the newest message first, so this queues the oldest first.
         while let Some(entry) = latest.pop() {
             peer.answer(entry, self.bounds.answer_bytes);
         }

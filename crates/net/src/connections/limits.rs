@@ -12,8 +12,9 @@ use crate::{
     relay::limits::CONNECTIONS,
 };
 
-/// How long a peer may stay silent before it confirms the last messages. At 1 Mbit/s, a yamux window takes 2
-/// s, and the system's buffer takes longer.
+/// Timeout of the ping that is sent behind the last messages to a peer, and whose answer confirms them. It is
+/// long because the ping waits for that data: at 1 Mbit/s, a yamux window takes 2 s, and the system's buffer
+/// takes longer.
 pub const DELIVERY_PING: Duration = Duration::from_secs(10);
 
 /// Maximum number of browser addresses of this node, and of each relay: both transports at twelve IP
@@ -40,8 +41,9 @@ const _: () = assert!(REDIAL_STEADY.as_secs() > REDIAL_MOST.as_secs());
 /// direct connection that replaces those may be duplicated as well.
 pub const CONNECTIONS_PER_PEER: u32 = 5;
 
-/// Maximum number of connections above the limit that are being closed in favour of another network. A peer
-/// that does not read can delay the close until `TCP_UNACKED`.
+/// Maximum number of connections above the node's connection limit. Such an excess lasts while connections
+/// are being closed to make room for peers of another IP network. A peer that does not read can delay the
+/// close until the TCP timeout `TCP_UNACKED`.
 pub const CLOSING_CONNECTIONS: usize = 32;
 
 /// Interval of pings on a connection. The first one is sent at once and measures the round-trip time. The transports
@@ -74,10 +76,11 @@ pub const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent liveness checks. Each has a stream and a task.
 pub const CHECKS_AT_ONCE: usize = 32;
 
-/// Number of duplicated peer IDs that are remembered as already logged, at 40 bytes each.
+/// Number of peer IDs for which this node remembers that it has logged that two running nodes use the same
+/// key (see `same_key.rs`). Each takes 40 bytes.
 pub const SAME_KEY_PEERS: usize = 16;
 
-/// Maximum number of concurrent reports of duplicated peer IDs. Each has a stream and a task.
+/// Maximum number of concurrent reports that two nodes use the same key. Each has a stream and a task.
 pub const SAME_KEY_REPORTS: usize = 4;
 
 /// Interval of identify exchanges on a long-lived connection; changes of address are pushed at once.
@@ -93,7 +96,7 @@ pub const IDENTIFY_BYTES: usize = 4096;
 
 const _: () = assert!(IDENTIFY_ADDRESS_BYTES >= BOOK_ADDRESSES * (ADDRESS_BYTES + 3));
 
-/// Minimum duration of a connection for the back-off to be reset when it closes.
+/// How long a connection must have lasted for its close to reset the back-off between dials of that peer.
 pub const REDIAL_SETTLED: Duration = Duration::from_secs(30);
 
 // ---- address book, pruning and admission --------------------------------------------------------
@@ -119,8 +122,8 @@ pub const BOOK_DHT_PEERS: usize = 128;
 /// Maximum number of peers in the book whose best source is mDNS. Any machine in the LAN can invent them.
 pub const BOOK_MDNS_PEERS: usize = 64;
 
-/// Maximum number of peers in the book whose best source is their own gossip announcement. Keys are free to
-/// create.
+/// Maximum number of peers in the book whose best source is their own gossip announcement. Anybody can create
+/// keys, and so invent such peers.
 pub const BOOK_MEMBER_PEERS: usize = 128;
 
 /// Maximum number of peers in the book whose best source is identify on an inbound connection.
@@ -134,8 +137,8 @@ pub const BOOK_PREFIX_PEERS: usize = 4;
 
 /// Number of consecutive failed dials after which an address that never worked is forgotten.
 ///
-/// With the delays below these are two minutes. An address that worked once, in this run or an earlier one, stays: our
-/// own link may be down.
+/// With the back-off between dials, that takes two minutes. An address that worked once, in this run or an
+/// earlier one, stays: our own link may be down.
 pub const BOOK_TRIES: u32 = 7;
 
 /// Number of consecutive failed dials after which an address is sorted behind those that failed less often.
@@ -145,7 +148,7 @@ pub const BOOK_DEMOTE_AFTER: u32 = 3;
 pub const BOOK_REDIAL_MOST: Duration = Duration::from_secs(5 * 60);
 
 /// Minimum delay after a failed dial, even if the operator or the LAN supplies a new address. It limits how
-/// often a malicious machine in the LAN can make this node dial its neighbours.
+/// often a malicious machine in the LAN can make this node dial other machines there.
 pub const BOOK_REDIAL_LEAST: Duration = Duration::from_secs(10);
 
 /// Maximum number of a peer's addresses that are dialled at once. A wrong address costs its owner a packet or
@@ -157,8 +160,8 @@ pub const MAINLINE_HOST_NAMES: usize = 16;
 
 const _: () = assert!(HEARSAY_NETWORKS >= BOOK_PEERS && HEARSAY_BURST >= BOOK_TRIES);
 
-/// Maximum number of peers in the saved address book. One of them has to be reachable when a router comes
-/// back.
+/// Maximum number of peers in the saved address book. It is enough if one of them is reachable when this node
+/// starts again.
 pub const SAVED_PEERS: usize = 64;
 
 /// Maximum number of addresses saved for one peer.

@@ -57,7 +57,7 @@ impl Hearsay {
         // For each network, how many more of its addresses may be kept.
         let mut tried: FlatMap<Prefix, usize> = FlatMap::default();
         addrs.retain(|addr| {
-            // Names are never hearsay.
+            // An address with a host name has no `next_hop`, and never counts as hearsay.
             let Some(ip) = scope::next_hop(addr).filter(|ip| !is_known(addr) && !dials.is_free(*ip)) else {
                 return true;
             };
@@ -110,7 +110,8 @@ struct Dials {
 impl Dials {
     fn answered(&mut self, network: Prefix, now: Instant) {
         self.unanswered.remove(&network);
-        // `store` evicts the bucket that is full first. Read as a bucket, that is the oldest connection time.
+        // `store` is made for token buckets, which are `Instant`s, and evicts the earliest one from a full
+        // table. Here that is the network whose latest connection is the oldest.
         rate_limit::store(&mut self.answered, limits::HEARSAY_NETWORKS, network, now);
     }
 

@@ -4,7 +4,7 @@
 //!
 //! ```proto
 //! message Message {
-//!   uint32 type = 1;  // the tag of the one further field, less 2
+//!   uint32 type = 1;  // 0 to 4; the body is the field below whose tag is type + 2
 //!   Register         { string ns = 1; bytes record = 2; uint64 ttl = 3; }               = 2;
 //!   RegisterResponse { uint32 status = 1; uint64 ttl = 3; }                             = 3;
 //!   Unregister       { string ns = 1; }                                                 = 4;
@@ -12,7 +12,9 @@
 //!   DiscoverResponse { repeated Register all = 1; bytes cookie = 2; uint32 status = 3; } = 6;
 //! }
 //! ```
-//! A cookie is the number of the next registration to send, in 8 bytes, followed by the namespace. rust-libp2p expects that form.
+//! A *cookie* lets a later discovery continue where a response has ended. It is the number of the next
+//! registration to send, in 8 bytes, followed by the namespace. rust-libp2p expects that form.
+//!
 //! Source: libp2p/specs, rendezvous/README.md.
 
 #[cfg(test)]
@@ -119,6 +121,8 @@ enum Rejection {
 
 impl RendezvousPoint {
     pub fn new(random: u32) -> Self {
+        // Different random values start at least 2^31 numbers apart, and all below 2^63, far from an
+        // overflow.
         let first = u64::from(random) << 31;
         RendezvousPoint { first, next: first, ..Self::default() }
     }
@@ -180,8 +184,8 @@ impl RendezvousPoint {
         }
         let others = || self.registrations.iter().filter(|entry| !entry.matches(&caller.peer, namespace));
         let own = others().filter(|entry| entry.caller.peer == caller.peer).count();
-        // A renewal from the same address always fits. One from another address needs a slot, and `has_slot`
-        // grants that only while more are free than the address's network holds.
+        // A renewal from the same address always fits. Any other registration needs one of the `most` slots.
+        // `has_slot` grants one only while more slots are free than the caller's network already holds.
         let has_room = self
             .registrations
             .iter()
@@ -221,6 +225,7 @@ impl RendezvousPoint {
             None if cookie.is_empty() => self.first,
             _ => return Err(Rejection::Cookie),
         };
+        // This server has not issued such a number since it started, so begin with the first registration.
         if next > self.next {
             next = self.first;
         }

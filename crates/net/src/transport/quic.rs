@@ -137,7 +137,8 @@ impl Transport {
         handshakes: Handshakes,
         uplinks: UplinkTable,
     ) -> Result<(Self, Driver), Error> {
-        // Unbounded: one for each listener and each dial with its own port, both limited by the swarm.
+        // The queue is unbounded. It gets one socket for each listener and for each dial with its own port,
+        // and the swarm limits both.
         let (sender, receiver) = async_channel::unbounded();
         let transport = Transport {
             setup: Setup::new(key, budget, handshakes)?,
@@ -181,7 +182,7 @@ impl Transport {
         Ok(())
     }
 
-    /// Opens a socket and passes it to the driver.
+    /// Opens a socket and passes it to the driver. With `listening`, the socket accepts inbound connections.
     fn open(&self, addr: SocketAddr, listening: bool) -> io::Result<Lease> {
         self.drive(Endpoint::bind(&self.setup, addr, listening, &self.sockets)?)
     }
@@ -200,6 +201,7 @@ impl Transport {
     }
 
     /// Takes the socket that has punched a hole to `target`, if there is one, and passes it to the driver.
+    /// `listening` is true if this node waits on it for the peer's dial, and false if this node dials.
     fn punched(&self, target: &address::Endpoint, listening: bool) -> io::Result<Option<Lease>> {
         let Some(socket) = self.sockets.take_punched(SocketAddr::new(target.ip, target.port)) else {
             return Ok(None);

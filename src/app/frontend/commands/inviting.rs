@@ -53,6 +53,7 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     )
     .answer_template("revoked the invitation {invitationId} to {room}");
 
+/// The slash command `/revoke`, which revokes one invitation or all of them.
 pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_from_chat)
     .takes(&[operand("id", "").json_field("invitation").times(Times::Optional)])
     .chat("revoke", "end one open invitation, or all")
@@ -84,7 +85,8 @@ pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
 pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, BadLine> {
     let mut chosen_terms = Terms::default();
     if features::PRIVATE.is_built {
-        // A program written for 0.4 may have its own field `once`, so only a boolean counts.
+        // A program written for warren 0.4, which ignored `once`, may use that field for its own data. So
+        // only a boolean counts.
         let is_once = fields.flag_if_any("once") == Some(true);
         chosen_terms = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
             .map_err(|why| BadLine::new("bad_value", why))?;
@@ -116,6 +118,8 @@ pub(in crate::app::frontend) fn terms(
 /// Builds `/revoke`. `/revoke all` and `/revoke ROOM` revoke all invitations, but a mistyped ID must not.
 fn revoke_from_chat(fields: &Fields) -> Result<Command, BadLine> {
     let word = fields.value.text("invitation");
+    // A word with a digit is taken for an ID, perhaps a mistyped one, and a word with a colon for the text of
+    // an invitation (`warren:…`). The name of the room is exempt.
     let names_one_invitation =
         word.contains(|c: char| c.is_ascii_digit() || c == ':') || InvitationId::parse(word).is_some();
     if features::PRIVATE.is_built && names_one_invitation && word != fields.value.text("room") {

@@ -39,7 +39,8 @@ use crate::{
 /// The init script of OpenWrt's package.
 pub(super) const INIT_SCRIPT: &str = "/etc/init.d/warren";
 
-/// The files in which Debian's package has the options of its service.
+/// The files in which Debian's package has the options of its service: the configuration file, and the
+/// environment file, which may set `WARREN_OPTIONS`.
 const SYSTEM_FILE: &str = "/etc/warren/warren.conf";
 const SYSTEM_VARIABLES: &str = "/etc/warren/warren.env";
 
@@ -95,12 +96,16 @@ impl Service {
 
     /// Fails if sudo, or the lack of it, would create a second node beside the one that the user has.
     pub(super) fn check_owner(&self, config: &Config) -> Result<(), CtlError> {
+        // Index 0 of `SERVICE_STATE_DIRS` and of `SERVICE_SOCKETS` is for the system-wide systemd service,
+        // and index 1 is for OpenWrt.
         match self.kind {
             Kind::Procd => Ok(()),
             Kind::System if Path::new(SERVICE_STATE_DIRS[0]).join("identity.key").exists() => Ok(()),
             Kind::System => other_node::check_sudo(),
             Kind::User | Kind::None => match other_node::check_persistent(config) {
-                // `down` stops the service wherever its files are, and `up` checks them with the unit.
+                // `Moved` means that the service keeps its key in another directory than this shell would
+                // use. That is no error here: `down` stops the service wherever its files are, and `up`
+                // checks the directories later, in `user_unit`.
                 Err(OtherNode::Moved(_)) if self.kind == Kind::User => Ok(()),
                 checked => checked,
             },
@@ -147,8 +152,8 @@ impl Service {
         }
     }
 
-    /// Prepares the installation of a user's unit, and checks that the unit can run the node of this shell.
-    /// Returns `None` for the other kinds of service.
+    /// Prepares the installation of a user's unit, and checks that the unit can run the node with the
+    /// directories that this shell's environment selects. Returns `None` for the other kinds of service.
     pub(super) fn user_unit(&self) -> Result<Option<Installation>, CtlError> {
         // A build without the feature `history` does not read a user's configuration, so `up` has already
         // failed in such a build.
@@ -165,7 +170,8 @@ impl Service {
         let unit = UserUnit::new(manager, &unit_path).ok_or_else(no_home)?;
         unit.check_move(&dirs)?;
         let program = files::own_program();
-        // A path that no unit can name is refused before anything is written.
+        // These two calls only generate the texts, so that a path that no unit can name is refused before
+        // anything is written.
         unit.unit(&program)?;
         unit.drop_in(&dirs, runtime_dir().as_ref())?;
         Ok(Some(Installation { unit, dirs, program }))
@@ -183,7 +189,8 @@ impl Service {
     pub(super) fn is_outdated(&self) -> Result<bool, CtlError> {
         let pid = self.query(&["show", "--value", "--property=MainPID", "warren.service"])?;
         let process = Path::new("/proc").join(pid.trim());
-        // A node up to 0.5 does not report this itself.
+        // Linux appends " (deleted)" if the program's file was removed or replaced, as by an upgrade. A node
+        // up to 0.5 does not report that itself.
         if fs::read_link(process.join("exe")).is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"))
         {
             return Ok(true);
@@ -255,7 +262,8 @@ pub(super) struct Installation {
 }
 
 impl Installation {
-    /// Writes the unit and its drop-in where they differ, and returns the paths of the written files.
+    /// Writes the unit and its drop-in (a file that extends the unit), each only if its file differs. Returns
+    /// the paths of the written files.
     pub(super) fn write(&self, service: &Service) -> Result<Vec<PathBuf>, CtlError> {
         let Installation { unit, dirs, program } = self;
         let mut written = Vec::new();

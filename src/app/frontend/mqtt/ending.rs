@@ -30,6 +30,7 @@ impl Server {
             None if !self.room.events.is_awaited() => return Poll::Pending,
             None => broker.begin_stop(next, self.stored.as_ref().is_some_and(SessionFile::is_on_disk)),
             Some((_, number)) if number != next.1 => broker.stop = Some(next),
+            // Wait until the deadline while the broker has just done some `work`, or has more to send.
             Some((until, _)) if broker.now < until && (broker.work > 0 || !broker.is_drained()) => {}
             Some(_) => {
                 if !broker.outbox.is_empty() {
@@ -41,7 +42,7 @@ impl Server {
                 if let Some(stored) = &mut self.stored {
                     stored.save(&mut self.broker, &self.room);
                 }
-                // The node has been waiting for this call.
+                // This lets the node, which has been waiting for the server, continue its shutdown.
                 self.room.events.release();
                 self.room.client.stop_node();
                 return Poll::Ready(());

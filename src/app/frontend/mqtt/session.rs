@@ -1,4 +1,5 @@
-//! A client's session (4.1 of MQTT 5): its subscriptions, its will and its queue of messages.
+//! A client's session: its subscriptions, its will and its queue of messages. Numbers such as 4.1, which
+//! defines sessions, are sections of the MQTT 5 specification.
 //!
 //! The broker offers each message to each session, and the session queues it if a subscription matches. A
 //! *persistent* session outlives its connection. When its queue is full, it *defers* messages, and reads them
@@ -6,7 +7,7 @@
 //!
 //! The *log* is the room's messages in the order in which this node delivers them, and an *offset* is a
 //! position in it. The *journal* is the file in which sessions survive a crash, and a *commit* is one write
-//! to it. A payload that is too large for a message of the room is a *body*, which is fetched separately.
+//! to it.
 
 mod changes;
 mod choosing;
@@ -45,8 +46,8 @@ pub(super) struct Session {
     pub(super) user: String,
     /// The number of the session's latest connection.
     pub(super) connection: u32,
-    /// Whether the connection was paused, and has not caught up with its input. A takeover would discard
-    /// those packets.
+    /// Whether the connection was paused, and has not caught up with its input. A takeover of the session by
+    /// a new connection would discard the unread packets.
     pub(super) has_input_backlog: bool,
     /// Since when the session has no connection. `None` while its client is connected.
     pub(super) offline_since: Option<Uptime>,
@@ -58,7 +59,7 @@ pub(super) struct Session {
     /// The state by which the broker notices that the client has moved to another broker of the room.
     pub(super) device: Device,
     pub(super) subscriptions: Subscriptions,
-    /// Packet identifiers of the client's messages at QoS 2 that it has not released.
+    /// Packet identifiers of the client's messages at QoS 2 for which it has not sent the PUBREL yet.
     pub(super) unreleased: Vec<u16>,
     pub(super) queue: Queue,
     /// Whether the session was restored after a restart. It then gets what was published since the stop.
@@ -121,7 +122,8 @@ pub(super) struct DeliveryOptions {
     /// Whether the message need not wait for the retained messages of new subscriptions, because it is one of
     /// them or was queued before them.
     precedes_replays: bool,
-    /// The pending request for the message's large payload.
+    /// The pending request for the message's *body*: a payload that is too large for a message of the room,
+    /// and is fetched separately.
     body: Option<Request>,
     /// Whether a request for the large payload has failed. It is repeated only while the message is the
     /// retained one of its topic.
@@ -182,6 +184,7 @@ impl Session {
     ) {
         let Some(mut options) = self.delivery_options(message, false, Some(offset)) else { return };
         let queue = &mut self.queue;
+        // Skip a message that No Local may exclude, and one at QoS 0 from before the client's latest connect.
         if is_of_own_client && options.has_no_local
             || options.qos == 0 && !queue.deferred.was_connected_at(offset)
         {
@@ -253,6 +256,7 @@ impl Session {
             }
             _ => {}
         }
+        // This retained message overtakes the deferred ones, which may include an older value of its topic.
         if is_behind && message.is_retained && !message.topic.starts_with(SYSTEM) {
             queue.deferred.on_overtaken(message);
         }
@@ -280,7 +284,8 @@ impl Session {
 }
 
 impl Queue {
-    /// Queues a message that was not deferred. It goes ahead of retained messages that wait for deferred ones.
+    /// Queues a message that was not deferred. If the retained messages of new subscriptions are still
+    /// waiting for deferred messages, this one need not wait for them.
     pub(super) fn push(&mut self, message: &Arc<Publication>, mut options: DeliveryOptions) {
         options.precedes_replays |= self.deferred.holds_replays();
         self.append(message, options);
@@ -448,10 +453,12 @@ impl Delivery {
             message.write_properties(&mut properties, now);
             packet::write_variable(&mut length, properties.len());
         }
+        // The flags in the packet's first byte are DUP (bit 3), QoS (bits 2 and 1) and RETAIN (bit 0).
         let first = PUBLISH | u8::from(is_repeated) << 3 | options.qos << 1 | u8::from(options.is_retained);
         let id = &self.id.to_be_bytes()[..if options.qos > 0 { 2 } else { 0 }];
         let topic = message.topic.as_bytes();
         let before = to.output.len();
+        // A body is not written here. `missing` is its length, and `to.download` sends it after the head.
         let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
         let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, payload];
         packet::write_head(&mut to.output, first, &parts, missing);

@@ -45,6 +45,7 @@ pub(in crate::app::frontend) fn invitation(
 ) -> Option<ParsedLine> {
     // These commands may contain an invitation on purpose. A leading `//` sends a line as text.
     let is_passed_on = ["//", "/msg", "/revoke"].iter().any(|start| text.starts_with(start));
+    // `bare` is the text without `/join`, and without leading white space or the quote marks of an e-mail.
     let bare = text.strip_prefix("/join").unwrap_or(text).trim_start_matches(is_filler).trim_end();
     let is_in_sentence = bare.contains(' ') && !bare.contains('\n') && !Invitation::begins(bare);
     // An invitation to a public room is no secret, so it may be sent within a sentence, or by a program.
@@ -52,6 +53,7 @@ pub(in crate::app::frontend) fn invitation(
     let found = collector.feed(text, detects_public_invitations, Instant::now())?;
     Some(match found.parse() {
         _ if is_passed_on => parse(text, current, is_typed),
+        // An invitation is not accepted if it only appears within a sentence.
         Ok(invitation) if !(is_in_sentence && text.contains("warren:")) => accept(invitation),
         Err(error @ (InvitationError::NotBuilt | InvitationError::Room(_))) => bad(error),
         _ => ParsedLine::Bad(NO_WHOLE_INVITATION.into()),
@@ -67,7 +69,8 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
         return ParsedLine::Nothing;
     }
     // The node checks messages for recovery codes, too. But it would miss a mistyped code, or one that a
-    // command takes for a name.
+    // command takes for a name. So a typed line is refused if it has anything like a code (`is_in`), and a
+    // program's line if it is a slash command with an exact code (`find`).
     if features::PRIVATE.is_built
         && if is_typed {
             RecoveryCode::is_in(line)

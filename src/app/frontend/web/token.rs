@@ -30,7 +30,7 @@ impl Token {
     /// Loads the token from a file, which is created if it is missing. Without a path, each start has a new
     /// token.
     pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
-        // A longer file cannot be a token file.
+        // `WEB_TOKEN_FILE_BYTES` limits what is read, since a longer file cannot be a token file.
         let (file, bytes) = StateFile::open_cache(path, WEB_TOKEN_FILE_BYTES, faults);
         let stored = path.zip(bytes).and_then(|(path, bytes)| read(path, &bytes, &file));
         let mut token = Self { file, path: path.map(Into::into), ..Self::new()? };

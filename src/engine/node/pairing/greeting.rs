@@ -47,7 +47,8 @@ impl<'a> Greeting<'a> {
     /// sender gets in the list of members of a private room. It consists of a person and a device.
     pub(super) fn nick(&self, sender: &PeerId, roster_name: Option<&RosterName>) -> Nick {
         let name = match roster_name {
-            // A contact with the name of a person would hide that person's other devices.
+            // If the sender calls itself `ada` and is `ada/phone` in the room, the contact becomes
+            // `ada-phone`. A contact named `ada` would hide that person's other devices.
             Some(roster_name) if roster_name.is_of(self.name) => {
                 format!("{}-{}", self.name, roster_name.device().unwrap_or("device"))
             }

@@ -1,5 +1,5 @@
-//! Marks: envelopes that matter only for a few seconds, such as typing indicators. They have no line number,
-//! and no member stores them.
+//! Marks: envelopes that matter only for a few seconds, such as typing indicators. Unlike the author's
+//! lasting messages, they have no sequence number, and no member stores them.
 //!
 //! Versions 0.1 and 0.2 do not know these kinds, so they forward marks and show nothing.
 //!
@@ -34,6 +34,8 @@ pub(crate) fn seal(
     peers: &[PeerId],
 ) -> Result<Vec<u8>, SigningError> {
     let mut content = Content { version: VERSION, time: time.bits(), kind, ..Content::default() };
+    // Both fields describe `time`: by how many seconds it is ahead of the time to show, and whether the
+    // author took the time from its neighbours.
     content.lead = header.lead;
     content.borrowed = header.is_borrowed;
     content.author = key.public().encode_protobuf();

@@ -63,11 +63,13 @@ struct TrackedInvitation {
     /// The invitation's end, in seconds since 1970.
     expires: u32,
     status: Status,
-    /// When the invitation's whole lifetime will have passed since this process first saw it.
+    /// When the invitation's whole lifetime will have passed since this process first saw it. This deadline
+    /// and the next two are in elapsed time, so that no step of the system clock moves them.
     lifetime_end: Option<Steady>,
-    /// When the invitation expires by the latest confirmed reading.
+    /// When the invitation expires, according to the latest confirmed reading of the clock.
     confirmed_end: Option<Steady>,
-    /// When the invitation expires by the latest reading, if it was valid then.
+    /// When the invitation expires, according to the latest reading of the clock, confirmed or not. `None`
+    /// unless the invitation was valid at that reading.
     expected_end: Option<Steady>,
 }
 
@@ -159,6 +161,7 @@ impl TrackedInvitation {
         let lifetime = Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds();
         let lifetime = Duration::from_secs(lifetime.into());
         let end = Timestamp::from_ms(u64::from(self.expires) * 1000);
+        // This is `end` in elapsed time: now, plus the time that is left according to the clock.
         let end_by_clock = clock.steady + end.ms().cast_signed() - clock.time.ms().cast_signed();
         self.lifetime_end.get_or_insert(clock.steady + millis(lifetime));
         if clock.is_confirmed {

@@ -31,7 +31,7 @@ pub(super) struct Answer<'a> {
     pub(super) transaction: Transaction,
     /// The ID of the answering node, or `None` in an error response.
     pub(super) id: Option<Id>,
-    /// Where the query came from, BEP 42.
+    /// This node's external address: the source of the query, as the answering node saw it (BEP 42).
     pub(super) seen: Option<SocketAddr>,
     /// The write token, which a put to this node has to repeat.
     pub(super) token: Option<&'a [u8]>,
@@ -44,6 +44,10 @@ pub(super) struct Answer<'a> {
 
 impl Query<'_> {
     /// Encodes the query. The keys are written in sorted order, as bencoding requires.
+    ///
+    /// The literals are ready-made bencoding: `d…e` is a dictionary, `l…e` a list, `i1e` the number 1, and
+    /// `2:id` the string "id". `put_string` appends such a literal, and then its last argument as a string.
+    /// The result is `{a: {id: own, …}, q: method, ro: 1, t: transaction, y: "q"}`.
     pub(super) fn encode(&self, own: &Id, target: &Id, transaction: Transaction) -> Vec<u8> {
         let mut out = Vec::new();
         put_string(&mut out, "d1:ad2:id", own);
@@ -74,7 +78,7 @@ impl Query<'_> {
             }
         };
         put_string(&mut out, "e1:q", method);
-        // BEP 43: this node answers no queries.
+        // `ro` (read-only, BEP 43) says that this node answers no queries.
         put_string(&mut out, "2:roi1e1:t", &transaction);
         out.extend_from_slice(b"1:y1:qe");
         out
@@ -85,6 +89,8 @@ impl<'a> Answer<'a> {
     /// Parses an answer. Returns `None` if the message is malformed, oversized, or a query.
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (message, []) = bencode::split(bytes)? else { return None };
+        // `y` is the type of the message: `r` for a response, whose fields are under the key `r`, or `e` for
+        // an error.
         let (body, id) = match message.get("y").string()? {
             b"r" => {
                 let body = message.get("r");

@@ -19,10 +19,12 @@ pub async fn addresses(name: &str, _: Config) -> Result<Vec<IpAddr>, LookupError
     Err(LookupError(name.into()))
 }
 
+/// Finds no address. The real function looks a name up in one IP family, and its `bool` selects IPv6.
 pub(crate) async fn of_family(_: &str, _: bool) -> Vec<IpAddr> {
     Vec::new()
 }
 
+/// Returns `addr` unchanged if it begins with an IP address, and fails if it begins with a name.
 pub(crate) async fn resolve(addr: Multiaddr, _: Config) -> Result<Vec<Multiaddr>, LookupError> {
     match crate::scope::next_hop(&addr) {
         Some(_) => Ok(vec![addr]),

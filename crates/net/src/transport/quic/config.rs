@@ -32,16 +32,17 @@ use crate::{
     unread::Budget,
 };
 
-/// Size of quinn-proto's buffer for received datagrams, in bytes. It only has to hold the datagrams of one
-/// packet, because they are taken out at once.
+/// Size of quinn-proto's buffer for received QUIC datagrams (RFC 9221), in bytes. A `Carrier` uses them for
+/// forwarded UDP. The buffer only has to hold the datagrams of one packet, because they are taken out at
+/// once.
 const CARRIER_PACKET_BYTES: usize = 8 * 1024;
 
 /// Interval between searches for a larger MTU. On a link with a small MTU, each search loses several full
 /// datagrams.
 const QUIC_MTU_SEARCH: Duration = Duration::from_secs(6 * 60 * 60);
 
-/// Number of packets for which a slow machine asks for one acknowledgement, instead of the usual two. It
-/// equals the smallest burst of pacing.
+/// Number of packets for which a slow machine (one without AES instructions) asks for one acknowledgement,
+/// instead of the usual two. It equals the smallest burst of pacing.
 const QUIC_ACK_PACKETS: u32 = 10;
 
 /// How long a slow machine lets its peer delay the acknowledgement of fewer packets. It is half of the
@@ -77,6 +78,7 @@ impl Setup {
     pub(super) fn with_keys(key: &Keypair, keys: Keys, handshakes: Handshakes) -> Result<Self, Error> {
         let credentials = tls::Credentials::new(key).map_err(Error::tls)?;
         let congestion = Arc::default();
+        // The final `false` is `has_http3`, which only `add_webtransport` turns on.
         let server = Arc::new(server_config(
             credentials.server_config().map_err(Error::tls)?,
             &keys,
@@ -90,6 +92,7 @@ impl Setup {
 
     /// Makes the server configuration accept WebTransport too, with its ALPN and its certificates.
     pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
+        // `true` makes the client's certificate optional, since a browser presents none.
         let mut tls = self.credentials.server_config_with(true).map_err(Error::tls)?;
         let server = Arc::new(WebTransport::new(key, self.handshakes.clone(), tls.cert_resolver));
         tls.cert_resolver = server.clone();
@@ -130,8 +133,8 @@ pub(super) struct DialConfig {
     pub(super) offer: Rhythm,
 }
 
-/// Returns the keep-alive schedule that a listener offers. A listener always accepts rare keep-alives, so the
-/// dialler decides whether the usual schedule applies.
+/// Returns the keep-alive schedule that a listener offers. It is never the usual one, which applies if either
+/// end offers it. So the dialler decides whether the usual schedule applies.
 pub(super) fn listeners_offer(handshakes: &Handshakes) -> Rhythm {
     if handshakes.is_metered() { Rhythm::Metered } else { Rhythm::Punched }
 }
@@ -170,8 +173,8 @@ pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast
     config
 }
 
-/// Returns the receive window of each stream, in bytes. It depends on the memory budget, because each peer
-/// can make a small machine hold this many unread bytes on its gossip stream.
+/// Returns the receive window of each stream, in bytes. With a memory budget below 48 MiB, it is a 48th of
+/// that budget, because each peer can make a small machine hold this many unread bytes on its gossip stream.
 pub(super) fn stream_window() -> u32 {
     match memory::budget() {
         budget @ ..memory::limits::AMPLE_BYTES => (budget / memory::limits::STREAM_PART) as u32,

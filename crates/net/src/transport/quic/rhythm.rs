@@ -43,8 +43,9 @@ const QUIC_KEEP_ALIVE_METERED: Duration = Duration::from_secs(100);
 
 /// How long an end of a metered connection sends nothing before it sends a nudge.
 ///
-/// The first value suits the many NATs that forget a mapping after 30 s; the fourth nudge would come just
-/// after the ping. The other values are for NATs that turn out to forget after 20, 15 and 10 s.
+/// The first value suits the many NATs that forget a mapping after 30 s. With it, three nudges fit between
+/// two pings: a fourth would be due after 104 s, just after the ping. The other values are for NATs that turn
+/// out to forget after 20, 15 and 10 s.
 const QUIC_NUDGES: [Duration; 4] =
     [Duration::from_secs(26), Duration::from_secs(18), Duration::from_secs(13), Duration::from_secs(8)];
 
@@ -153,6 +154,8 @@ impl KeepAlive {
             Rhythm::Punched => (QUIC_KEEP_ALIVE_PUNCHED, QUIC_GRACE_PUNCHED, limits::QUIC_PING_AGAIN),
             Rhythm::Metered => (QUIC_KEEP_ALIVE_METERED, patience, patience),
         };
+        // The listener waits a little longer, so that the dialler's ping normally arrives first and is the
+        // only one.
         if !is_dialler {
             interval += const { limits::QUIC_KEEP_ALIVE_ACCEPTED.saturating_sub(limits::QUIC_KEEP_ALIVE) };
         }

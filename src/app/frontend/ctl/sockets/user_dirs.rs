@@ -32,7 +32,7 @@ pub(crate) struct NodeFiles {
     pub(crate) key: PathBuf,
     /// The paths of the state files.
     pub(crate) kept: Kept,
-    /// The socket that the configuration names.
+    /// The control socket, if the configuration file names one.
     pub(crate) control: Option<PathBuf>,
 }
 
@@ -104,6 +104,7 @@ impl Variables {
     /// Adds the assignments of a drop-in that `warren up` has written.
     pub(crate) fn with_drop_in(mut self, text: &str) -> Self {
         for word in text.lines().filter_map(|line| line.strip_prefix("Environment=")) {
+            // A unit file writes a literal `%` as `%%`.
             if let Some((name, value)) = unquote(word).replace("%%", "%").split_once('=') {
                 self.0.push((name.into(), value.into()));
             }

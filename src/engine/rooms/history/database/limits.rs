@@ -1,7 +1,7 @@
 //! The limits of the database that several of its modules share.
 
-/// The lowest size limit, in bytes. The empty tables, the write-ahead log and a few of the largest messages
-/// fit into it.
+/// The lowest value that the database's size limit may have, in bytes. The empty tables, the write-ahead log
+/// and a few of the largest messages fit into it.
 pub(super) const MIN_DISK_BYTES: u64 = 512 * 1024;
 
 /// Bytes of a page. Smaller pages cost more system calls for each large message.
@@ -14,5 +14,6 @@ pub(super) const SMALL_DISK_BYTES: u64 = 256 * 1024 * 1024;
 /// another node). A commit then writes a quarter as much.
 pub(super) const SMALL_PAGE_BYTES: u64 = 1024;
 
-/// Maximum bytes of messages in one answer, whatever the query allows. warren 0.2 keeps so much by default.
+/// Maximum bytes of messages that one query returns, even if it asks for more. That is the size of the
+/// history that warren 0.2 keeps by default.
 pub(super) const ANSWER_BYTES: usize = 4 * 1024 * 1024;

@@ -21,6 +21,7 @@ pub(super) async fn execute(service: &mut Service, own: IpAddr, job: Job) -> Res
             return Ok(Done::Unmapped);
         }
     };
+    // An empty `RemoteHost` and the `RemotePort` 0 are wildcards.
     let arguments = [
         ("RemoteHost", String::new()),
         ("RemotePort", "0".into()),

@@ -42,6 +42,7 @@ pub(super) fn resolve(config: &Config) -> BoxFuture<'static, Vec<Lookup>> {
 
 /// Returns the addresses to query: the first address of each name and family, followed by the second ones.
 pub(super) fn in_order(found: &[Lookup]) -> Vec<SocketAddr> {
+    // Here `rank` is an index into the addresses that one name has in one IP family.
     let of_rank = |rank| found.iter().flatten().flat_map(move |of_name| of_rank(of_name, rank));
     // A name with two addresses may be one server with both. Two destinations are enough to find out whether
     // the NAT's mapping depends on the destination.
@@ -95,7 +96,7 @@ pub(super) fn local(bound: SocketAddr, server: SocketAddr, uplinks: &UplinkTable
     // The node may send by another interface than the kernel would choose, or through a NAT64.
     match uplinks.lookup(server.ip(), None) {
         Egress::Uplink(exit) => return Some((exit.ip, bound.port()).into()),
-        // The socket has no IPv4 address.
+        // The request leaves as IPv6, so there is no local IPv4 address to put in place of the wildcard.
         Egress::Nat64(_) => return Some(bound),
         Egress::Kernel => {}
     }
