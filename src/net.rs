@@ -21,11 +21,11 @@ use crate::base::model::limits::ROOMS;
 // Each room needs one gossip topic and one key in the DHT.
 const _: () = assert!(TOPICS == ROOMS && DHT_KEYS_PER_PROVIDER == ROOMS);
 
-// A room has as many connections as there are neighbours to which an author pushes its own messages.
-// `MESH[0]` is gossipsub's D.
+// A room has as many connections as there are neighbours to which an author pushes its own messages. `served`
+// computes that number from `MESH[0]`, the desired number of mesh peers (gossipsub's D).
 const _: () = assert!(served(MESH[0]) == ROOM_LINKS);
 
-// Gossip expects the transport to accept yamux's initial window before the peer reads.
+// Gossip's idea of how many bytes the transport accepts before the peer reads any is yamux's initial window.
 const _: () = assert!(TRANSPORT_WINDOW == YAMUX_WINDOW as usize);
 
 // Gossip waits for a slow peer as long as TCP waits for an acknowledgement.

@@ -5,8 +5,7 @@
 //! At a terminal, that side is `interactive`, which keeps the line being typed below the messages. With a
 //! pipe, and in builds without the line editor, it is a plain writer.
 //!
-//! A terminal in another process can also *attach* to a running node, and then uses the same input side. Some
-//! commands lead to a *question*: whether the node may use BitTorrent's DHT to find peers (see `question`).
+//! A terminal in another process can also *attach* to a running node, and then uses the same input side.
 
 mod input;
 #[cfg_attr(not(feature = "terminal"), path = "terminal/inert.rs")]
@@ -182,6 +181,7 @@ async fn read(
     replies: Sender<ScreenUpdate>,
     attached: Option<&AttachedTerminal>,
 ) -> io::Result<()> {
+    // A closure, so that the compiler sees a constant `None` in builds in which no terminal can attach.
     let attached = || if features::HAS_ATTACHING { attached } else { None };
     let mut question = Question::new(matches!(source, Source::Editor(_)));
     let handle = style.node;
@@ -189,7 +189,8 @@ async fn read(
     let mut current = attached().and_then(|attached| attached.room.clone());
     let mut updates = Vec::new();
     let mut pending_sends = Vec::new();
-    // Set at the start, and after a successful command that may need the DHT.
+    // The reason, if any, to raise the *question*: whether the node may use BitTorrent's DHT to find peers.
+    // It is set at the start, and after a successful command that may need the DHT.
     let mut occasion_to_ask = Some(Occasion::Join);
     loop {
         if pending_sends.len() >= SENDS || !input.is_ready() {
@@ -229,6 +230,7 @@ async fn read(
                 parsed
             }
         };
+        // Messages are pipelined: the next line is read without waiting for the node's answer.
         if let ParsedLine::UserCommand(UserCommand { command: command @ Command::Send { .. }, .. }) = parsed {
             pending_sends.extend(handle.enqueue(input.with_send_mode(command)).await);
             continue;
@@ -271,6 +273,7 @@ async fn execute(
     let on_success = Occasion::of(&command, &asked);
     match style.node.request(input.with_send_mode(command)).await {
         Ok(answer) => {
+            // The command has chosen a room, so later lines are no longer meant for one that was not joined.
             if !matches!(room_change, RoomChange::Stay | RoomChange::Leave(_)) {
                 input.is_join_pending = false;
             }
@@ -431,7 +434,7 @@ fn apply_answer(
     }
     let RoomChange::Leave(room) = room_change else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
-        // This fails if the first of the remaining rooms must not become the default, since it is the public
+        // The first of the remaining rooms becomes the current one. The check fails if that is the public
         // lobby and the user has never asked for it.
         if let Err(refusal) = style.node.check_default() {
             *current = None;

@@ -38,6 +38,7 @@ impl Kind {
 
 impl FileMetadata {
     pub(crate) fn of(metadata: &Metadata) -> Self {
+        // `0o100` is the owner's permission to execute.
         let kind = match (metadata.is_dir(), metadata.mode() & 0o100) {
             (true, _) => Kind::Folder,
             (false, 0) => Kind::File,

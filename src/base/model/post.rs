@@ -3,8 +3,7 @@
 //! One post comes from one signed envelope, which can carry a batch of messages, called *lines* here. An
 //! author numbers its lines from 0 within a *run*, which begins when the author starts. Posts are put in
 //! order, and then appended as [`Appended`] to the room's *log*: its lines in the order in which this node
-//! delivers them. An *offset* is a position in the log. A *history* is the earlier messages that a node keeps
-//! and passes to its *neighbours*, the members to which it is connected.
+//! delivers them. An *offset* is a position in the log.
 
 use libp2p::PeerId;
 
@@ -30,11 +29,12 @@ pub(crate) struct Post {
     pub(crate) origin: Origin,
     /// Whether the post is the last of its run.
     pub(crate) is_goodbye: bool,
-    /// Whether the author has crashed, and does not know if the run had more lines.
+    /// Whether the author crashed during this run, and after its restart does not know if the run had more
+    /// lines.
     pub(crate) is_cut: bool,
     /// When the post was written, by this node's monotonic clock.
     pub(crate) written: Dating,
-    /// Seconds by which `time` is ahead of the time to display.
+    /// Seconds to subtract from `time` to get the time to display.
     pub(crate) lead: u32,
     /// Milliseconds from the beginning of the run to this post.
     pub(crate) run_age: Steady,
@@ -61,7 +61,8 @@ impl Default for Standing {
     }
 }
 
-/// How a post reached this node.
+/// How a post reached this node. A *history* is the earlier messages that a node keeps and passes to its
+/// *neighbours*, the members to which it is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Gossip,
@@ -151,7 +152,7 @@ impl Post {
 
 impl Appended {
     /// Returns the number of offsets before the post that represent losses: one for each line of the gap, and
-    /// one for a loss of unknown size.
+    /// one more if the post `is_cut`, for a loss of unknown size.
     pub(crate) fn lost_offsets(&self) -> u32 {
         self.gap.saturating_add(self.post.is_cut.into())
     }

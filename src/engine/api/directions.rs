@@ -36,6 +36,8 @@ impl Directions<'_> {
                 |addr: &Multiaddr| addr.iter().take_while(|part| *part != Protocol::P2pCircuit).collect();
             options.extend(self.open.iter().find_map(|addr| bootstrap_option(&first_hop(addr))));
         }
+        // These options suffice if the mainline DHT is off, or if a relay is known to work. Otherwise the DHT
+        // is offered too, and named peers that are private or still being dialled fill an empty list.
         if !options.is_empty() && (self.mainline.is_none() || self.has_proven_relay()) {
             return options;
         }

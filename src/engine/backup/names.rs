@@ -30,7 +30,9 @@ pub(super) fn is_foreign(name: &str) -> bool {
         || [RESTORE_STAGE, "commands-lock", "cursor-disks", "lost+found", "other-nodes"].contains(&name)
 }
 
-/// Whether an entry is left out because it would be wrong at a later time or on another machine.
+/// Whether an entry is left out because it would be wrong at a later time or on another machine. That
+/// includes `history-disk`, which records where the history's disk is mounted, and the temporary files of
+/// atomic writes, which `files::target_of` recognises.
 ///
 /// The file `runs` records how far the node has numbered its messages. An old copy would tell the members
 /// that the node's messages ended where the backup was made. Old transfers and unsent messages would be sent
@@ -39,8 +41,8 @@ pub(super) fn is_transient(name: &str) -> bool {
     [PLACES, "history-disk", "outbox", RUNS, "transfers"].contains(&name) || files::target_of(name).is_some()
 }
 
-/// Whether an entry belongs to a history, whose directory may also contain other files. Versions 0.2 and 0.3
-/// wrote `NNNNNNNN.log`.
+/// Whether an entry belongs to a history, whose directory may also contain other files. `bodies` has the
+/// payloads that are too large for a message. Versions 0.2 and 0.3 wrote `NNNNNNNN.log`.
 pub(super) fn belongs_to_history(name: &str) -> bool {
     let is_number = |stem: &str| stem.len() >= 8 && stem.bytes().all(|byte| byte.is_ascii_digit());
     [DATABASE, WAL, "history.db-journal", MQTT_JOURNAL, "bodies"].contains(&name)

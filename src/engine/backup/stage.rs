@@ -52,8 +52,8 @@ pub(super) struct Stage {
     is_obsolete: IsObsolete,
     /// Whether the destination directory was created for this restore.
     is_new: bool,
-    /// Whether this restore or an interrupted one may have moved files. The staging folder must then remain
-    /// as a marker.
+    /// Whether this restore or an interrupted one may have moved files. The staging folder must then remain:
+    /// a node that finds it but no identity key knows that a restore was interrupted.
     is_unfinished: bool,
 }
 
@@ -136,7 +136,8 @@ impl Stage {
         Ok(Some(aside))
     }
 
-    /// Moves the staged entries into the destination directory, the key last.
+    /// Moves the staged entries into the destination directory. The identity key goes last, so that its
+    /// presence shows that the restore is complete.
     pub(super) fn install(mut self) -> Result<()> {
         for name in list(&self.path.join(RESTORE_STAGE), &|_, _| true)?.iter().rev() {
             move_entry(name, &self.folder, &self.dir).map_err(|e| cannot("move files to", &self.path, e))?;
@@ -158,8 +159,8 @@ impl Stage {
             return open_or_create_dir(&folder, name);
         }
         if name == names::WAL.as_bytes() {
-            // A backup may contain the log twice. Usually this is the first copy, and there is nothing to
-            // remove.
+            // A backup contains SQLite's write-ahead log twice if SQLite restarted the log while it was being
+            // copied, and the later copy counts. Usually this is the first, and there is nothing to remove.
             let _ = rustix::fs::unlinkat(&folder, name, AtFlags::empty());
         }
         let file = open_in(&folder, name, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?;
@@ -193,7 +194,7 @@ impl Drop for Stage {
     }
 }
 
-/// Returns the names of the wanted entries of a directory, with the key first.
+/// Returns the names of the wanted entries of a directory, with the file of the identity key first.
 fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u8>>> {
     let mut all = Vec::new();
     each_entry(dir, &mut |path, name| {

@@ -4,9 +4,6 @@
 //! A slow connection alone proves nothing, since its peer may be busy or its link slow. So two new
 //! connections to one host, the *witness*, are measured at the same time. They differ only in their
 //! transport.
-//!
-//! A *symptom* is what the transport has noticed about the connection: a low rate (`Trickle`), a low rate
-//! with many lost packets (`Loss`), or that almost nothing gets through (`Void`).
 
 use std::time::{Duration, Instant};
 
@@ -54,12 +51,15 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     }
     let compared = measure.witness_rates().await;
     let (quic, tcp) = compared.unwrap_or_default();
+    // TCP beats a rate if TCP is not slow itself, and the rate is both slow and below `tcp / TCP_ADVANTAGE`.
     let is_beaten = |rate: u32| tcp >= SLOW_RATE && rate < SLOW_RATE.min(tcp / TCP_ADVANTAGE);
+    // QUIC is worse only if TCP beats both the connection on trial and the witness's QUIC connection.
     let is_worse = is_beaten(rate.max(quic));
     if !is_worse && rate > 0 {
         return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
     }
-    // Measure again: an outage may have ended meanwhile, just in time to favour TCP.
+    // QUIC is worse, or the connection has returned nothing. Measure it again: the cause may have been an
+    // outage that ended just before the witness was measured, which would favour TCP.
     match measure
         .suspect_rate(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION })
         .await
@@ -72,7 +72,10 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
 }
 
 /// For each symptom: when a trial last found no remedy, and for how long the symptom is ignored from then on.
-/// They are separate, so that a mild and permanent symptom does not hide a severe one.
+/// The pauses are separate, so that a mild and permanent symptom does not hide a severe one.
+///
+/// A *symptom* is what the transport has noticed about the connection: a low rate (`Trickle`), a low rate
+/// with many lost packets (`Loss`), or that almost nothing gets through (`Void`).
 pub(super) struct SymptomPauses([(Instant, Duration); 3]);
 
 impl SymptomPauses {

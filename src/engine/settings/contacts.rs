@@ -57,7 +57,8 @@ pub(crate) struct Grant {
     /// is valid only while all of these rooms give the peer its name. Otherwise an operator (a peer that may
     /// control this node) that one room has removed could keep reading that room through this node.
     pub(crate) namings: Vec<Naming>,
-    /// Whether the permission is suspended because a room has not confirmed its name. This is not stored.
+    /// Whether the permission is suspended because one of `namings` is not known to be true at present. A new
+    /// or loaded grant with namings is suspended until they are checked. This is not stored.
     pub(crate) is_paused: bool,
 }
 
@@ -100,7 +101,7 @@ impl ContactList {
             crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEADER.trim_end())
         {
             // A last line without a line end may be truncated. If it grants to `room NAME`, it may then name
-            // the wrong room. Any other line is complete if it can be parsed.
+            // the wrong room, so it is skipped. Any other line is complete if it can be parsed.
             let is_read =
                 !(number == last_line_number && line.contains(" room ")) && list.add_line(line).is_some();
             let why = match (is_read, number == last_line_number) {
@@ -257,8 +258,8 @@ impl fmt::Display for Right {
     }
 }
 
-/// Whether an address can be written as one word of a line. An empty text is a valid address, and a host name
-/// may contain any character.
+/// Whether an address can be written as one word of a line. Not every `Multiaddr` can: it may be empty, and
+/// its host name may contain any character.
 fn fits_in_one_word(addr: &Multiaddr) -> bool {
     !addr.is_empty() && !addr.to_string().contains(|c: char| c.is_whitespace() || c.is_control())
 }

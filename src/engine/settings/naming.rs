@@ -49,7 +49,8 @@ impl Naming {
         })
     }
 
-    /// Whether the device's `present` name still matches this one.
+    /// Whether the device's `present` name still matches this one. If only a person is stored here, any
+    /// device name of that person matches.
     pub(crate) fn fits(&self, present: &RosterName) -> bool {
         present.is_of(self.name.person().as_str())
             && (self.name.device().is_none() || present.looks_like(self.name.whole().as_str()))

@@ -108,7 +108,8 @@ fn write(
     output.flush().map(|()| summary)
 }
 
-/// Opens the stored list, and fails unless it matches the size and the fingerprint in the record.
+/// Opens the stored list, and fails unless it matches the size and the fingerprint in the record. For a
+/// folder, the record keeps the fingerprint in its field `modified`.
 fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
     let mut input = BufReader::new(match &record.list {
         Some(file) => file.try_clone()?,

@@ -1,5 +1,6 @@
 //! Maps module paths to log targets. Users' filters and scripts name the targets, so a module keeps the
-//! target that it had in 0.3, wherever its code lives.
+//! target that it had in warren 0.3, wherever its code lives. For example, `warren::engine::blobs` logs as
+//! `warren::bodies`.
 
 const CRATE: &str = "warren::";
 
@@ -70,7 +71,8 @@ pub const fn parts(module: &'static str) -> [&'static str; 3] {
     [CRATE, folder, path]
 }
 
-/// Splits a module's path into its crate's entry in `CRATES`, which is empty for the main crate, and the rest.
+/// Splits a module's path into its crate's module path from `CRATES`, which is empty for the main crate, and
+/// the rest. For example, `warren_net::nat` gives `net` and `::nat`.
 const fn locate(module: &'static str) -> (&'static str, &'static str) {
     let mut row = 0;
     while row < CRATES.len() {
@@ -83,7 +85,8 @@ const fn locate(module: &'static str) -> (&'static str, &'static str) {
     ("", module.split_at(CRATE.len()).1)
 }
 
-/// `str::strip_prefix` and `==` are not available at compile time.
+/// Replaces `str::strip_prefix`, which is not available at compile time. It ignores case only because `==` is
+/// not available either.
 const fn strip_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     match text.split_at_checked(prefix.len()) {
         Some((start, rest)) if start.eq_ignore_ascii_case(prefix) => Some(rest),
@@ -106,12 +109,13 @@ pub const fn join<const N: usize>(mut parts: &[&str]) -> [u8; N] {
 
 /// Adds rules to a `RUST_LOG` filter, so that it can also name modules by their actual paths.
 pub fn translate(filter: &str) -> String {
-    // A text to search for follows the slash.
+    // A filter has the form `RULE,RULE/TEXT`, where the optional `TEXT` is searched for in the messages.
     let rules = filter.split('/').next().unwrap_or_default().split(',').map(str::trim);
     let mut added: Vec<(usize, String)> = Vec::new();
     for rule in rules.filter_map(|rule| rule.strip_prefix(CRATE)) {
         let (target, level) = rule.split_at(rule.find('=').unwrap_or(rule.len()));
-        // In 0.3 `net` was the module of addresses alone. `net::` names the whole folder.
+        // In 0.3, `net` was only the module of addresses, so a rule for `net` or a prefix of it is not
+        // extended to all that is in `net` now. For that, a filter has to say `net::`.
         if "net".starts_with(target) {
             continue;
         }

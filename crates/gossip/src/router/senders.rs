@@ -87,7 +87,8 @@ impl Router {
         self.topics.get_mut(topic).map(|topic| &mut topic.acknowledged)
     }
 
-    /// Handles a receiver's acknowledgement. Returns how many bytes served a joined topic.
+    /// Handles a receiver's acknowledgement. Returns how many of its bytes count as *useful*: none, unless it
+    /// is valid and this node is a sender in the topic. A peer that sends too many other bytes is paused.
     pub(super) fn on_acknowledgement(&mut self, name: &[u8], bytes: &[u8]) -> usize {
         let Some(topic) = self.topics.find(name).and_then(|topic| self.topics.get_mut(topic)) else {
             return 0;
@@ -130,9 +131,9 @@ impl Router {
     }
 }
 
-/// Overhead of an RPC with one acknowledgement: keys, lengths and the fixed cost. It counts as useful. A fast
-/// sender gets an acknowledgement for each message, and their overhead must not add up to the limit of
-/// useless bytes.
+/// Overhead of an RPC with one acknowledgement: 11 bytes of protobuf keys and lengths, and the fixed charge
+/// for each RPC. It counts as useful bytes, because a fast sender gets an acknowledgement for each message,
+/// and their overhead must not add up to `limits::USELESS_BYTES`.
 const ACKNOWLEDGEMENT_FRAMING: usize = 11 + super::RPC_COST;
 
 impl Peer {

@@ -23,8 +23,6 @@
 //! While packets get lost, a second peer stays unchoked as a *spare*: see `spares.rs`.
 //!
 //! Pushed messages use the ordinary queues, so a slow peer slows down its parent, and in the end the author.
-//!
-//! warren can also fetch missed messages from a peer's *history*, outside gossip. It reports those here.
 
 use std::time::{Duration, Instant};
 
@@ -54,9 +52,9 @@ const MAX_ROUTES: usize = 2 * limits::PEER_IDS;
 /// message takes to spread, because two nodes could otherwise choose each other.
 const MIN_PARENT_TIME: Duration = Duration::from_secs(1);
 
-/// Maximum delay of the timer until which notes wait for other bytes to share a packet with. The actual delay
-/// is at least half of it, and notes that are queued meanwhile share the running timer. If the peer was
-/// written to recently, its notes wait for a further round: see `NOTE_INTERVAL`.
+/// Maximum time for which a timer lets notes wait, so that they can share a packet with other bytes. The
+/// actual delay is at least half of it, and notes that are queued meanwhile share the running timer. If the
+/// peer was written to recently, its notes wait for a further round: see `NOTE_INTERVAL`.
 pub(super) const NOTE_DELAY: Duration = Duration::from_millis(500);
 
 /// Minimum time since the last write before the timer sends notes to a mesh peer on their own. For other
@@ -76,8 +74,8 @@ pub(super) const MAX_AWAITED: usize = 128;
 /// peer counts as lacking some. See `Router::on_recovered`.
 const MAX_UNCONFIRMED: usize = 32;
 
-/// Total size of the messages that waiting notes refer to at which the notes are sent at once. In a flood,
-/// the cache would soon lose the announced messages.
+/// Waiting notes are sent at once when the messages that they refer to have this total size. Otherwise, in a
+/// flood, the announced messages would be gone from the cache before the peer could request them.
 const URGENT_NOTE_WEIGHT: usize = limits::STORE_BYTES / 32;
 
 /// A weight for [`Peer::note`] that makes the note go out at once.
@@ -123,7 +121,8 @@ impl Router {
         {
             return route.parent == parent;
         }
-        // A requested message has won no race. The next message will show whether the parent has failed.
+        // The tag 0 means that the author is unknown or this node, and such a message has no tree. A
+        // requested message has won no race: the next message will show whether the parent has failed.
         let has_won = author != 0 && !self.requested.contains(&entry.key());
         if !has_won {
             return false;
@@ -132,7 +131,8 @@ impl Router {
         if !is_direct && !peer.mesh.contains(topic) {
             return false;
         }
-        // If the spare was faster than the parent, they swap roles. Both are pushing already.
+        // `overdue_parent` is the parent's number if the spare was faster, and otherwise 0. The two then swap
+        // roles. Both are pushing already, so no unchoke is needed.
         let is_swap = entry.overdue_parent != 0;
         if !is_direct && !is_swap && at.is_some() {
             peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
@@ -174,9 +174,12 @@ impl Router {
         let Some(entry) = self.store.find(key) else { return };
         let Some(route) = self.routes.iter_mut().find(|route| route.carries(entry)) else { return };
         let delay = now.duration_since(entry.at);
+        // This is the parent's copy of a message that the spare has delivered first.
         if entry.overdue_parent == peer.number {
             self.spare_budget.on_delay(delay, now);
         }
+        // If this node wants a second copy as a guard against lost packets, the first fit peer to send one
+        // (`is_second`) becomes or stays the spare. A spare whose copy is not that one loses its role.
         let is_author = entry.author == author_tag(from);
         let is_fit = is_author || (peer.may_be_spare(entry) && delay < limits::CONGESTED_DELAY);
         let is_second = is_fit && entry.wants_copy;
@@ -193,7 +196,8 @@ impl Router {
         }
         let stays_spare = is_second && was_spare;
         if !is_author && !stays_spare {
-            // A new spare needs an unchoke: it may be choked, and have pushed this message only as a probe.
+            // A new spare needs an unchoke: it may be choked, and this may be one of the occasional messages
+            // that are pushed in spite of a choke.
             let (note, weight) =
                 if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
             peer.note(note, entry.topic, entry.author, weight, &self.topics);
@@ -296,9 +300,9 @@ impl Router {
         }
     }
 
-    /// Records that the caller has fetched a message from a peer's history, so that gossip may never bring it
-    /// here. The message counts as *unconfirmed* for each other subscriber until that peer shows that it has
-    /// the message.
+    /// Records that the caller has fetched a missed message outside gossip, from the stored messages (the
+    /// *history*) of the peer `from`. Gossip may then never bring it here. The message counts as
+    /// *unconfirmed* for each other subscriber until that peer shows that it has the message.
     #[doc(hidden)]
     pub fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         let key = topic.key(short_id(id));
@@ -346,8 +350,8 @@ impl Router {
         self.wake_at(due);
     }
 
-    /// Sends the waiting notes on their own, except deferred ones and those for peers that were written to
-    /// recently.
+    /// Sends the waiting notes on their own, except to peers that were written to recently, and except notes
+    /// that are deferred because they only announce periodic messages (see `cadence.rs`).
     pub(super) fn send_notes(&mut self, now: Instant) {
         let mut has_waiting_notes = false;
         for peer in self.peers.values_mut() {
@@ -404,6 +408,8 @@ impl Peer {
             if seen.contains(key) || !is_trusted {
                 return false;
             }
+            // If another peer has been asked already, wait `SECOND_REQUEST_DELAY` in all. `was_due` lets that
+            // extension happen only once.
             if now >= awaited.due && !awaited.was_due {
                 awaited.was_due = true;
                 if requested.contains(&key) {

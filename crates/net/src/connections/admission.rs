@@ -4,7 +4,6 @@
 //! It replaces `libp2p-connection-limits`, which remembers every peer that was ever connected.
 //!
 //! The limits are shared among *networks*: IPv4 /24 or IPv6 /48 ranges, each of which probably has one owner.
-//! A *leaf* is a small device that exchanges its messages with only one node, its *hub*.
 
 use std::{
     collections::HashMap,
@@ -48,8 +47,8 @@ pub struct Admission {
     served: HashMap<PeerId, Option<ConnectionId>>,
     /// Maximum number of established connections.
     most: usize,
-    /// The connected leaves (devices attached to this node as their hub). Each has one exempt connection in
-    /// addition to `most`.
+    /// The connected *leaves*: small devices that exchange their messages only with this node, their *hub*.
+    /// Each has one exempt connection in addition to `most`.
     leaves: FlatSet<PeerId>,
     access: AccessLists,
 }
@@ -102,7 +101,8 @@ impl Admission {
         self.most = most;
     }
 
-    /// Replaces the access lists. Existing connections stay open.
+    /// Replaces the access lists. Existing connections stay open, and the peers that were found at bootstrap
+    /// addresses without a peer ID are carried over.
     pub fn set_access(&mut self, access: AccessLists) {
         self.access = access.after(&self.access);
     }
@@ -232,11 +232,12 @@ impl NetworkBehaviour for Admission {
     ) -> Result<(), ConnectionDenied> {
         // Take the handle that can abort this connection's handshake.
         let abort = self.handshakes.latest();
-        // Through a relay, the remote address is only a peer ID, and the local one is the relay's. All relays that are
-        // known by name only count as one network.
+        // Through a relay, the remote address is only a peer ID, and the local one is the relay's, whose IP
+        // address is used instead. Relays that have only a DNS name all get 0.0.0.0, and so share a network.
         let direct = scope::ip_of(remote);
         let ip = direct.or_else(|| scope::next_hop(local)).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        // Anybody may come through a relay, also through one in a network of this machine.
+        // A direct peer in one of this machine's networks gets no origin, which exempts it from eviction. A
+        // relayed peer always gets one, since anybody may come through a relay, even a local one.
         let origin = direct.map_or(Some(ip), |ip| self.handshakes.origin(ip));
         self.admit(ip, origin).map_err(ConnectionDenied::new)?;
         self.connections.insert(id, Connection { origin, stage: Stage::Handshake(abort) });
@@ -282,6 +283,7 @@ impl NetworkBehaviour for Admission {
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
+        // If `addr` is a bootstrap address without a peer ID, this peer now counts as a bootstrap peer.
         self.access.found(addr, peer);
         self.check_established(peer)
     }

@@ -31,8 +31,8 @@ pub struct BrowserAddresses {
 }
 
 impl BrowserAddresses {
-    /// Recomputes this node's browser addresses from its `native` ones, those of plain TCP and QUIC, and
-    /// calls `tell` for each change.
+    /// Recomputes this node's browser addresses from its `native` ones, those of plain TCP and QUIC. For each
+    /// change, `tell` gets the event that the swarm would send for a new or expired listen address.
     #[doc(hidden)]
     pub fn update(&mut self, native: &OwnAddresses, tell: &mut dyn FnMut(FromSwarm<'_>)) {
         // In an identify message, each address takes up to 3 more bytes for its key and length.
@@ -47,7 +47,7 @@ impl BrowserAddresses {
             }
             own.push(addr);
         }
-        // Protocols do not distinguish listeners.
+        // The events need a listener ID. Any will do, since the behaviours that get them ignore it.
         let listener_id = ListenerId::next();
         for addr in self.own.iter().filter(|addr| !own.contains(addr)) {
             tell(FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr }));
@@ -60,7 +60,7 @@ impl BrowserAddresses {
 
     /// Returns the browser address that belongs to an address of this node, if there is one.
     fn derive(&self, addr: &Multiaddr) -> Option<Multiaddr> {
-        // A URL cannot name a zone.
+        // A browser dials a URL, which cannot name an IPv6 zone.
         if scope::is_circuit(addr) || matches!(addr.iter().next()?, Protocol::Ip6zone(_)) {
             return None;
         }

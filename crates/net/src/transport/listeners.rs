@@ -147,6 +147,10 @@ impl<L: Listen> Listeners<L> {
     }
 
     /// Queues the swarm's events for a change. Returns the address if it went up or down.
+    ///
+    /// `Up` and `Down` concern the addresses that peers can dial, which the wildcard listeners announce.
+    /// `Removed` comes for any address that an interface loses, and concerns the listeners bound to it.
+    /// `Lost` means that the watcher of the interfaces has failed.
     pub(super) fn on_change(&mut self, change: AddressChange) -> Option<IpAddr> {
         let wildcards = self.listening.iter_mut().filter(|ours| ours.is_wildcard());
         match change {
@@ -214,8 +218,8 @@ impl<L: Listen> Listening<L> {
         !self.listener.bound().ip().is_loopback()
     }
 
-    /// Whether this listener is bound to exactly this address. If it has an IPv6 zone, the interface must
-    /// match too.
+    /// Whether this listener is bound to exactly this address. If it is bound with an IPv6 zone (a scope ID
+    /// other than 0), the interface must match too.
     fn is_at(&self, lost: Assignment) -> bool {
         let bound = self.listener.bound();
         let is_here = !matches!(bound, SocketAddr::V6(v6) if ![0, lost.index].contains(&v6.scope_id()));

@@ -140,6 +140,7 @@ impl CursorFile {
         // A process that was killed may have left a temporary file.
         let _ = fs::remove_file(&temporary);
         let mut file = open_locked(&temporary)?;
+        // Give the new file the owner of the one that it replaces.
         owner::succeed(&temporary, self.file.metadata().ok());
         file.write_all(format!("{}{}", self.header, self.cursor_lines).as_bytes())?;
         durable::sync(&file)?;
@@ -187,6 +188,7 @@ fn check_disk(path: &Path) -> io::Result<()> {
 /// Opens or creates the file, and locks it. A file system without locks is not an error.
 fn open_locked(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
+    // `is_locked` means that another process holds the lock.
     let is_locked =
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK);
     match file.metadata()? {

@@ -186,8 +186,9 @@ impl Fields {
 
     /// Returns the subject if the command sends data.
     ///
-    /// Programs written for version 0.1 may use `subject`, `bytes` and `retain` as custom fields. So a text
-    /// without a valid subject is sent as chat, unless `retain` shows that the subject was intended.
+    /// Programs written for version 0.1 may use `subject`, `bytes` and `retain` as custom fields. So a `text`
+    /// with a missing or invalid subject is sent as chat. An invalid subject is an error only if `retain` is
+    /// true or there is no `text`. A missing one is an error only if there is `bytes` but no `text`.
     fn subject(&self) -> Result<Option<Subject>, BadLine> {
         let word = self.text("subject");
         let is_retained = word.is_ok() && matches!(self.flag("retain"), Ok(true));
@@ -217,6 +218,7 @@ impl Fields {
             (Some(pattern), false) => Earlier::Data(pattern),
             (Some(pattern), true) => Earlier::Last(pattern),
             (None, false) => Earlier::Conversation,
+            // `retained` needs a subject, so this fails with the error for a missing field.
             (None, true) => Earlier::Last(value("subject", self.text("subject")?)?),
         })
     }

@@ -15,8 +15,8 @@ pub(super) fn parse(text: &str) -> Result<JsonValue, String> {
     parse_flat_object(text).map_or_else(|| Shape::of(text).parse(text), Ok)
 }
 
-/// Parses a command in bounded time and memory. If its arrays and objects have more values than any command
-/// reads, they are returned empty.
+/// Parses a command in bounded time and memory. If its inner arrays and objects have more values in total
+/// than any command needs, all of them are returned empty.
 pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
     if let Some(value) = parse_flat_object(text) {
         return Ok(value);
@@ -70,7 +70,8 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
 ///
 /// tinyjson checks them one element at a time, so that it never holds more than a few values.
 fn with_inner_values_emptied(text: &str) -> Option<String> {
-    // `open` has the positions in `kept` of the brackets that are not closed yet.
+    // `kept` is the output, `copied` is how much of `text` has been handled, and `open` has the positions in
+    // `kept` of the brackets that are not closed yet.
     let mut kept = String::new();
     let mut open = Vec::new();
     let mut copied = 0;
@@ -84,15 +85,16 @@ fn with_inner_values_emptied(text: &str) -> Option<String> {
         if is_opening {
             open.push(kept.len());
         } else if byte.is_ascii_digit() {
-            // Shorten a run of digits to two of 0 or 1, which are equally valid and are parsed quickly.
+            // Only the number's validity matters. So keep two digits of a run at most, and turn 2 to 9 into
+            // 1: `9075` becomes `10`, which is parsed quickly, and the invalid `007` becomes `00`.
             if !matches!(kept.as_bytes(), [.., b'0' | b'1', b'0' | b'1']) {
                 kept.push(char::from(byte.min(b'1')));
             }
             continue;
         } else {
             let start = *open.last()?;
-            // Validate the element that ends here, and drop it. At a comma, a dummy element stands in for the
-            // elements that follow, and afterwards for those that were dropped.
+            // Validate the element that ends here, and drop it. A comma needs an element on both sides, so
+            // `[true,` is validated as `[true,0]`, and then kept as `[0,`.
             let (filler, end) = match (byte, kept.as_bytes()[start]) {
                 (b',', b'[') => ("0", "]"),
                 (b',', _) => ("\"\":0", "}"),
@@ -222,7 +224,8 @@ pub(super) fn push_string(json: &mut String, mut text: &str) {
 
 /// Returns the length of the prefix that needs no escaping.
 fn plain_length(text: &str) -> usize {
-    // Besides the control characters below 0x20, the scan stops at these three bytes.
+    // Besides the control characters below 0x20, the scan stops at a quote, a backslash and DEL. With
+    // `false`, it does not stop at spaces and non-ASCII bytes.
     scan::plain_length(text.as_bytes(), *b"\"\\\x7f", false)
 }
 

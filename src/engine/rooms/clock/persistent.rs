@@ -24,9 +24,11 @@ use crate::{
     engine::rooms::{Settings, envelope::Header, limits},
 };
 
-/// Maximum random offset of the first timestamp after a start at which the system clock is unusable. That
-/// timestamp serves as the ID of the messages that the node numbers from 0 after this start, and a restored
-/// file would otherwise produce the same ID again. The offset leaves most of [`limits::CLOCK_COUNT`] unused.
+/// Maximum random offset of the first timestamp after a start at which the system clock is unusable.
+///
+/// The node numbers its messages from 0 after each start, and that timestamp is the ID of the numbering.
+/// Without the offset, a file restored from a backup would produce the same ID again. The offset uses only a
+/// small part of the range that the first bound reserves ([`limits::CLOCK_COUNT`]).
 const MAX_START_OFFSET: Duration = Duration::from_millis(256);
 
 /// A [`Clock`] and its file, if it has one.
@@ -51,7 +53,7 @@ pub struct PersistentClock {
 impl PersistentClock {
     /// Loads the file, and continues from the latest timestamp that may have been issued before this start.
     pub(crate) fn from_settings(settings: &Settings<'_>) -> Self {
-        // Messages of plain rooms have no timestamp.
+        // With `plain`, messages are bare text without a timestamp, so no file is needed.
         let path = if settings.plain { None } else { settings.clock_file };
         let (file, persisted) = load(path, &settings.faults);
         let wall = SystemTime::now();
@@ -170,8 +172,8 @@ impl PersistentClock {
     pub(crate) fn header(&self, time: Timestamp) -> Header {
         let shown = self.time();
         let ahead_ms = time.ms().saturating_sub(shown.ms());
-        // A small lead is not stated, so a reply that has followed a faster clock is shown after what it
-        // answers.
+        // A lead of up to `CLOCK_FOLLOWED` is stated as 0. It may come from following the faster clock of a
+        // message that this one answers, and subtracting it would show the reply before that message.
         let is_far = ahead_ms > limits::CLOCK_FOLLOWED.as_millis() as u64;
         let lead = if is_far { ahead_ms.div_ceil(1000).try_into().unwrap_or(u32::MAX) } else { 0 };
         Header { lead, is_borrowed: self.is_borrowed(), ..Header::default() }

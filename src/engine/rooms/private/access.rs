@@ -4,11 +4,6 @@
 //! The state comes from a *notice*, which an owner has signed. A notice lists the members and invitations,
 //! and has the secret of the current *epoch* (the period until the room's key changes), encrypted to each of
 //! them. This module does no I/O, except for drawing random keys.
-//!
-//! A *frame* is an encrypted message, with the author's signed *envelope* inside. A *ticket* is the part of
-//! an invitation that opens notices. A *newcomer* has proved its invitation with an *admission*, but no
-//! notice lists it yet. An *ephemeral* member is never listed, and is a member only until its invitation
-//! expires. A *fork* is a notice that has lost against a concurrent one.
 
 mod amendment;
 mod forks;
@@ -64,12 +59,13 @@ pub struct Access {
     revision: Revision,
     /// The encoded notice as an owner signed it, to pass on to peers.
     notice: Arc<[u8]>,
-    /// The invitation with which this node joined. It is kept until the room lists this node, and by a keeper
-    /// for ever.
+    /// The *ticket* (the part of an invitation that opens notices) with which this node joined. It is kept
+    /// until the room lists this node, and by a keeper for ever.
     ticket: Option<Ticket>,
     /// A further invitation, which may open a later notice.
     pub(super) spare_ticket: Option<Ticket>,
-    /// Which ephemeral invitations have expired.
+    /// Which *ephemeral* invitations have expired. The holder of such an invitation is never listed, and is a
+    /// member only until it expires.
     pub(super) expiries: Expiries,
     keys: Keys,
 }
@@ -99,10 +95,10 @@ struct MemberKeys {
     owner: Option<Zeroizing<keys::KeyBytes>>,
     /// The proof that this node was invited, until the state lists it.
     admission: Option<Admission>,
-    /// Peers that have proved an invitation, and are not listed yet.
+    /// Peers that have proved their invitation with an `Admission`, but that no notice lists yet.
     newcomers: FlatMap<PeerId, Member>,
-    /// Notices that have lost against the current one, but have changes that it lacks. This node's own former
-    /// notices come first, latest first.
+    /// Notices that have lost against the current one, which was issued concurrently, but have changes that
+    /// it lacks. This node's own former notices come first, latest first.
     forks: Vec<Fork>,
     /// The state merged with the forks, if there are any. [`Access::review`] sets this field and the next
     /// three.
@@ -111,12 +107,14 @@ struct MemberKeys {
     hold: Option<Hold>,
     /// The `person/device` name of each member that has one.
     names: FlatMap<PeerId, RosterName>,
-    /// The recovery code's X25519 key, as verified under the current owners' key, or empty. It is kept when a
-    /// notice lacks that key, as one by an owner with 0.3 does.
+    /// The X25519 key of the room's recovery code (a secret that makes any node an owner), as verified under
+    /// the current owners' key, or empty. It is kept when a notice lacks that key, as the notices of an owner
+    /// who runs warren 0.3 do.
     verified_code_key: Vec<u8>,
 }
 
-/// The plaintext of a frame.
+/// The plaintext of a *frame*, which is an encrypted message. The *envelope* inside is the message as its
+/// author has signed it.
 #[derive(Clone, PartialEq, prost::Message)]
 struct FramePlaintext {
     #[prost(bytes = "vec", tag = "1")]
@@ -380,7 +378,8 @@ impl Access {
         // The heads are the owners' keys that have not been replaced.
         let heads = self.lineage.heads();
         let is_successor = notice.owner != self.owner;
-        // In a dispute between several owners' keys, this node stays with the key that it has.
+        // Several heads mean that owners are in dispute. This node then stays with the key that it has, as
+        // long as that key is a head.
         let is_signer_accepted =
             heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
         if notice.room() != Some(self.id) || !is_signer_accepted {
@@ -404,6 +403,8 @@ impl Access {
                 if has_same_owner {
                     new.verified_code_key = std::mem::take(&mut old.verified_code_key);
                 }
+                // A newcomer stays one if its invitation is still open, and the new notice has no entry for
+                // it that is at least as recent.
                 for (peer, newcomer) in std::mem::take(&mut old.newcomers).iter() {
                     let mut invitations = new.state.open_invitations();
                     let is_invited = invitations.any(|invited| invited.number() == newcomer.via);
@@ -508,7 +509,8 @@ impl Access {
         known.into_iter().any(|member| member.is_owner && !member.is_removed)
     }
 
-    /// Returns `time`, or a later time if that is needed to follow the current notice, as under a slow clock.
+    /// Returns `time`, but at least the first timestamp after that of the current notice. That matters if
+    /// this node's clock is slow.
     fn after_revision(&self, time: Timestamp) -> Timestamp {
         time.max(next(Timestamp::from_bits(self.revision.time)))
     }
@@ -543,7 +545,8 @@ impl Access {
         }
     }
 
-    /// Builds a pass that accepts the proofs of keepers, and those by `room_key`.
+    /// Builds a pass that accepts a proof signed by a keeper, or by `room_key` if one is given. That is the
+    /// public key of the current epoch, with whose secret every member signs.
     fn pass_accepting(&self, room_key: Option<PublicKey>, own: &PeerId, peer: &PeerId) -> Pass {
         let to_peer = self.pass_message(own, peer);
         let from_peer = self.pass_message(peer, own);

@@ -213,8 +213,8 @@ impl Notice {
         open(content, &self.boxes, &self.sender, party)
     }
 
-    /// Decrypts the state. Malformed entries are dropped: a roster would not show them, so a thief could hide
-    /// a reader in them.
+    /// Decrypts the state. Malformed entries are dropped: the list of members that users see would not show
+    /// them, so somebody who has stolen the owners' key could hide a reader in them.
     pub(super) fn state(&self, epoch: &Epoch) -> Option<State> {
         let mut state = State::decode(&*epoch.open_state(&self.sender, &self.sealed).ok()?).ok()?;
         let is_valid = |seal: &[u8], name: &str| seal.len() == 32 && name.len() <= NICK_BYTES;
@@ -304,8 +304,8 @@ impl State {
         self.member(peer).filter(|member| !member.is_removed)
     }
 
-    /// Returns the members that lack the name that their invitation gives, each with that name. An owner with
-    /// 0.2 or 0.3 has listed them.
+    /// Returns the members that lack the name that their invitation gives, each with that name. That happens
+    /// when an owner who runs warren 0.2 or 0.3 has listed them.
     pub(super) fn members_lacking_names(&self) -> impl Iterator<Item = (&Member, &String)> {
         self.current_members().filter(|member| member.name.is_empty()).filter_map(|member| {
             let invited = self.invitations.iter().find(|invited| invited.number() == member.via)?;
@@ -395,8 +395,9 @@ impl State {
         }
     }
 
-    /// Drops closed invitations that are not later than the timestamp `before` or are too many, and removed
-    /// members that are too many. The oldest entries go first.
+    /// Drops entries, the oldest first: removed members beyond `limits::PRIVATE_REMOVED`, and closed
+    /// invitations that were closed no later than the timestamp `before`, or while there are more than
+    /// `PRIVATE_INVITATIONS` invitations in all. `forgotten` advances to the latest change that is dropped.
     pub(super) fn forget(&mut self, before: u64) {
         loop {
             let removed = self.members.iter().filter(|member| member.is_removed).map(|member| member.changed);

@@ -46,7 +46,8 @@ pub(crate) struct BridgedLine {
     /// The reference to a large value, in place of the bytes.
     #[prost(bytes = "vec", tag = "9")]
     pub(crate) large: Vec<u8>,
-    /// The `end` that a large value had when the leaf got a gap in its place.
+    /// Set if the hub sends a large value again, for which the leaf got a gap earlier: the line's original
+    /// `end`, by which the leaf recognises the value. `end` itself is then the hub's current position.
     #[prost(uint64, optional, tag = "10")]
     pub(crate) first_end: Option<u64>,
 }
@@ -88,8 +89,8 @@ impl BridgedLine {
         self.qos == Some(0) && !self.is_retained && self.lost.is_none()
     }
 
-    /// Whether the line is a message that waits for a leaf, and that a device which replaces the leaf would
-    /// not get.
+    /// Whether the line is an unretained message with QoS 1 or 2, which waits until its leaf is connected. A
+    /// device that replaces the leaf would not get it, unlike a retained message.
     pub(crate) fn is_queued_command(&self) -> bool {
         self.qos != Some(0) && !self.is_retained && self.lost.is_none()
     }
@@ -99,7 +100,7 @@ impl BridgedLine {
         self.is_perishable() && u128::from(self.age_ms) >= leaf::COMMAND_LIFETIME.as_millis()
     }
 
-    /// Whether the line cannot share an envelope.
+    /// Whether the line is published in an envelope of its own, rather than in a batch with other lines.
     pub(crate) fn is_single(&self) -> bool {
         self.is_retained || self.lost.is_some() || !self.large.is_empty()
     }

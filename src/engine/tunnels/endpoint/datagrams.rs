@@ -5,9 +5,7 @@
 //! cannot be sent soon is dropped, because its sender has counted it as lost anyway.
 //!
 //! A *channel* is one of the byte streams in a tunnel between two peers, and a *flow* is a channel that
-//! carries datagrams. A tunnel has a limited number of *places* for open channels. A flow is *extra* if its
-//! service has many channels already. Such a flow times out early when others wait for its place. *Credit* is
-//! the number of bytes that the peer allows a channel to send.
+//! carries datagrams.
 
 use std::{
     io::{self, Read},
@@ -33,7 +31,9 @@ use crate::engine::{
 /// channel's initial flow-control window takes a round trip to grow.
 const UDP_QUEUE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Idle timeout of an extra flow whose latest datagram was an answer, while other channels wait for a place.
+/// Idle timeout of an extra flow whose latest datagram came from the peer, while other channels wait for a
+/// *place*: a tunnel allows only a limited number of open channels. A flow is *extra* if its service has many
+/// channels already.
 const ANSWERED_FLOW_IDLE: Duration = Duration::from_millis(100);
 
 /// Idle timeout of an extra flow that may still get an answer, while other channels wait for a place.
@@ -51,13 +51,14 @@ const DATAGRAMS_WHILE_FULL: u8 = 4;
 pub(super) struct Flow {
     /// The part of a datagram that has arrived through the byte stream, with its length prefix.
     partial_inbound: Vec<u8>,
-    /// The part of a datagram that waits for credit to enter the byte stream.
+    /// The part of a datagram that cannot enter the byte stream until the peer's flow control allows it.
     partial_outbound: Vec<u8>,
     /// Since when datagrams have been waiting in the socket.
     waiting_since: Option<Instant>,
-    /// The number of datagrams that were sent although the QUIC route is full.
+    /// The number of QUIC datagrams that were sent although the connection is full.
     pub(super) sent_while_full: u8,
-    /// Whether the latest datagram came from the peer.
+    /// Whether the latest datagram came from the peer. It is then taken for an answer, after which the flow
+    /// is probably no longer needed.
     is_answered: bool,
 }
 
@@ -123,7 +124,8 @@ impl TunnelEnd {
     fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
         let sent = ready!(self.socket.poll_write(cx, |socket| socket.send(datagram)));
         self.flow.is_answered = true;
-        // On loopback, ICMP reports a closed port at once.
+        // On loopback, ICMP reports a closed port at once. The service may then listen on the same port of
+        // the other loopback address (IPv4 or IPv6), so send the datagram there.
         if self.other_loopback.is_some()
             && (sent.is_err() || !matches!(self.socket.get_ref().take_error(), Ok(None)))
             && self.try_other_loopback()
@@ -151,14 +153,16 @@ impl TunnelEnd {
             return Poll::Ready(Ok(()));
         }
         if flow.waiting_since.take_if(|since| *since + UDP_QUEUE_TIMEOUT <= now).is_some() {
-            // Drop the datagrams that have waited too long. A socket holds a few hundred.
+            // Drop the datagrams that have waited too long: reading one byte discards a whole datagram. A
+            // socket holds a few hundred, so `PORT_SENDERS` (1024) serves only as a bound above that.
             for _ in 0..PORT_SENDERS {
                 if self.socket.get_ref().as_ref().read(&mut [0]).is_err() {
                     break;
                 }
             }
         }
-        // While no datagram can be sent, only peek, to learn whether any are waiting.
+        // While no datagram can be sent, only peek, to learn whether any are waiting. `route` is the way to
+        // send QUIC datagrams, if the tunnel has one.
         let is_blocked = !flow.partial_outbound.is_empty()
             || channel.reset.is_some()
             || resources.route.as_ref().map_or(sendable_bytes == 0, |route| {
@@ -176,6 +180,7 @@ impl TunnelEnd {
                 Poll::Ready(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
                     return Poll::Ready(Ok(()));
                 }
+                // A closed `reply` means that the frontend which opened the channel is gone.
                 Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => {
                     flow.waiting_since = None;
                     return Poll::Pending;

@@ -1,5 +1,6 @@
-//! Estimates how many entries the client's queries occupy in the home's NAT, assuming the timeouts of Linux.
-//! The client delays lookups that are not urgent while there are too many.
+//! Estimates how many entries (*flows*) the queries of the mainline DHT client occupy in the NAT table of the
+//! home router, assuming the timeouts of Linux. While there are too many flows, the client delays lookups
+//! that are not urgent.
 
 use std::{
     net::SocketAddr,
@@ -29,6 +30,7 @@ impl Flows {
         if to.is_ipv6() {
             return;
         }
+        // Remove the expired flows and the one to this node, which is added again with its old `began`.
         let mut began = now;
         self.0.retain(|flow| {
             if flow.to == to && now < flow.expires {

@@ -1,8 +1,8 @@
 //! The cache file `peers.mainline`. It lists nodes that have answered, so that the next start needs no
 //! bootstrap host.
 //!
-//! After the version line come a line with the hosts, and one line for each node with its address and ID.
-//! Different hosts may lead to a different DHT, so the nodes are used only if the hosts are unchanged.
+//! After the version line come a line with the bootstrap hosts, and one line for each node with its address
+//! and ID. Other hosts may lead to a different DHT, so the nodes are used only if the hosts are unchanged.
 
 use std::{
     path::{Path, PathBuf},
@@ -62,7 +62,8 @@ impl Saved {
             files::remove_leftovers(&path);
             StateFile::open_cache(Some(&path), MAINLINE_FILE_BYTES, &faults)
         });
-        // If the disk hangs, this run does without the file.
+        // `fetch` has waited up to `DISK_PATIENCE` for the read. If the disk hangs, there is no result yet,
+        // and this run does without the file.
         let (file, bytes) = opened.try_recv().ok().flatten().unwrap_or_default();
         self.file = file;
         let Some(bytes) = bytes else { return };
@@ -85,7 +86,8 @@ impl Saved {
         }
     }
 
-    /// Writes the file if it is due, and enough nodes have answered.
+    /// Writes the file if it is due, and enough nodes have answered. If there are more than `MAINLINE_SAVED`
+    /// good nodes, it saves an evenly spaced selection.
     pub(super) fn update(&mut self, contacts: &Contacts, now: Instant) {
         if !self.file.is_on_disk()
             || self.written.is_some_and(|at| now < at + MAINLINE_SAVE)

@@ -48,7 +48,7 @@ pub(super) struct Driver {
     lookup_due: Option<Instant>,
     /// The earliest time for the next lookup.
     lookup_after: Instant,
-    /// Spaces out lookups while the gateway keeps changing.
+    /// Spaces out lookups while the gateway keeps changing. Each change of a route counts as one *move*.
     moves: Spacing,
     /// The latest routes of IPv4 and IPv6.
     routes: [Option<Route>; 2],
@@ -209,8 +209,8 @@ impl Driver {
         let changes = Changes::new().inspect_err(|error| logs::debug!("changes of routes: {error}"));
         let routes = routes().inspect_err(|error| logs::warn!("cannot look up the gateway: {error}"));
         let took = processor_time().saturating_sub(begun);
-        // Rest for a multiple of the time that this lookup took, so that a huge routing table which keeps
-        // changing cannot occupy the processor.
+        // Allow no further lookup for `PORTMAP_LOOKUP_REST` times the processor time that this one took, so
+        // that a huge routing table which keeps changing cannot occupy the processor.
         self.lookup_after = now + took * limits::PORTMAP_LOOKUP_REST;
         let is_complete = changes.is_ok() && routes.is_ok();
         self.lookup_due = (!is_complete).then(|| now + limits::PORTMAP_PAUSE);

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 use super::Protocol;
 
-/// The request for the external address (section 3.2).
+/// The request for the external address: version 0, opcode 0 (section 3.2).
 pub(super) const ADDRESS: [u8; 2] = [0, 0];
 
 #[derive(Debug, PartialEq, Eq)]
@@ -35,6 +35,7 @@ pub(super) fn opcode(protocol: Protocol) -> u8 {
 
 /// Encodes a request for a mapping (section 3.3). A lifetime and external port of 0 delete it (section 3.4).
 pub(super) fn map(protocol: Protocol, internal: u16, external: u16, lifetime: u32) -> Vec<u8> {
+    // Version 0, the opcode, and two reserved bytes.
     let mut bytes = vec![0, opcode(protocol), 0, 0];
     bytes.extend(internal.to_be_bytes());
     bytes.extend(external.to_be_bytes());

@@ -68,7 +68,8 @@ pub struct Behaviour {
     /// The circuit limits that each connected relay last announced.
     #[doc(hidden)]
     pub announced: Vec<(PeerId, CircuitLimit)>,
-    /// Dials of relays that this behaviour has started. The node drains this list to track them.
+    /// Dials of relays that this behaviour has started. The node drains this list into its `paths` module,
+    /// which watches whether QUIC works. So it stays empty in builds without QUIC.
     #[doc(hidden)]
     pub begun: Vec<(ConnectionId, Multiaddr)>,
     actions: VecDeque<Action>,
@@ -386,7 +387,8 @@ impl Behaviour {
         self.notify_handlers(peer, || HandlerCommand::AcceptCircuits);
         let Some(entry) = self.listeners.get_mut(&listener) else { return };
         if scope::has_name(&entry.relay.addr) {
-            // The connection need not be that of the latest dial by name.
+            // Prefer the IP address of this very connection. `self.resolved` has that of the latest dial by
+            // name, which may have made another connection.
             let reached = self.reached.iter().find(|(id, _)| *id == connection).map(|(_, addr)| addr.clone());
             entry.resolved = reached.or_else(|| self.resolved.get(&entry.relay.addr, peer));
         }
@@ -510,7 +512,8 @@ impl Behaviour {
     }
 }
 
-/// Returns the addresses at which peers reach `local` through a relay.
+/// Returns the addresses at which peers reach `local` through a relay. `resolved` is the address to which the
+/// relay's DNS name has led, and `reported` has the addresses that the relay gives for itself.
 ///
 /// Peers do not dial DNS names that others report, and a relay behind a NAT reports no public address. So
 /// `resolved` is included, unless it is private and the relay has reported a public address.

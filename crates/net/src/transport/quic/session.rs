@@ -31,8 +31,8 @@ const CONTROL: &[u8] = &[
     0xc0, 0, 0, 0, 0xc6, 0x71, 0x70, 0x6a, 1, // WEBTRANSPORT_MAX_SESSIONS
     0x94, 0xe9, 0xcd, 0x29, 1, // WT_MAX_SESSIONS
     0xac, 0x7c, 0xf0, 0x00, 1, // WT_ENABLED
-    // Safari neither opens a stream nor sends without the next three. They are 2^60, so no capsule ever has
-    // to raise them; QUIC enforces the real limits.
+    // Safari neither opens a stream nor sends without the next three. They are 2^60, so this node never has
+    // to raise them with a flow control message (a capsule); QUIC enforces the real limits.
     0x6b, 0x61, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_DATA
     0x6b, 0x64, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_STREAMS_UNI
     0x6b, 0x65, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_STREAMS_BIDI
@@ -41,7 +41,8 @@ const CONTROL: &[u8] = &[
 /// The type of an HTTP/3 HEADERS frame.
 const HEADERS: u8 = 1;
 
-/// The response: a HEADERS frame with status 200, from the static table of QPACK.
+/// The response: a HEADERS frame of 3 bytes. The two zeros are QPACK's prefix for headers without a dynamic
+/// table, and `0xd9` selects entry 25 of its static table, `:status 200`.
 const OK: &[u8] = &[HEADERS, 3, 0, 0, 0xd9];
 
 /// The path of the request, plain and Huffman-coded. Without a dynamic table, QPACK has no other way to
@@ -74,7 +75,8 @@ pub(super) async fn accept(
         return Err(io::Error::other("its request is not for libp2p"));
     }
     request.write_all(OK).await?;
-    // The stream is inbound (`true`), so it begins with a WebTransport header that has to be skipped.
+    // The stream is inbound (`true`), so it begins with a WebTransport header that has to be skipped. The
+    // empty `Weak` gives it no list in which to linger after a drop: the session keeps this stream itself.
     let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true, Weak::new());
     let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
     // With `false`, this node is the responder of the Noise handshake.
@@ -85,7 +87,8 @@ pub(super) async fn accept(
     Ok((peer, connection))
 }
 
-/// Returns the payload of the first HEADERS frame, once it is complete. Other frames are skipped (section 9).
+/// Returns the payload of the first HEADERS frame, once it is complete. Other frames are skipped (RFC 9114,
+/// section 9).
 pub(super) fn headers(mut bytes: &[u8]) -> Option<&[u8]> {
     loop {
         let kind = varint(&mut bytes)?;

@@ -1,8 +1,7 @@
 //! The client side of a terminal that has attached to a running node over the control socket.
 //!
 //! It only edits lines and shows texts. The module `host` does the rest inside the node, and documents the
-//! protocol.
-//! While the node is stopped, typed lines wait here.
+//! protocol. While the node is stopped, typed lines wait here.
 
 use std::{
     collections::VecDeque, env, io, net::Shutdown, os::unix::net::UnixStream, path::PathBuf, time::Duration,
@@ -33,8 +32,8 @@ use crate::{
 /// Interval between attempts to reconnect to a stopped node. It is short, so that a restart seems immediate.
 const ATTACH_RETRY: Duration = Duration::from_millis(250);
 
-/// Maximum number of typed lines in flight to the node. A pasted email with an invitation fits, and a socket
-/// holds twice as many.
+/// Maximum number of typed lines that are sent to the node but not yet handled. That is enough for a pasted
+/// email with an invitation, and half of what the socket's buffer holds.
 const MAX_LINES_IN_FLIGHT: usize = 128;
 
 /// How long to wait for an answer of the node. A node that is starting opens its history first.
@@ -99,6 +98,7 @@ impl Attached {
 
     /// Runs the chat until the user quits. `history` is the file of typed lines.
     pub(crate) async fn run(mut self, history: Option<PathBuf>) -> io::Result<()> {
+        // With `true`, SIGHUP stops the chat, too.
         let signals = Signals::stop(true)?;
         let mut screen = Screen::new(Terminal::open()?, Output::stdout()?, history);
         screen.draw("* attached to your running node; /quit leaves it running").await?;
@@ -175,8 +175,9 @@ impl Attached {
         Ok(())
     }
 
-    /// Handles a JSON line from the node. `keep` is a typed line to save in the history file, `done` the
-    /// number of lines that the node has handled, and `forget` the text of an edited or deleted message.
+    /// Handles a JSON line from the node. `text` is a text to show, or with `more` a part of one. `keep` is a
+    /// typed line to save in the history file, `done` the number of lines that the node has handled, and
+    /// `forget` the text of an edited or deleted message, to remove from the editor's history.
     async fn on_line(&mut self, line: JsonValue, screen: &mut Screen) -> io::Result<()> {
         let Connection::Linked(link) = &mut self.node else { return Ok(()) };
         link.text += line.text("text");
@@ -218,7 +219,8 @@ impl Attached {
             }
         });
         screen.status = "[node stopped] ".into();
-        // Drop the unsent lines, too: after an unconfirmed `/join`, they must not go to the previous room.
+        // If sent lines are unconfirmed, drop the unsent ones behind them, too. A sent line may be a `/join`
+        // that never ran, and the later lines would then go to the previous room.
         if matches!(std::mem::replace(&mut self.node, Connection::Lost(reconnecting)), Connection::Linked(link) if link.sent_lines > 0)
         {
             for line in self.lines.drain(..) {
@@ -230,8 +232,8 @@ impl Attached {
         screen.draw("! the node has stopped; what you type waits in this terminal until it is back").await
     }
 
-    /// Sends the waiting lines, but no more than the socket holds: the node may be waiting for this terminal
-    /// to read.
+    /// Sends the waiting lines, but no more than the socket's buffer holds. A write that blocks could
+    /// deadlock, since the node may itself be waiting for this terminal to read.
     async fn send_lines(&mut self) {
         let Connection::Linked(link) = &mut self.node else { return };
         while let Some(line) = self.lines.get(link.sent_lines) {
@@ -305,7 +307,8 @@ impl Link {
 
 /// Starts the request that upgrades a control connection to a chat.
 fn hello() -> Object {
-    // A removed working directory has no name. With this substitute, relative paths fail as they should.
+    // A working directory that was removed has no path. Its link in `/proc` is sent instead, so that the node
+    // fails to open relative paths, as it should.
     let dir =
         env::current_dir().map_or_else(|_| format!("/proc/{}/cwd", std::process::id()), os_text::encode);
     Object::new().text("upgrade", "chat").text("dir", &dir).flag_if("colour", wants_colour())

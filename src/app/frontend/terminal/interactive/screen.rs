@@ -52,14 +52,16 @@ impl Screen {
     /// needed.
     pub(super) async fn press(&mut self, words: &Completions) -> io::Result<Option<Typed>> {
         while let Some(key) = self.keys.next() {
-            // Without bracketed paste, more text after an Enter indicates a paste. It stays in the direct
-            // message, so that its last line is not sent to the room.
+            // Some terminals do not mark pasted text (bracketed paste), so text that is already buffered
+            // behind an Enter counts as a paste. In a `/msg`, that Enter becomes a line break. Otherwise the
+            // rest of the direct message would be sent to the room.
             let is_pasted =
                 key == Keystroke::Enter && self.editor.text().starts_with("/msg ") && self.keys.has_text();
             let key = if is_pasted { Keystroke::Pasted('\n') } else { key };
             match self.editor.press(key, |text, start| words.of(text, start)) {
                 Edit::Draw => {}
                 Edit::Bell => self.output.write_all(b"\x07").await?,
+                // Move the cursor to the top left, and erase the screen.
                 Edit::Clear => self.output.write_all(b"\x1b[H\x1b[2J").await?,
                 Edit::Suspend => self.terminal.suspend()?,
                 Edit::End => return Ok(Some(Typed::End)),

@@ -66,7 +66,7 @@ impl PrivateRooms {
     }
 
     /// Checks a recovery code. If this node has never been able to read the code's room, it asks peers for
-    /// the room.
+    /// the room instead, since it has nothing to check the code against.
     pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<(), Refusal> {
         if let Some(other) =
             self.rooms.names_of(&|known| *known.id() == code.room).pop().filter(|other| other != name)
@@ -111,7 +111,9 @@ impl PrivateRooms {
         Ok(replacement.map(|(code, _)| code))
     }
 
-    /// Whether a code is bound to the first key of its room. A code that 0.4 has made is not.
+    /// Whether a code is *bound*: its key for opening notices is derived from the room's first owners' key
+    /// too, so that a peer who claims another first key cannot make a notice that the code opens. A code that
+    /// warren 0.4 has made is not bound.
     pub(crate) fn is_code_bound(&self, name: &Room, code: &RecoveryCode) -> bool {
         let access = self.known(name).and_then(KnownRoom::last_access);
         access
@@ -166,6 +168,8 @@ impl PrivateRooms {
                  member that has heard of it"
             ))
         })?;
+        // If the room records the unbound key, use that. Otherwise bind the code to the owners' key that
+        // yields the recorded key, or else to the room's first one. See `is_code_bound`.
         if access.lineage.claimed_seal() == Some(&keys.seal) {
             return Ok((access, keys));
         }

@@ -1,10 +1,9 @@
 //! Indexes where a room's log has lines for each leaf, so that a hub need not read the messages of all leaves
 //! for each leaf. `Outbound` keeps one index for each room. It does no I/O.
 //!
-//! A *leaf* is a device that reaches a room only through one member, its *hub*, and each is the other's *far
-//! end*. A *line* is one message, and a *command* is a line for leaves. A command's *scope* is the hash of
-//! its subject's beginning, such as `all` or `to/NAME`, and its *offset* is its position in the log. Subjects
-//! appear here as hashes, too. A *retained* value is kept as the current one of its subject.
+//! A *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a *line* (one
+//! message) for leaves. Its *scope* tells for which leaves: it is the hash of the subject's beginning, such
+//! as `all` or `to/NAME`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,20 +20,21 @@ use crate::{
 };
 
 /// The shortest delay of a command that is recorded. Shorter delays are ordinary, and hardly change whether a
-/// command is stale.
+/// command is *stale*: too old to be sent to a leaf (see `leaf::COMMAND_LIFETIME`).
 const MIN_RECORDED_DELAY: Duration = Duration::from_secs(1);
 
 /// The commands and the retained values of one room's log, by scope.
 #[derive(Default)]
 pub(super) struct Index {
-    /// The ID of the log whose offsets these are.
+    /// The ID of the log to which all *offsets* (positions in a log) here refer.
     pub(super) log: u64,
     /// The offset from which on `commands` is complete. Before this offset, the log has to be read entry by
     /// entry.
     complete_from: u64,
     /// The number of lines of each envelope with commands, by scope and first offset.
     commands: BTreeMap<(u32, u64), u32>,
-    /// The bytes of each retained value, by scope and subject. The history may have dropped some.
+    /// The size in bytes of each *retained* value (the current one of its subject), by scope and hash of the
+    /// subject. The history may have dropped some of these values.
     values: BTreeMap<(u32, u64), u32>,
     /// The scope, offset and subject of each retained value that this node sends. A later value may have
     /// replaced it.
@@ -105,7 +105,8 @@ impl Index {
         self.values.insert((scope, subject), bytes as u32);
     }
 
-    /// Records the offset of a retained value that this node sends to its far ends.
+    /// Records the offset of a retained value that this node sends: as a hub to its leaves, or as a leaf to
+    /// its hub.
     pub(super) fn add_outgoing_value(&mut self, scope: u32, offset: u64, subject: u64) {
         self.outgoing.insert((scope, offset, subject));
     }

@@ -39,7 +39,8 @@ impl Membership {
         self.privacy.keys.on_heard(room, &self.local, self.names.nick());
     }
 
-    /// Gives terminals the words that mention their user.
+    /// Publishes this node's nickname and person on the event bus, so that terminals can tell when a message
+    /// mentions their user.
     pub(super) fn show_own_names(&self) {
         if features::EDITOR.is_built {
             self.event_bus().set_own_names([Some(self.nick().clone()), self.person_of(&self.local)]);
