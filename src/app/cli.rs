@@ -78,6 +78,8 @@ fn split_ssh_args(args: &[String]) -> (Vec<String>, Vec<String>) {
     let mut theirs = vec!["--".to_owned()];
     let mut rest = &args[1..];
     while let Some(word) = rest.first() {
+        // `count` is the number of words to move. warren's long options have a value, except the switches in
+        // the first arm.
         let (list, count) = match word.as_str() {
             "-h" | "--help" | "--help-all" | "--mainline" => (&mut ours, 1),
             long if long.starts_with("--") && long.len() > 2 => {
@@ -100,7 +102,7 @@ fn split_ssh_args(args: &[String]) -> (Vec<String>, Vec<String>) {
 pub(crate) fn ssh_option_words(word: &str) -> usize {
     let Some(letters) = word.strip_prefix('-') else { return 0 };
     // These are the options of OpenSSH that take a value. The value is a separate word only if the letter is
-    // last.
+    // last: `-vp 22` has two words, and `-vp22` has one.
     let value_letter_at = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));
     1 + usize::from(value_letter_at.is_some_and(|at| at + 1 == letters.len()))
 }

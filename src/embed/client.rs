@@ -57,6 +57,7 @@ impl RoomClient {
     /// The reply is the cursor (the record of how far the room has been read) from which delivery continues.
     pub(crate) fn follow(&self, start: Start) -> Reply<Cursor> {
         let RoomClient { node, room } = self.clone();
+        // `false`: the retained messages from before `start` are not delivered.
         Box::pin(async move { node.follow(room, start, false).await })
     }
 
@@ -75,6 +76,7 @@ impl RoomClient {
 
     /// Whether the node is in the room, and the room is public.
     pub(crate) fn is_public(&self) -> bool {
+        // The flag is whether the room is private.
         matches!(self.node.room(Some(&self.room)), Some((_, false)))
     }
 

@@ -23,18 +23,19 @@ pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
 /// 3,000 chat lines. All clients together may hold 8 MB.
 pub const CONTROL_EVENT_BYTES: usize = 1024 * 1024;
 
-/// How long an embedded node waits for the lock of its key. The holder may be shutting down.
+/// How long an embedded node waits for the lock on its key file. The node that holds it may be shutting down.
 pub const KEY_LOCK: Duration = GOODBYE.saturating_mul(2);
 
-/// How long the program waits for the lock of its key. The node of `warren ssh` holds the key for a little
-/// more than a second after ssh has exited.
+/// Like `KEY_LOCK`, but for the `warren` program. It is longer, because the node of `warren ssh` holds the
+/// lock for a little more than a second after ssh has exited.
 pub const KEY_LOCK_OF_CLIENT: Duration = GOODBYE.saturating_mul(4);
 
 /// How long a node that stops after sending messages waits until peers have received them. That is enough for
 /// a full queue at 1 Mbit/s, and `CONTROL_TIMEOUT` is longer.
 pub const DELIVERY: Duration = Duration::from_secs(20);
 
-/// Interval at which a node checks whether its streams have accepted those messages.
+/// Interval at which a stopping node checks, during `DELIVERY`, whether its streams have accepted the
+/// messages.
 pub const DELIVERY_LOOK: Duration = Duration::from_millis(50);
 
 const _: () = assert!(DELIVERY_PING.as_secs() < DELIVERY.as_secs());
@@ -50,7 +51,7 @@ pub(crate) const LARGE_BYTES: usize = 16 * 1024 * 1024;
 /// 10 Mbit/s. Peers depend on this number.
 pub(crate) const BODY_PIECE_BYTES: usize = 16 * 1024;
 
-// The hashes of all pieces must fit into one message.
+// The hashes of all pieces, of 32 bytes each, must fit into one message.
 const _: () = assert!(LARGE_BYTES / BODY_PIECE_BYTES * 32 < u16::MAX as usize);
 
 /// Maximum number of contacts of a node, and of former names of contacts.
@@ -82,8 +83,8 @@ pub const MAIL_CONTACTS: usize = 256;
 pub const MAILBOX_OWNERS: usize = 8;
 
 /// Maximum number of members and invitations of one room for which a node publishes address records in the
-/// mainline DHT, and of peers that it looks up there by their IDs. A record costs a put an hour, so 0.6 MB a
-/// day.
+/// mainline DHT, and of peers that it looks up there by their IDs. Each record is written once an hour, which
+/// costs 0.6 MB a day.
 pub(crate) const RELATIONS: usize = 12;
 
 /// Minimum number of other members from which a private room has a shared slot in the mainline DHT: one item
@@ -121,9 +122,9 @@ pub(crate) const WEB_TOKEN_FILE_BYTES: u64 = 1024;
 
 /// Delay between the first two announcements of a room. It doubles each time, up to [`DHT_PROVIDE_MOST`].
 ///
-/// An announcement dials those of the `DHT_REPLICATION` nodes that are not neighbours, which costs 60 kB.
-/// While the node still discovers the DHT, it announces again anyway whenever the number of known nodes has
-/// doubled.
+/// An announcement goes to `DHT_REPLICATION` nodes, and dials those that are not neighbours, which costs
+/// 60 kB. While the node still discovers the DHT, it announces again anyway whenever the number of known
+/// nodes has doubled.
 pub const DHT_PROVIDE_FIRST: Duration = Duration::from_secs(5 * 60);
 
 /// Maximum delay between two announcements of a room. Two renewals may be lost before the record expires.
@@ -138,7 +139,7 @@ pub const DHT_LOOKUP_FIRST: Duration = Duration::from_secs(2);
 pub const DHT_LOOKUP_MOST: Duration = Duration::from_secs(10 * 60);
 
 /// Minimum interval between the queries of a room that has enough neighbours, even if the number of known
-/// nodes has doubled or this node has new addresses. A random part of up to a half is added or subtracted.
+/// nodes has doubled or this node has new addresses. Each interval is 0.5 to 1.5 times this, at random.
 ///
 /// Each repetition dials up to 24 nodes. When 67 nodes start together, the DHT that each knows doubles six
 /// times in half a minute, and the addresses of each change twice. The room's members learn new addresses by
@@ -169,7 +170,8 @@ const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs()
 // ---- ports --------------------------------------------------------------------------------------
 
 /// Maximum number of channels (forwarded connections) in a tunnel between two nodes that announce their
-/// capacity. Each channel needs a file descriptor. One service gets up to 1,205 of them.
+/// capacity. Each channel needs a file descriptor. One service gets up to 1,205 of them, so that a busy port
+/// leaves channels for the others.
 pub(crate) const TUNNEL_PLACES: usize = 1280;
 
 /// Number of channels of a service that get the full initial window, and are served even while file

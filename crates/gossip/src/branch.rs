@@ -33,8 +33,8 @@ pub(super) struct Branch {
     pub(super) last_write: Option<Instant>,
     /// Messages that the peer has announced and that this node lacks, the oldest first.
     pub(super) awaited: Vec<Awaited>,
-    /// The keys of messages that this node has fetched outside gossip, from a peer's stored history, and that
-    /// this peer has not sent or announced since. See `Router::on_recovered`.
+    /// The keys of messages that this node has fetched outside gossip, from another peer's stored history,
+    /// and that this peer may lack: it has not sent or announced them since. See `Router::on_recovered`.
     pub(super) unconfirmed: Vec<(TopicId, u64)>,
 }
 
@@ -51,8 +51,8 @@ pub(super) struct Awaited {
 }
 
 impl Branch {
-    /// Drops the notes and announcements of a topic that this node has left, because the next topic may get
-    /// its number.
+    /// Drops the notes and announcements of a topic that this node has left, because the next topic that it
+    /// joins may get the same `TopicId`.
     pub(super) fn on_topic_left(&mut self, topic: TopicId) {
         self.notes.retain(|(_, other, _)| *other != topic);
         self.awaited.retain(|awaited| awaited.topic != topic);

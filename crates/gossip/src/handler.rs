@@ -57,8 +57,9 @@ pub struct Handler {
     /// Whether the inbound stream is read. The router pauses reading to slow the peer down.
     is_reading: bool,
     outbound: Outbound,
-    /// Buffers for the outbound stream, each with the number of the router's bytes that it has yet to account
-    /// for. Abridging makes that number differ from the buffer's length.
+    /// Buffers for the outbound stream, each with the number of bytes that it still *owes*: those that the
+    /// router handed over for it, and that are not yet added to `sent`. An abridged buffer may owe more than
+    /// its length, and one from `signal` owes nothing.
     pending: VecDeque<(Vec<u8>, usize)>,
     /// Number of bytes of the first pending buffer that are already written.
     offset: usize,
@@ -89,7 +90,8 @@ pub enum HandlerCommand {
     /// stream. js-libp2p opens a stream only in response to a new stream or connection, and would otherwise
     /// stay silent.
     ExpectStream,
-    /// Ask the peer for a sign of life, if it reads the records of `link.rs`.
+    /// Ask the peer for a sign of life. Does nothing unless the peer understands the records of `link.rs`,
+    /// because the question is such a record.
     Ask,
 }
 
@@ -130,7 +132,7 @@ impl Handler {
         }
     }
 
-    /// Returns the link. The test of the constant lets the compiler drop its code from builds without
+    /// Returns the link. Testing `link::IS_BUILT` lets the compiler drop the link's code from builds without
     /// abridging.
     fn link(&mut self) -> Option<&mut Link> {
         if link::IS_BUILT { self.link.as_mut() } else { None }
@@ -147,6 +149,8 @@ impl Handler {
     /// Handles the failure of the outbound stream. After too many in a row, the connection counts as
     /// unsupported.
     fn on_lost(&mut self) {
+        // A stream that lasted has worked, so the count starts anew. `PROMISE` is the time that a peer has to
+        // answer a request.
         if let Outbound::Open(_, opened) = self.outbound
             && opened.elapsed() > limits::PROMISE
         {
@@ -193,7 +197,7 @@ impl Handler {
                 Poll::Ready(Ok(0)) => result = Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(Ok(count)) => {
                     self.offset += count;
-                    // The router's last bytes count as sent only when the end of this buffer is written.
+                    // A buffer owes at most as many bytes as it has left to write, so it owes 0 at its end.
                     let left = (bytes.len() - self.offset).min(*owed);
                     self.sent += *owed - left;
                     *owed = left;

@@ -108,7 +108,8 @@ pub struct Traversal {
     outer: OuterAddresses,
     pub hole_punch: HolePunch,
     uplinks: Option<Uplinks>,
-    /// Hole punches that do not use a relay.
+    /// Hole punches that do not use a relay. They run only in a build with BitTorrent's mainline DHT, and are
+    /// driven by `poll_approaches` in `hole_punch/udp/approach.rs`.
     #[doc(hidden)]
     pub approaches: hole_punch::Approaches,
 }
@@ -284,9 +285,11 @@ impl Traversal {
 }
 
 impl View<'_> {
-    /// Returns the addresses of this node, best first, except those for browsers and listeners that may not
-    /// be dialled. This includes addresses at which the NAT admits only peers that this node has sent to.
+    /// Returns the addresses of this node, best first. Omits the addresses for browsers, and the listen
+    /// addresses that may not be dialled. An external address is included even if the NAT admits only peers
+    /// that this node has sent to.
     pub fn addresses(&self) -> Vec<Multiaddr> {
+        // With no local networks, only public addresses may be dialled.
         let is_public = |addr: &&Multiaddr| Networks::default().may_dial(addr);
         // Skip relay listeners: each reservation is among the external addresses already.
         let direct = self.listeners.iter().filter(|addr| !scope::is_circuit(addr));

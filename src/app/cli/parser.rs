@@ -55,9 +55,11 @@ macro_rules! parser {
     (@$done:tt $greedy:tt [$field:tt $type:tt operand() greedy()]) => {
         parser!(@$done [greedy])
     };
+    // Other operands get no field of their own, since `operands` collects them all. They turn `greedy` off.
     (@$done:tt $greedy:tt [$field:tt $type:tt operand $($more:tt)*] $($rows:tt)*) => {
         parser!(@$done [] $($rows)*)
     };
+    // No rows are left: generate the struct and the parser.
     (@[$([$field:ident [$($type:tt)+] $($attribute:tt)+])*] [$($greedy:tt)?]) => {
         |words| {
             #[derive(argh::FromArgs)]
@@ -108,6 +110,7 @@ pub(crate) fn parse_options(known: &[&Spec], words: &[&str]) -> Result<Parsed, E
                 }
                 let values = &mut options[at].1;
                 if spec.is_switch() {
+                    // One empty value means that the switch is set.
                     *values = vec![String::new()];
                     continue;
                 }

@@ -95,7 +95,8 @@ pub(super) fn with_peer(addr: &dyn Display, peer: &dyn Display) -> String {
 /// Makes received text safe for a terminal. Indents continuation lines, so that they cannot imitate a message
 /// of another author, and replaces characters that move the cursor or hide text.
 pub(super) fn printable(text: &str) -> String {
-    // Fast path for ASCII without control characters.
+    // Fast path for ASCII without control characters. `plain_length` stops at a byte below 0x20, and at the
+    // three given bytes, which here are all DEL. `false` lets spaces pass.
     if text.is_ascii() && scan::plain_length(text.as_bytes(), [0x7f; 3], false) == text.len() {
         return text.into();
     }
@@ -105,7 +106,8 @@ pub(super) fn printable(text: &str) -> String {
 
 /// Like [`printable`], but replaces line breaks as well.
 pub(super) fn one_line(text: &str) -> String {
-    // Persian, Hindi and emoji need the two joiners, which do not reorder text. The Arabic letter mark does.
+    // Persian, Hindi and emoji need the two joiners (U+200C and U+200D), which do not reorder text. The
+    // Arabic letter mark (U+061C) does reorder it, and so is replaced.
     let is_shown = |c: char| match c {
         '\t' | '\u{200c}' | '\u{200d}' => true,
         c => !unprintable(c) && c != '\u{61c}',

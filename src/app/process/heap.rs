@@ -13,8 +13,9 @@ use std::alloc::System;
 
 use self::{reusing::Reusing, wiping::Wiping};
 
-/// Whether freed buffers are cached. glibc caches them by itself. A build without the feature `control`
-/// carries no forwarded connections (tunnels), and there a small binary matters more.
+/// Whether freed buffers are cached. glibc caches them by itself. The cache speeds up bulk traffic, such as
+/// that of forwarded connections (tunnels). A build without the feature `control` has no tunnels, and there a
+/// small binary matters more.
 const REUSES: bool = cfg!(all(target_env = "musl", feature = "control"));
 
 /// The allocator without the counting. With the feature `metrics`, `counting` wraps it.

@@ -40,7 +40,8 @@ impl Walk {
         Ok(Walk { folders, skipped: 0, first_skipped: String::new(), has_skipped_own: false })
     }
 
-    /// Returns the header of the next entry, or `None` at the end.
+    /// Returns the header of the next entry, or `None` at the end. A folder below the root has two entries:
+    /// one without a time before its children, and one with its time after them.
     pub(crate) fn next_head(&mut self) -> io::Result<Option<Head>> {
         while let Some((entries, folder, metadata)) = self.folders.last_mut() {
             let mut path = folder.clone();
@@ -51,7 +52,7 @@ impl Walk {
                     self.examine(&entry, &path)
                 }
                 Some(Err(e)) => {
-                    // The rest of this folder is unknown.
+                    // The rest of this folder is unknown, and is reported as one omitted entry, `FOLDER/*`.
                     path.push("*");
                     self.folders.pop();
                     Err(e)
@@ -116,12 +117,14 @@ impl Walk {
 fn is_working_file(path: &Path) -> bool {
     let text = os_text::encode(path);
     let name = text.rsplit('/').next().unwrap_or_default();
-    // The names of state files are `DIR/NAME` or `KEY.NAME`.
+    // The names of state files are `DIR/NAME` or `KEY.NAME`, where `KEY` is the path of the key file. `start`
+    // is the part before `NAME`, and belongs to a node if that node's `clock` file is there.
     let is_state = |start: &str| {
         let clock = super::open(&os_text::decode(format!("{start}clock")));
         let mut mark = [0; CLOCK_FILE_PREFIX.len()];
         clock.and_then(|mut file| file.read_exact(&mut mark)).is_ok() && mark == CLOCK_FILE_PREFIX
     };
+    // `locked::check` fails for the open database. SQLite names the write-ahead log `DATABASE-wal`.
     locked::check(&os_text::decode(text.strip_suffix("-wal").unwrap_or(&text))).is_err()
         || text.strip_suffix("transfers").is_some_and(is_state)
         || name.starts_with(".warren-") && (name.ends_with(".part") || name.ends_with(".hashes"))
@@ -134,7 +137,8 @@ pub(super) fn reason_of(error: io::Error) -> io::Result<Reason> {
         Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
         Some(Errno::NOENT | Errno::NOTDIR) => Ok(Reason::Vanished),
         Some(Errno::NAMETOOLONG) => Ok(Reason::TooDeep),
-        // The file has another size or time, or is no longer a regular file.
+        // An error without an errno is warren's own: the file has another size or time, or is no longer a
+        // regular file. `LOOP` means that a symbolic link is in the way.
         Some(Errno::LOOP) | None => Ok(Reason::Changed),
         Some(_) => Ok(Reason::Unreadable),
     }

@@ -5,8 +5,8 @@
 
 use libp2p::PeerId;
 
-/// A shared secret, and with whom it is shared. It comes from an invitation's seed, a pairing code, or the
-/// secret of two members, two contacts (peers that have paired) or a room.
+/// A shared secret, and with whom it is shared. It comes from the seed of an invitation, from a pairing code,
+/// or from a secret that two members, two contacts (peers that have paired) or all members of a room share.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Relation {
     pub(crate) secret: [u8; 32],

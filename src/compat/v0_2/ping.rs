@@ -1,4 +1,4 @@
-//! The released `connections::ping::Behaviour`, which the node itself no longer uses.
+//! `connections::ping::Behaviour` as release 0.2 has published it. The node itself no longer uses it.
 //!
 //! It wraps libp2p's ping, and pings a browser only when it connects. A page in a hidden tab does not answer,
 //! and libp2p would then open a new stream every ten seconds.

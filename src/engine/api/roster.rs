@@ -2,9 +2,6 @@
 //!
 //! *Owners* are the members that may invite and remove others. A *keeper* stores the room's messages without
 //! being able to read them. A *leaf* is not a member, and takes part through one member, its *hub*.
-//!
-//! A room's *recovery code* is a secret, kept on paper, that makes any node an owner. A *command* for a leaf
-//! is a message from its hub that is not retained.
 
 use std::sync::Arc;
 
@@ -29,6 +26,7 @@ pub(crate) struct Roster {
     pub(crate) devices: Vec<Device>,
     /// The open invitations, including those for keepers, which never close by themselves.
     pub(crate) invitations: Vec<OpenInvitation>,
+    /// Whether the room has a *recovery code*: a secret, kept on paper, that makes any node an owner.
     pub(crate) has_recovery_code: bool,
     pub(crate) recovery_key: Option<RecoveryKey>,
     /// Why this node currently does not write in the room.
@@ -41,7 +39,7 @@ pub(crate) struct Device {
     pub(crate) name: Option<RosterName>,
     /// The device's nickname when this node last heard from it.
     pub(crate) nick: Option<Nick>,
-    /// A keeper is listed once it has shown its invitation to this node.
+    /// The device's role. A keeper is in the list only once it has shown its invitation to this node.
     pub(crate) role: Role,
     pub(crate) is_removed: bool,
     /// Whether the device stays unlisted, and is a member only while it runs and its invitation is open.
@@ -60,7 +58,7 @@ pub(crate) struct Device {
     pub(crate) backlog: Option<u64>,
 }
 
-/// The leaves that this node has in a room, by their names, and their open invitations.
+/// The leaves whose hub this node is in a room, sorted by name, and the open invitations for leaves.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fleet {
     pub(crate) leaves: Vec<LeafDevice>,
@@ -78,9 +76,10 @@ pub(crate) struct LeafDevice {
     pub(crate) is_online: bool,
     /// The time of the latest contact, in seconds since 1970, or 0 if there was none.
     pub(crate) last_seen: u32,
-    /// The number of messages that waited at the leaf at the latest contact.
+    /// The number of messages that the leaf had yet to deliver to the hub, as of the latest contact.
     pub(crate) backlog: u64,
-    /// Whether the hub has messages for the leaf that the leaf has not acknowledged.
+    /// Whether the hub has commands that the leaf has not acknowledged. A *command* for a leaf is a message
+    /// from its hub that is not retained.
     pub(crate) awaits_commands: bool,
     /// For [`RosterCommand::Rollout`]: whether the leaf has the retained message. `None` if that message is not
     /// meant for this leaf.
@@ -108,7 +107,8 @@ impl Roster {
             || present.filter_map(|device| device.nick.as_ref()).any(|nick| are_alike(nick.as_str(), word))
     }
 
-    /// Whether a word looks like the person or the device in the name of a present member or of an open invitation.
+    /// Whether a word looks like either part of a roster name, `PERSON/DEVICE`, of a present member or of an
+    /// open invitation.
     pub(crate) fn has_given_name(&self, word: &str) -> bool {
         let present = self.devices.iter().filter(|device| !device.is_removed).map(|device| &device.name);
         let invited = self.invitations.iter().map(|invitation| &invitation.name);
@@ -131,8 +131,8 @@ pub(crate) struct OpenInvitation {
     pub(crate) expires: Option<u32>,
 }
 
-/// The key of a room's recovery code. The room's key is encrypted for each device, for each invitation, and
-/// apart from those only for this key.
+/// The public key of a room's recovery code. Besides the devices and the invitations, it is the only
+/// recipient for which the room's key is encrypted.
 #[derive(Clone, Debug)]
 pub(crate) struct RecoveryKey {
     /// The X25519 public key to which the room's key is sealed.
@@ -255,7 +255,8 @@ pub(crate) struct RemovalEffects {
     pub(crate) other_rooms: Vec<OtherRoom>,
 }
 
-/// The commands that a leaf's replacement or renaming has dropped.
+/// The number of commands (messages from the hub) that waited for a leaf, and were dropped because the leaf
+/// was replaced or renamed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DroppedCommands {
     #[default]
@@ -328,7 +329,8 @@ pub(crate) enum RosterChange {
     Planned {
         remove: Vec<PeerId>,
         keep: Vec<PeerId>,
-        /// Whether the code does not bind the room's first key, so that a new machine cannot verify the roster.
+        /// Whether the recovery code is from warren 0.4. Such a code is not tied to the first key of the
+        /// room's owners, so a new machine cannot use it to verify the roster.
         is_old_code: bool,
     },
     /// A recovery code was created. Members learn of it even if this node cannot store the change, so the code

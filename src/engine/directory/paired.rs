@@ -55,7 +55,8 @@ pub(crate) struct Paired {
     earliest_address_save: Option<Instant>,
     /// Removed contacts, and when to close the connections to each, the earliest first.
     pending_disconnects: Vec<(PeerId, Instant)>,
-    /// The permissions that were revoked while the file could not be read.
+    /// The permissions that were revoked while the file could not be read. They are revoked again when it is
+    /// loaded. An empty list stands for all permissions of the grantee.
     revoked_while_unreadable: Vec<(Grantee, Vec<Right>)>,
 }
 
@@ -95,8 +96,8 @@ impl Paired {
         for (grantee, rights) in std::mem::take(&mut self.revoked_while_unreadable) {
             self.withdraw(&grantee, &rights);
         }
-        // These calls fail only if the list is full, and the user was warned that the changes were not
-        // stored.
+        // These calls fail only if the list is full. That is ignored, because the user was already warned
+        // that these changes were not stored.
         for Contact { name, peer, secret, .. } in recent.contacts {
             let _ = self.add(self.choose_unused_name(&name, &peer), peer, secret);
         }
@@ -145,7 +146,7 @@ impl Paired {
         }
         let word: String = nick.as_str().chars().filter(|c| contacts::is_in_name(*c)).collect();
         let mut stem = word.trim_start_matches(['-', '.']);
-        // Leave room for a numeric suffix.
+        // Leave 4 bytes for a suffix up to `-999`.
         if stem.is_empty() || stem.len() + 4 > NICK_BYTES {
             stem = "contact";
         }
@@ -165,6 +166,7 @@ impl Paired {
             return Err(Refusal::Contact("there are too many contacts; remove one first".into()));
         }
         self.list.former.retain(|(other, _)| *other != name);
+        // `marked(false)` clears the nickname's flag that says that another member used the name first.
         self.list.contacts.push(Contact { name: name.marked(false), peer, secret, addrs });
         self.pending_disconnects.retain(|(other, _)| *other != peer);
         self.mark_changed_and_save();
@@ -184,8 +186,8 @@ impl Paired {
     }
 
     /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the names `namings` in
-    /// the rosters (member lists) of private rooms. This replaces the terms of a permission that the grantee
-    /// already has.
+    /// the rosters (member lists) of private rooms. If the grantee already has one of the permissions,
+    /// `namings` replaces the names on which it depended.
     pub(crate) fn grant_while_named(
         &mut self,
         to: &Grantee,
@@ -208,8 +210,9 @@ impl Paired {
         Ok(())
     }
 
-    /// Pauses or resumes the permissions that depend on roster names. Revokes and returns those whose device
-    /// was renamed or removed.
+    /// Reviews the permissions that depend on roster names. One is paused while this node cannot tell whether
+    /// such a name still holds, and resumes when it does. Revokes and returns those whose device was renamed
+    /// or removed.
     pub(crate) fn review_names(&mut self, validity: &dyn Fn(&Naming) -> Validity) -> Vec<Grant> {
         let mut ended = Vec::new();
         for grant in &mut self.list.rights {
@@ -252,6 +255,7 @@ impl Paired {
         for Contact { peer, addrs, .. } in
             self.list.contacts.iter().filter(|contact| !contact.addrs.is_empty())
         {
+            // Compares by prefix, since a contact's address may end with `/p2p/PEER`, and the book's do not.
             let is_other =
                 |addr: &Multiaddr| !addrs.iter().any(|own| own.as_ref().starts_with(addr.as_ref()));
             book.learn(*peer, addrs.clone(), Source::Saved, now);

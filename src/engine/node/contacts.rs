@@ -6,8 +6,7 @@
 //! subsystems that enforce them.
 //!
 //! A *grantee* is the peer or room that gets a permission, and a `Holder` describes a grantee with its
-//! permissions. A *roster* is the member list of a private room. A *leaf* is a device that takes part in a
-//! room through one member instead of being a member itself.
+//! permissions. A *roster* is the member list of a private room.
 
 use std::time::Instant;
 
@@ -67,8 +66,8 @@ impl Context<'_> {
         self.transfers.with(|transfers| transfers.cancel(grantee, false, self.rooms));
     }
 
-    /// Closes all tunnels and transfers with a peer, and forgets that the user has addressed it, which let it
-    /// write to this node without a common room.
+    /// Closes all tunnels and transfers with a peer. Also forgets that the user has addressed the peer,
+    /// because such a peer may write to this node even without a common room.
     fn cut_off(&mut self, peer: PeerId) {
         self.tunnels.with(|tunnels| tunnels.forget(peer));
         self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), true, self.rooms));
@@ -151,8 +150,8 @@ impl Contacts {
         Ok(self.holder(Grantee::Peer(peer), cx))
     }
 
-    /// Removes a contact, and closes all that is open with it. Returns the peer if the configuration still
-    /// grants something to its peer ID.
+    /// Removes a contact, and closes its tunnels and transfers. Returns its `Holder` if the configuration
+    /// still grants something to its peer ID, and otherwise an empty list.
     pub(super) fn remove(&mut self, peer: PeerId, cx: &mut Context<'_>) -> Vec<Holder> {
         self.paired.remove(peer, Instant::now());
         self.apply(cx);
@@ -162,7 +161,8 @@ impl Contacts {
     }
 
     /// Revokes all permissions of a leaf that do not come from the configuration, and closes its tunnels and
-    /// transfers. Adds what the leaf has lost to `access`.
+    /// transfers. Adds what the leaf has lost to `access`. A *leaf* is a device that takes part in a room
+    /// through one member instead of being a member itself.
     pub(super) fn revoke_leaf(&mut self, peer: PeerId, access: &mut LeafAccess, cx: &mut Context<'_>) {
         let grantee = Grantee::Peer(peer);
         access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
@@ -412,8 +412,8 @@ impl Contacts {
 fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Vec<FileRule>) {
     let mut tunnels = config.tunnels.clone();
     let mut file_rules = config.file_rules.clone();
-    // The first matching rule applies. The rules of `--accept-files` stay in front, because they have the
-    // user's directories.
+    // The first matching rule applies. Stored permissions are inserted after the automatic rules, those of
+    // `--accept-files`, because only these name the directory that the user has chosen.
     let position = file_rules.iter().filter(|rule| rule.is_automatic).count();
     let active = list.rights.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
     for Grant { to: grantee, right, .. } in active {

@@ -114,7 +114,8 @@ impl Reloads {
         }
     }
 
-    /// Gives a new configuration the parts that outlast a reload, and returns which options have changed.
+    /// Copies the list of faults and the proxy, which outlast a reload, into a new configuration. Returns
+    /// which options have changed.
     fn compare(&self, new: &mut Config) -> OptionChanges {
         new.faults = self.config.faults.clone();
         new.proxy = self.config.proxy.clone();
@@ -125,8 +126,9 @@ impl Reloads {
     fn replace(&mut self, mut new: Config, changes: &mut OptionChanges) {
         if features::MQTT.is_built {
             let files = &mut self.config.mqtt_files;
-            // Files that were written for another address may leave the present address without passwords.
-            // Nor is TLS switched on or off while clients are connected.
+            // The running server keeps its files if `--mqtt` or `--mqtt-cert` waits for a restart. Files that
+            // were written for another address may leave the present address without passwords, and TLS must
+            // not be switched on or off while clients are connected.
             if !changes.restart.iter().any(|option| option == "mqtt" || option == "mqtt-cert") {
                 files.follow(&new.mqtt_files, &mut changes.live);
             }
@@ -186,8 +188,9 @@ pub(super) fn apply_access_lists(
     }
 }
 
-/// Reports each setting that a service's start script has skipped as a fault, and ends the faults of those
-/// that were skipped only `before`. The script has logged them already.
+/// Reports each setting that a service's start script has skipped (`--skipped`) as a fault. `before` has the
+/// skipped settings of the previous configuration, whose faults end unless they are still skipped. The script
+/// has logged them already, so `shown(true)` logs them as information, not as warnings.
 fn report_skipped(before: &[String], config: &Config) {
     if !features::CONTROL.is_built {
         return;
@@ -269,6 +272,7 @@ impl Node {
         for room in changes.to_join() {
             self.join_or_report(room, new);
         }
+        // `inviters` has the room and the issuer of each invitation whose issuer is in the mainline DHT.
         for inviter in &new.inviters {
             if features::MAINLINE.is_built && !self.reloads.config().inviters.contains(inviter) {
                 self.on_mainline_inviter(&inviter.0, inviter.1);

@@ -65,8 +65,8 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
     }
     let Some(dir) = config.history.as_deref() else { return DiskKeep::default() };
     DiskKeep {
-        // The `Config` of release 0.2 has only `keep`, so an age that differs from the default applies to the
-        // disk too.
+        // The `Config` of release 0.2 has only `keep`, and no `disk`. So without an age for the disk,
+        // `keep.age` applies to the disk too, unless it is the default, `HISTORY_AGE`.
         age: config.disk.age.or(Some(config.keep.age).filter(|age| *age != HISTORY_AGE)),
         bytes: config.disk.bytes,
         memory_bytes: config.keep.bytes as u64,

@@ -68,7 +68,8 @@ pub(super) enum Task {
     Dht(super::dht::Event),
     /// A frontend asks for the current values of the metrics.
     Snapshot(SnapshotRequest),
-    /// Nothing but the poll that follows every task is needed.
+    /// A timeout has expired, or a reader of events wants more. There is nothing to handle: the poll of the
+    /// subsystems, which follows every task, does the work.
     Timer,
 }
 
@@ -96,6 +97,8 @@ impl Node {
         let due = self.next_timeout();
         let Self { swarm, api, timer, .. } = self;
         timer.set(due);
+        // While a message waits for a slow peer or disk, `recv` holds back further messages, and all requests
+        // of the latest sender.
         let is_blocked = self.rooms.is_blocked();
         let inbox = &mut api.inbox;
         let swarm = async {
@@ -153,7 +156,8 @@ impl Node {
         future::or(stop, future::race(swarm, future::race(request, rest))).await
     }
 
-    /// Returns the earliest time at which a subsystem has work to do.
+    /// Returns the earliest time at which a subsystem has work to do. A node that is only a leaf looks for no
+    /// peers, so the DHT's timeout does not count there.
     fn next_timeout(&self) -> Option<Instant> {
         let all = [
             self.listening.next_timeout(),

@@ -1,11 +1,11 @@
 //! Finds the other end of a pairing in a build without Kademlia.
 //!
-//! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks
-//! there. Both use Kademlia's key and messages, so the other end may have any build.
-//!
 //! In a *pairing*, two nodes that share a short code get to know each other. The *host* has made the code,
 //! and the *guest* was given it. The *meeting point* is a name derived from the code, which gives the key to
 //! look up.
+//!
+//! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks
+//! there. Both use Kademlia's key and messages, so the other end may have any build.
 
 use std::time::{Duration, Instant};
 
@@ -46,6 +46,7 @@ impl Pairing {
             let announced = open.is_host().then(|| (self.local, own_addrs.to_vec()));
             let request = single::request(RoomKey::new(&open.meeting_point), announced);
             for server in servers {
+                // Stop if the limit of running tasks is reached.
                 if !self.protocol.has_room() {
                     return;
                 }

@@ -39,7 +39,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) name_notes: NameNotes,
     /// Whether this node has the identity that the files belong to, and so may write them.
     pub(crate) owns_files: bool,
-    /// The file of the node's key, if the key is meant to be in the state directory.
+    /// The file of the node's key, if the key is meant to be in the state directory. If that file cannot be
+    /// opened, changes to private rooms cannot be stored, and the error names the file.
     pub(crate) state_key: Option<&'a Path>,
     /// Authors whose messages are ignored.
     pub(crate) deny: &'a [PeerId],
@@ -53,7 +54,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) logs_problems: bool,
     /// Whether the node refuses to join any public room.
     pub(crate) forbids_public: bool,
-    /// A name that is never joined as a public room.
+    /// The room of the MQTT server, unless `--mqtt-public` is given. It is never joined as a public room.
     pub(crate) never_public: Option<&'a Room>,
     /// The room for which this node is an MQTT broker.
     pub(crate) mqtt_room: Option<&'a Room>,

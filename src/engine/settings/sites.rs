@@ -26,6 +26,7 @@ impl WebHost {
             _ => (value, None),
         };
         let (name, port) = match authority.rsplit_once(':') {
+            // Only a URL may have a port. In `[::1]`, the last colon belongs to the address, not to a port.
             Some((name, port)) if default_port.is_some() && !port.ends_with(']') => {
                 (name, Some(port.parse().ok()?))
             }
@@ -46,6 +47,7 @@ impl WebHost {
 /// Parses the values of `--web-host`. They are rejected unless `has_web`, which is whether `--web` is given.
 pub(crate) fn web_hosts(values: &[String], has_web: bool) -> Result<Vec<WebHost>, ConfigError> {
     let mut hosts = Vec::new();
+    // A build without the web pages ignores the values.
     for value in if features::WEB.is_built { values } else { &[] } {
         let why = match WebHost::parse(value) {
             Some(host) if has_web => {

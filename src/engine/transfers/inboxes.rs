@@ -40,6 +40,8 @@ impl Inboxes {
             let inboxes = self.clone();
             let owned = dir.to_owned();
             let is_missing = move || inboxes.find_disk(&owned).is_err();
+            // The fault lasts while `is_missing` returns true. `shown(true)` logs it as information, not as a
+            // warning.
             faults!(self.faults, Kind::Unavailable).shown(true).begin_while(
                 &fault_subject(dir),
                 message,

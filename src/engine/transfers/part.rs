@@ -4,15 +4,15 @@
 //! All of these are hidden files in the destination directory. All functions block.
 //!
 //! A *piece* is a block of the data with a hash of its own. A folder, or a *bundle* of loose files, arrives
-//! as one archive, in which each entry begins with a *head* (its type, time, size and path). The *exceptions*
-//! are the entries that were left out or renamed. The first ones are *named* in a text, and the others are
-//! only counted. The *record* is the saved state of the transfer.
+//! as one archive, in which each entry begins with a *head* (its type, time, size and path). The *record* is
+//! the saved state of the transfer.
 //!
 //! A checkpoint is written once everything before it is synced. It has [`CHECKPOINT_MAGIC`], and six
 //! big-endian numbers of 8 bytes. The first is the offset. The others are the state of the [`Unpacker`]: the
 //! bytes written, the length of the head, the reason to drop the file or 0, the count of unnamed exceptions,
 //! and the length of the named ones. Then follow the head, the named exceptions, and what has arrived of the
-//! next piece. Version 1 has only the first three numbers.
+//! next piece. Version 1 has only the first three numbers. *Exceptions* are the entries that were left out or
+//! renamed. The first few are *named* in a text, and the others are only counted.
 
 use std::{
     fs::{self, File},
@@ -48,7 +48,7 @@ use crate::{
     engine::{api::TransferState, limits::FILE_NAME_TRIES},
 };
 
-/// Number of inodes that a transfer leaves free, or a tenth of all on a smaller file system. It is more than
+/// Number of inodes that a transfer leaves free, or a tenth of all inodes if that is less. It is more than
 /// one piece of a folder can use.
 const FILE_SPARE_INODES: u64 = 20_000;
 
@@ -93,6 +93,7 @@ impl PartialFile {
         let mode = fs::metadata(dir)?.mode();
         let group_mode = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
         let path = record.hidden_path("part");
+        // A folder's checkpoint has the same suffix as a file's hashes.
         let resume_path = record.hidden_path("hashes");
         let size = record.transfer.size;
         let mut offset = 0;
@@ -180,7 +181,8 @@ impl PartialFile {
             }
             Contents::Archive(unpacker, _) => {
                 unpacker.write_piece(&self.data, self.group_mode, data, marks)?;
-                // An earlier attempt cannot have written anything beyond the next checkpoint.
+                // `is_resuming` means that files of an earlier attempt may be in the way. That attempt cannot
+                // have written beyond the next checkpoint, so the flag is cleared there.
                 unpacker.is_resuming &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
@@ -189,7 +191,8 @@ impl PartialFile {
         Ok(())
     }
 
-    /// Makes all verified pieces survive a power cut, and saves what has arrived of the next piece.
+    /// Makes all verified pieces survive a power cut, and saves `piece_start`, which is what has arrived of
+    /// the next piece.
     pub(super) fn sync(&self, piece_start: &[u8]) -> io::Result<()> {
         match &self.contents {
             Contents::File(_) => {
@@ -216,6 +219,7 @@ impl PartialFile {
 
     /// Moves the complete file or folder, or each file of a bundle, to its final name.
     pub(super) fn finish(&self, record: &mut Record) -> io::Result<()> {
+        // A head that is left over means that the archive has ended in the middle of an entry.
         if matches!(&self.contents, Contents::Archive(unpacker, _) if !unpacker.head.is_empty()) {
             return Err(wire::malformed());
         }

@@ -21,13 +21,14 @@ use crate::{
     topics::{TopicId, TopicSet},
 };
 
-/// While a stream lasts, its peer is greeted in only one of this many rounds, because a stream loses nothing.
+/// A round of greetings comes every `limits::GREETING`. While a peer's stream lasts, the peer is greeted in
+/// only one of this many rounds, because a stream loses nothing.
 const GREETING_ROUNDS: u8 = 6;
 
 /// The *sources* of a mesh: its peers that are not idle, counting only one in each IP network.
 ///
-/// Other peers are not penalised, since a peer with one neighbour has nothing to forward, and many homes
-/// share the address of a carrier's NAT. They just cannot keep a source out of the mesh.
+/// Peers that are not sources are not penalised, since a peer with one neighbour has nothing to forward, and
+/// many homes share the address of a carrier's NAT. They just cannot keep a source out of the mesh.
 pub(super) struct Sources {
     /// The network of each source, if it is known.
     networks: Vec<Option<Prefix>>,
@@ -54,6 +55,7 @@ impl Sources {
 }
 
 impl Router {
+    /// Returns the sources in a topic's mesh. At most D_low (`mesh_sizes[1]`) of them are wanted.
     pub(super) fn sources(&self, topic: TopicId) -> Sources {
         let mut sources =
             Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(self.mesh_sizes[1]) };
@@ -118,8 +120,9 @@ impl Router {
     fn on_heartbeat(&mut self, now: Instant) -> bool {
         let mut has_more_work = !std::mem::take(&mut self.requested).is_empty();
         for peer in self.peers.values_mut() {
-            // Do not blame a peer that is paused because its messages wait for a slower peer: its answer may
-            // be waiting in the stream. A pause for another reason is no excuse.
+            // Leaving a request unanswered is a violation. But while `is_congesting`, this node does not read
+            // the peer, because its messages wait for a slower peer, so its answer may be waiting in the
+            // stream. A pause for another reason is no excuse.
             if peer.unanswered_since.is_some_and(|asked| now >= asked + limits::PROMISE) {
                 peer.unanswered_since = None;
                 if !peer.is_congesting {
@@ -164,6 +167,7 @@ impl Router {
             }
         }
         self.rng.shuffle(&mut candidates);
+        // If no peers are missing, the candidates are new sources, of which one is added at a time.
         candidates.truncate(missing.max(1));
         for id in &candidates {
             self.graft(id, topic);

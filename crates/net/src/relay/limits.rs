@@ -2,7 +2,7 @@
 //!
 //! A *reservation* lets a peer be reached through a relay, and a *circuit* is a stream that the relay
 //! forwards between two peers. In an *attestation*, a relay confirms the IP address of a peer before a hole
-//! punch. A *network* or *owner* is an IPv4 /24 or IPv6 /48.
+//! punch. A *network* is an IPv4 /24 or IPv6 /48. The names of some constants call it an *owner*.
 
 use std::time::Duration;
 
@@ -123,7 +123,8 @@ pub const RELAY_CIRCUIT_MIB_MOST: u64 = 1 << 20;
 
 /// Default hourly budget in MiB for the circuits of one network. Beyond it, they are throttled.
 ///
-/// 400,000 chat messages, and an occasional file. As a tunnel for strangers, it is 0.3 Mbit/s.
+/// That is enough for 400,000 chat messages and an occasional file. A stranger who abuses the relay as a
+/// tunnel gets only 0.3 Mbit/s out of it.
 pub const RELAY_NETWORK_MIB: u64 = 128;
 
 /// Maximum configurable hourly budget of a network in MiB: a tebibyte.
@@ -136,7 +137,8 @@ pub const RELAY_MEMBER_PART: u32 = 4;
 /// Burst in KiB that a throttled circuit may carry: one chat message of the maximum length.
 pub const RELAY_SLOW_BURST: u32 = 18;
 
-/// Interval at which a throttled circuit may carry another KiB. This makes 4 KiB/s, or a dozen chat messages.
+/// Interval at which a throttled circuit may carry another KiB. This makes 4 KiB/s, or a dozen chat messages
+/// a second.
 pub const RELAY_SLOW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Burst of circuit requests that a relay accepts from one peer. Reservation requests have a separate burst
@@ -146,7 +148,8 @@ pub const RELAY_BURST_PER_PEER: u32 = 30;
 /// Interval between a peer's requests once [`RELAY_BURST_PER_PEER`] is spent.
 pub const RELAY_INTERVAL_PER_PEER: Duration = Duration::from_secs(10);
 
-/// Burst of requests from all peers of one network, which may serve a quarter of a town.
+/// Burst of requests from all peers of one network. It is large, because one network may serve a quarter of a
+/// town.
 pub const RELAY_BURST_PER_OWNER: u32 = 512;
 
 /// Interval between a network's requests once [`RELAY_BURST_PER_OWNER`] is spent.
@@ -184,6 +187,7 @@ const _: () = assert!(RELAY_NETWORK_MIB_MOST * 1024 <= u32::MAX as u64);
 
 const _: () = assert!(RELAY_BURST_PER_OWNER as u64 > RELAY_RESERVATIONS + RELAY_CIRCUITS);
 
+// The addresses of a reservation, each with its protobuf tag and length, must fit into one message.
 const _: () = assert!(RELAY_ADDRESSES * (ADDRESS_BYTES + 3) + 64 < CIRCUIT_MESSAGE_BYTES);
 
 const _: () = assert!(RELAY_RENEW.as_secs() + RELAY_RETRY_MOST.as_secs() < RELAY_RESERVATION.as_secs());

@@ -97,7 +97,8 @@ impl<T: AsFd> Polled<T> {
     /// retried at once.
     fn register(&self, bell: &Bell, poll_ready: PollReady<T>) -> Poll<io::Result<()>> {
         let cx = &mut Context::from_waker(&bell.waker);
-        // The first poll may only report the event that led to this call.
+        // A first `Ready` may only report an old event, which the failed call has used up, and then registers
+        // no waker. So poll a second time.
         ready!(poll_ready(&self.io, cx))?;
         poll_ready(&self.io, cx)
     }

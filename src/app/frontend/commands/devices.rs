@@ -2,7 +2,7 @@
 //!
 //! It lists the members of rooms and the *leaves*, which are devices that take part in a room through one
 //! member. A *fault* is a current problem that a device reports, and its *backlog* is the number of messages
-//! that waited there at its last report. A leaf is *overdue* after more than 15 minutes offline.
+//! that it had yet to deliver at its last report. A leaf is *overdue* after more than 15 minutes offline.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
 //! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
@@ -38,8 +38,8 @@ pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.roo
 /// Number of columns in the table of devices.
 const COLUMNS: usize = 8;
 
-/// Maximum width to which a cell is padded, in characters. With `--peer`, another machine chooses the texts,
-/// and one long cell must not widen thousands of lines.
+/// Maximum width to which a cell is padded, in characters. With `warren ctl --peer`, the texts come from
+/// another machine, and one long cell must not widen thousands of lines.
 const WIDEST_COLUMN: usize = 32;
 
 /// Formats one line for each device, in aligned columns. The room has a column only if there are several rooms.

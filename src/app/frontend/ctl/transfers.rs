@@ -52,15 +52,15 @@ use crate::{
     },
 };
 
-/// Maximum size of a file that `send-file` bundles with others. For a larger file, transmission takes longer
-/// than the round trips.
+/// Maximum size of a file that `send-file` bundles with others. Bundling saves the round trips of separate
+/// transfers, which matter little for a larger file.
 const BUNDLED_FILE_BYTES: u64 = 512 * 1024;
 
 /// How long `send-file` waits for the node to scan a folder: enough for a million files on a slow disk.
 const FOLDER_SCAN_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// How long `send-file` waits for the peer before it reports the wait to a pipe or a log. A dial through a
-/// relay takes less.
+/// How long `send-file` waits for the peer before it prints why it waits, if standard error is not a terminal
+/// and so shows no progress. A dial through a relay takes less.
 const TRANSFER_SILENT_WAIT: Duration = Duration::from_secs(5);
 
 /// Offers files, and waits until the peer has them. A file that fails does not stop the others.
@@ -72,6 +72,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
             "name a file or folder, or - for standard input; with --name, only one".into(),
         ));
     }
+    // Recognizes the order of scp's arguments, `FILE PEER:DIR`.
     if os_text::decode(&peer).exists()
         && paths.last().is_some_and(|last| last.contains(':') && examine(last).is_err())
     {
@@ -95,6 +96,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
         }
     }
     if !queue.is_empty() {
+        // With `--no-wait`, the node must outlive this command, so a temporary node will not do.
         let need = if job.has("no_wait") { Need::Running } else { Need::Contact(&peer) };
         let client = job.node.connect_for(need)?.0;
         let mut sender = Sender {
@@ -219,7 +221,7 @@ impl Sender<'_> {
     }
 
     /// Uploads a copy to the node: `remaining_bytes` or, if that is `None`, everything up to the end of
-    /// `source`.
+    /// `source`. `given` is the path as the user gave it, for messages, and `name` is the name for the peer.
     fn upload(
         &mut self,
         given: &str,
@@ -357,6 +359,7 @@ fn examine(path: &str) -> io::Result<(FileMetadata, Option<u64>)> {
     };
     let Some(about) = about else { return Ok((FileMetadata::default(), None)) };
     let size = about.len();
+    // A read of two bytes at the last byte must return exactly one, or none for an empty file.
     let has_size = !about.is_dir()
         && files::open(&os_text::decode(path))?.read_at(&mut [0; 2], size.saturating_sub(1))? as u64
             == size.min(1);
@@ -398,6 +401,7 @@ fn record_failure(latest: &mut Option<CtlError>, failure: CtlError) {
 /// Suggests `--copy` if the node cannot find or read a file that this process can. A service runs as another
 /// user, and sees other directories.
 fn suggest_copy(mut error: CtlError) -> CtlError {
+    // Error 2 is ENOENT, and 13 is EACCES.
     if let CtlError::Refused(refused) = &mut error
         && (refused.why.ends_with("(os error 2)") || refused.why.ends_with("(os error 13)"))
     {
@@ -410,7 +414,8 @@ fn suggest_copy(mut error: CtlError) -> CtlError {
 /// erased.
 fn show_progress(text: &str) {
     if rustix::termios::isatty(io::stderr().as_fd()) {
-        // The transfer does not depend on this output.
+        // The escapes erase the line, and turn wrapping off and on again. The transfer does not depend on
+        // this output.
         let _ = io::stderr().write_all(format!("\r\x1b[K\x1b[?7l{text}\x1b[?7h").as_bytes());
     }
 }

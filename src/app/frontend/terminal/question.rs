@@ -49,7 +49,7 @@ impl Occasion {
             Command::Invite { .. } => {
                 Some(Occasion::Invite(asked.copy_for_resend().into_user_command().ok().map(Box::new)))
             }
-            // `has_mark` is whether the inviting node can be found in the DHT.
+            // `has_mark`: the invitation says that the inviting node can be found in the DHT.
             Command::Accept(invitation) if invitation.has_mark() => Some(Occasion::Join),
             Command::Pair(Some(_)) => Some(Occasion::Pair),
             _ => None,
@@ -116,6 +116,7 @@ impl Question {
         let Some(is_on) = answer(line) else { return parsed };
         let invite = self.invite.take();
         self.command_to_repeat = if is_on { invite } else { None };
+        // The arguments say that no room is needed, and that the line counts as typed.
         parse(if is_on { "/mainline on" } else { "/mainline off" }, None, true)
     }
 }

@@ -1,7 +1,7 @@
 //! The keys with which a member reads a private room. An *epoch* is the period in which one key is in use.
 //!
-//! The room's signed notice lists only the latest epochs. The key ring also keeps older ones, so that the
-//! history stays readable.
+//! The room's *notice*, the signed record that distributes its keys, lists only the latest epochs. The key
+//! ring also keeps older ones, so that the history stays readable.
 
 use super::{epoch::Epoch, limits};
 
@@ -50,7 +50,7 @@ impl KeyRing {
         self.keep(std::mem::take(&mut old.past));
     }
 
-    /// Returns the concatenated secrets of the earlier epochs that are not `listed`, latest first.
+    /// Returns the concatenated secrets of the earlier epochs, latest first, except the secrets in `listed`.
     pub(super) fn encode_unlisted(&self, listed: &[Vec<u8>]) -> Vec<u8> {
         let is_unlisted = |secret: &&[u8; 32]| !listed.iter().any(|listed| listed == *secret);
         self.past.iter().map(Epoch::secret).filter(is_unlisted).flatten().copied().collect()

@@ -98,7 +98,8 @@ impl AddressEntry {
         self.sources.has(Source::Dialled) || self.sources.has(Source::Saved)
     }
 
-    /// Whether the entry is kept after failed dials: the cause may be this node's own uplink, or the peer's.
+    /// Whether the address has been reached, or comes from the operator. Such an entry is kept after failed
+    /// dials, since their cause may be this node's own uplink, or the peer's.
     pub(super) fn has_worked(&self) -> bool {
         self.has_been_reached() || self.sources.has(Source::Operator)
     }
@@ -110,10 +111,10 @@ impl AddressEntry {
         (self.has_been_reached() || is_reported_by_peer) && super::is_storable(&self.addr)
     }
 
-    /// Returns the sort key for dialling; the lowest is dialled first. Credible addresses without failures
-    /// come first, then hearsay without failures, then credible addresses with failures, since a peer may
-    /// have moved. QUIC precedes TCP, as in the transport. Names precede IP addresses, so that they are among
-    /// the few that are saved.
+    /// Returns the sort key for dialling; the lowest is dialled first. Credible addresses come first, then
+    /// hearsay. Addresses with `BOOK_DEMOTE_AFTER` or more failures come even after hearsay, since a peer may
+    /// have moved. Names precede IP addresses, so that they are among the few that are saved. If all else is
+    /// equal, QUIC precedes TCP, as in the transport.
     pub(super) fn order(&self) -> impl Ord + use<> {
         let is_in_doubt = self.failures >= limits::BOOK_DEMOTE_AFTER;
         let rank = match self.sources.best() {

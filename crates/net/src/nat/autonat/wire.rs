@@ -69,7 +69,8 @@ pub(super) mod dial_status {
     pub(crate) const OK: u32 = 200;
 }
 
-/// The server's demand for `bytes` bytes of padding before it dials the address at `index`.
+/// The server's demand for `bytes` bytes of padding before it dials the address at `index`. The padding makes
+/// a request cost more than the dial, so that the server cannot be used to amplify an attack.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DialDataRequest {
     #[prost(uint32, tag = "1")]

@@ -6,10 +6,6 @@
 //! In each round, new sockets send a request to each of two servers. The first round is small, and ends the
 //! survey unless it shows a block. Later rounds continue until two sockets get the same external port, or
 //! until that has become unlikely.
-//!
-//! The [client](super::client) *withholds* its mapping test, a request to a server's alternate port, if that
-//! could change the external port of the listening socket. A survey then makes that test from its own
-//! sockets.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
@@ -43,11 +39,15 @@ pub(super) struct Survey {
 
 /// Chooses the two servers for a survey, or returns `None` if no survey is needed.
 ///
-/// These are two servers that saw different ports which could belong to one block. While the mapping
-/// behaviour is unknown, a `withheld` alternate address serves as the second server.
+/// These are two servers that saw different ports which could belong to one block.
+///
+/// The STUN client *withholds* its mapping test, a request to a server's alternate port, if that could change
+/// the external port of the listening socket. `withheld` is then that alternate address. While the mapping
+/// behaviour is unknown, it serves as the second server, so the survey makes the test from its own sockets.
 pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option<[Observation; 2]> {
     let first = *verdict.observations.first().filter(|first| first.mapped.is_ipv4())?;
     if let (Some(server), Mapping::Unknown(_)) = (withheld, verdict.mapping) {
+        // `number` orders observations by their requests, so `u32::MAX` sorts this one after all others.
         return Some([first, Observation { server, number: u32::MAX, ..first }]);
     }
     let second = *verdict.observations.iter().find(|seen| {
@@ -78,6 +78,7 @@ pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Opti
     }
     logs::debug!("{} of {} requests of the survey had a response", samples.external.len(), samples.sent);
     let mut last = servers[1];
+    // Takes the latest port, but only if more than half of the first round's requests were answered.
     let port = *samples.external.get(limits::SURVEY_FIRST_SOCKETS..)?.last()?;
     let is_independent = samples.is_independent();
     if !is_independent {
@@ -149,7 +150,9 @@ impl Samples {
         (!is_sequential).then_some(Block { reuses_ports: self.reuses_ports, ..block })
     }
 
-    /// Returns the number of sockets for the next round, or 0 if the survey is finished.
+    /// Returns the number of sockets for the next round, or 0 if the survey is finished. While the ports look
+    /// like a block, it goes on for up to `block.samples()` requests, two from each socket. It ends earlier
+    /// once a port was reused and at least `2 * SURVEY_SOCKETS` requests were sent.
     fn next_round(&self) -> usize {
         match self.block() {
             _ if self.sent == 0 => limits::SURVEY_FIRST_SOCKETS,
@@ -190,6 +193,7 @@ impl Round {
     /// Reads the responses that have arrived, without blocking.
     fn receive(&mut self, servers: &[Observation; 2]) {
         let mut buffer = [0; DATAGRAM_BYTES];
+        // Each socket is read twice, once for each of its requests. The responses may come in either order.
         for turn in 0..self.mapped.len() {
             if let Ok((len, from)) = self.sockets[turn / 2].recv_from(&mut buffer)
                 && let Ok(response) = message::decode(&buffer[..len])

@@ -76,8 +76,8 @@ impl Connection {
         Connection { connection, _holder: holder, _carrier: None, session: None }
     }
 
-    /// Registers the connection under its authenticated peer, for reports of poor performance and for the
-    /// datagrams of tunnels.
+    /// Registers the connection under its authenticated peer, so that the symptoms of a poor network path are
+    /// reported for that peer, and tunnels to it can send datagrams.
     pub(super) fn register_peer(self, peer: PeerId) -> Self {
         self.connection.watch(peer);
         let add = || self.connection.carriers().add(peer, self.connection.reference());
@@ -99,6 +99,7 @@ impl Connection {
         let stream = Stream::new(self.connection.reference(), id);
         Poll::Ready(Ok(match &self.session {
             Some(session) => {
+                // In a session, the client is the browser, so a stream that the client began is inbound.
                 stream.in_session(id.initiator().is_client(), Arc::downgrade(&session.lingering))
             }
             None => stream,

@@ -64,7 +64,8 @@ pub struct Stream {
     io: Polled<TcpStream>,
     /// The remote IP address, for the traffic meter. It is looked up at the first successful read or write.
     peer: Option<IpAddr>,
-    /// Only the connections of a transport have this list.
+    /// The list that decides whether dropping resets the connection. Only the connections of a libp2p
+    /// transport have it.
     given_up: Option<DeadConnections>,
 }
 

@@ -44,6 +44,7 @@ impl Broker {
     /// Returns the reason if this node is a leaf that may not publish to `topic`.
     pub(super) fn leaf_refusal(&self, topic: &str) -> Option<String> {
         let leaf = self.leaf.as_ref()?;
+        // Topics under `$SYS/` are the broker's own, so the rules for leaves do not apply.
         if topic.starts_with(SYSTEM) {
             return None;
         }
@@ -70,7 +71,8 @@ impl Broker {
             && Value { subject, properties, ..*value }.size() <= limits::MQTT_PACKET_BYTES
     }
 
-    /// Adds a client's message to the outbox. The message has to [fit](Self::fits_room).
+    /// Adds a client's message to the outbox, from which it goes to the room. The message has to pass
+    /// `fits_envelope`.
     pub(super) fn send_to_room(&mut self, message: &Publication) {
         let value = message.value();
         let Some(site) = self.site() else { return self.outbox.push(&value, message.is_retained) };
@@ -96,8 +98,9 @@ impl Broker {
             Some(site) => site.properties_for_clients(value),
             None => value.properties.to_vec(),
         };
-        // `taken_ms` is set if the message has crossed between a hub and a leaf, in either direction.
-        // `is_downward` is whether it is addressed to leaves.
+        // `taken_ms` is when the message was first published. It is set if the message has crossed between a
+        // hub and a leaf, in either direction. Clients get it only for messages from leaves, and not for
+        // *downward* ones, which are addressed to leaves.
         let taken_ms = envelope.taken_ms.as_deref().and_then(|all| all.get(index));
         if let Some(ms) = taken_ms
             && !leaf::is_downward(value.subject)

@@ -33,7 +33,7 @@ pub(super) enum Job {
     Query(Room, Query, Steady),
     /// Removes some expired messages.
     Tidy(Tidy),
-    /// Tries to clear a failure. If that succeeds, the loop sends again all that was rolled back.
+    /// Tries to clear a failure. If that succeeds, the event loop sends again all that was rolled back.
     /// `is_urgent`: a caller is waiting, so the attempt is made even on a full disk.
     Resume { is_urgent: bool },
 }
@@ -60,8 +60,8 @@ pub(super) enum Outcome {
     Found(Option<Found>),
     /// `Some` if more may have expired than one job removes. The job should then be repeated.
     Tidied(Option<Tidy>),
-    /// `Some` if the database is not the one by which the node has counted its offsets. It holds the contents
-    /// of that database.
+    /// `Some` if opening again has yielded a different database, such as a rebuilt one, for which the node's
+    /// offsets are not valid. It holds the contents of that database.
     Resumed(Option<Opened>),
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Worker {
     failure: Option<String>,
     /// When the latest attempt to clear a failure was made.
     attempted_at: Instant,
-    /// Identifies the database that was closed last.
+    /// Identifies the database that was closed last, to tell whether opening again yields the same one.
     trace: Option<Trace>,
     /// The contents of a different database that has been opened, until they are sent to the loop.
     other_database: Option<Opened>,
@@ -135,6 +135,7 @@ impl Worker {
                 Outcome::Tidied(has_more.then_some(tidy))
             }
             Job::Resume { is_urgent } => {
+                // On a full disk, an attempt that nobody waits for is made only once in `STORE_RETRY_FULL`.
                 if is_urgent
                     || self.opener.has_pending_attempt()
                     || self.attempted_at.elapsed() >= STORE_RETRY_FULL
@@ -207,7 +208,7 @@ impl Worker {
             }
         }
         if self.database.is_none() {
-            // Only the loop has the keys to read messages.
+            // Only the event loop has the keys to read messages, so any import is left to a later start.
             let (mut database, opened) =
                 self.opener.open(Timestamp::default(), &mut |_, _| Import::Later, None)?;
             let is_same = match self.trace {
@@ -227,7 +228,8 @@ impl Worker {
 }
 
 /// Returns the first page at or after the offset `from` that has a message which arrived at or after `since`,
-/// or else the last page. The steps double, so that a few dozen pages skip years.
+/// or else the last page. The steps double, so that a few dozen pages skip years. A step that goes too far is
+/// retried with an eighth of its length, until it is 0.
 fn first_page_since(database: &mut Database, room: &Room, mut from: u64, since: Steady) -> io::Result<Found> {
     let mut step = 0;
     loop {

@@ -2,11 +2,7 @@
 //! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs` and `windows.rs`.
 //!
 //! An *entry* is a message as the history stores it. An *offset* is a position in a room's *log*, which has
-//! the room's messages in the order of their delivery. A *waiting* message has no offset yet, because earlier
-//! ones are missing. A *large value* is a message whose payload, the *body*, is too large to travel with it
-//! and is fetched separately. The *shown time* of a message is the time that readers see. Its timestamp may
-//! be ahead of that. The column `turn` is the offset, and `kind` has flags that `rows.rs` describes: `AHEAD`
-//! marks a message whose timestamp is ahead of its shown time.
+//! the room's messages in the order of their delivery. The column `turn` is the offset.
 
 use super::{
     View,
@@ -26,8 +22,11 @@ use crate::{
     },
 };
 
-/// Maximum number of waiting messages, and of messages with large values, that a start reads of a room. A
-/// node knows at most as many bodies of large values.
+/// Maximum number of waiting messages, and of large values, that a start reads of a room. A node knows at
+/// most as many bodies.
+///
+/// A *waiting* message has no offset yet, because earlier ones are missing. A *large value* is a message
+/// whose payload, the *body*, is too large to travel with it and is fetched separately.
 const MAX_ENTRIES_AT_START: usize = 4096;
 
 /// The result of a query while it is being filled.
@@ -70,6 +69,7 @@ impl View<'_, '_> {
                 large,
             });
         }
+        // The node's steady clock, which counts its running time, continues just after the latest commit.
         let steady = self.books.head.steady.saturating_add(1);
         Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms, is_cut: false })
     }
@@ -94,6 +94,7 @@ impl View<'_, '_> {
     /// Answers [`Query::FromOffset`].
     fn page_at_offset(&self, room: RoomId, from: u64) -> Result<Found> {
         let from = signed(from);
+        // An entry with several lines takes `lines` offsets. If `from` is among them, start at that entry.
         let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
                     WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";
         let first = self.sql.number(text, &[&room, &from])?.unwrap_or(from);
@@ -103,7 +104,11 @@ impl View<'_, '_> {
         Ok(page.found)
     }
 
-    /// Answers [`Query::Page`].
+    /// Answers [`Query::Page`]: returns the messages before a position, the latest first.
+    ///
+    /// Messages are ordered by shown time, timestamp and ID. The *shown time* is the time that readers see.
+    /// The column `kind` has flags (see `rows.rs`), of which `AHEAD` marks a message whose timestamp is ahead
+    /// of its shown time. Each kind is read from an index as one *stretch*, and `walk` merges the stretches.
     fn page(
         &self,
         room: RoomId,
@@ -111,8 +116,9 @@ impl View<'_, '_> {
         is_chat: bool,
     ) -> Result<Found> {
         let before = IndexKey { shown: signed(shown), time: time_column(time), id, ..IndexKey::default() };
-        // The same position for the messages whose shown time is their timestamp. Those are read from the
-        // index by time.
+        // `by_time` is the same position for the messages without `AHEAD`, which are read from the index by
+        // timestamp. The low 16 bits of a timestamp order it within its millisecond, so `first` is the first
+        // timestamp of the millisecond `shown`, and `first | u16::MAX` is the last.
         let first = time_column(Timestamp::from_ms(shown));
         let by_time = if shown > Timestamp::END.ms() {
             IndexKey::after(i64::MAX, 0)
@@ -131,6 +137,7 @@ impl View<'_, '_> {
                 let next = self.next_of_kind(room, key, Direction::Back)?;
                 return Ok(next.map(|next| IndexKey { shown: signed(time_of(next.time).ms()), ..next }));
             }
+            // `lead != 0` holds for all messages with `AHEAD`. It is the condition of this partial index.
             let text = "SELECT shown, time, seq, 0, 0, id FROM messages INDEXED BY by_shown \
                         WHERE room = ? AND kind = ? AND lead != 0 AND (shown, time, id) < (?, ?, ?) \
                         ORDER BY shown DESC, time DESC, id DESC";
@@ -138,6 +145,7 @@ impl View<'_, '_> {
         };
         let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
         walk(starts.collect(), Direction::Back, &step, &mut |key| {
+            // `true`: read the message's data too.
             Ok(page.push(self.message(room, key.seq, true)?))
         })?;
         Ok(page.found)

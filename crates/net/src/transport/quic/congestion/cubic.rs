@@ -11,7 +11,7 @@ pub(super) const BETA: f32 = 0.7;
 /// The scale of the curve, in bytes per cubed second.
 const C: f32 = 0.4 * PACKET;
 
-/// The growth per round that gives Reno's rate (section 4.3).
+/// The growth of the window per round trip that gives the same average rate as TCP Reno (section 4.3).
 const ALPHA: f32 = 3.0 * (1.0 - BETA) / (1.0 + BETA) * PACKET;
 
 #[derive(Clone, Default)]
@@ -27,9 +27,9 @@ pub(super) struct Cubic {
 impl Cubic {
     /// Restarts the curve after a loss at `window`, and returns the reduced window.
     pub(super) fn shrink(&mut self, window: f32) -> f32 {
-        // Fast convergence (section 4.7) lowers the plateau only if the window is below the previous one.
-        // Here it always does, because a new flow finds the link full, and would need a minute to get its
-        // share.
+        // The RFC's fast convergence (section 4.7) sets the plateau below `window` only if `window` is below
+        // the previous plateau. This code does so after every loss. Otherwise a new flow, which finds the
+        // link full, would need a minute to get its share.
         self.plateau = window * (1.0 + BETA) / 2.0;
         self.reno = window * BETA;
         self.age = ((self.reno - self.plateau) / C).cbrt();
