@@ -160,6 +160,7 @@ fn check(what: &'static str, word: &str, most: usize, bad: impl Fn(char) -> bool
     if word.is_empty() {
         return Err(NameError::Empty { what });
     }
+    // `Character` quotes the whole word, so a huge word is reported as `Long`, which shortens it.
     if word.len() <= limits::COMMAND_WORD_BYTES
         && let Some(bad) = word.chars().find(|c| bad(*c))
     {

@@ -1,8 +1,8 @@
 //! Byte streams to a peer: [`Stream`], [`Listener`] and [`Allow`].
 //!
 //! The engine carries each stream as a channel of a tunnel, which is a session with one peer that survives
-//! reconnections. Locally a stream is a pair of Unix sockets: the application has one end, and the engine the other. The
-//! engine's word for an incoming stream is "call".
+//! reconnections. Locally a stream is a pair of Unix sockets: the application has one end, and the engine the
+//! other. The engine's word for an incoming stream is "call".
 
 use std::{
     fmt, io,
@@ -30,8 +30,8 @@ use crate::{
     },
 };
 
-/// How long `connect` retries after a peer has denied a stream. The peer may learn of a new member a moment later
-/// than that member does.
+/// How long `connect` retries after a peer has denied a stream. If this node has just become a member of a
+/// private room, the peer may learn of that a moment later.
 const DENIED_RETRY_PERIOD: Duration = Duration::from_secs(1);
 
 /// Pause between the attempts during [`DENIED_RETRY_PERIOD`].
@@ -87,7 +87,8 @@ pub struct Allow(Vec<Grantee>);
 #[derive(Debug)]
 struct Backlog {
     calls: Sender<(Call, Arc<Failure>)>,
-    /// One entry for each channel. An entry can be upgraded for as long as its channel exists.
+    /// The failure cell of each incoming channel. The channel and its `Stream` hold the cell, so an entry
+    /// that cannot be upgraded belongs to a closed channel.
     channels: Mutex<Vec<Weak<Failure>>>,
 }
 

@@ -10,8 +10,8 @@ use std::ops::Range;
 use crate::limits;
 
 /// Maximum number of ranges while the messages between them are still awaited. A peer that compares histories
-/// by time sends the messages of one millisecond in any order, so every second one of the 5,000 that it
-/// compares may be missing for a moment.
+/// by time sends the messages of one millisecond in any order. It compares 5,000 messages, and if every
+/// second one is missing for a moment, that makes 2,500 ranges.
 const MAX_AWAITED_SPANS: usize = 2500 + limits::SPANS;
 
 /// The position of a message among its author's messages in one topic.
@@ -120,8 +120,8 @@ impl Spans {
         }
     }
 
-    /// Adds a span like [`Self::insert`], but never forgets a message. It calls [`Self::close_holes`]
-    /// instead.
+    /// Adds a span like [`Self::insert`], but never forgets a message. To limit the number of ranges, it
+    /// calls [`Self::close_holes`] with `awaited` instead.
     pub fn cover(&mut self, span: Span, awaited: u32) {
         self.merge(span);
         self.close_holes(awaited);
@@ -130,8 +130,9 @@ impl Spans {
     /// Limits the number of ranges by merging the earliest ones, so that the messages between them count as
     /// present.
     ///
-    /// At most [`limits::SPANS`] ranges remain that start at or before the number `awaited`. Later holes may
-    /// still be filled, so they stay open, up to a much higher limit.
+    /// The caller has given up on the holes below the number `awaited`: of the ranges that start at or before
+    /// it, at most [`limits::SPANS`] remain. Later holes may still be filled, so they stay open, up to
+    /// `MAX_AWAITED_SPANS` ranges.
     pub fn close_holes(&mut self, awaited: u32) {
         let given_up = self.ranges.partition_point(|range| range.start <= awaited);
         let surplus = self.ranges.len().saturating_sub(MAX_AWAITED_SPANS);
@@ -156,8 +157,8 @@ impl Spans {
         self.exact_from = self.exact_from.max(number);
     }
 
-    /// Estimates [`Self::exact_from`] for ranges that came without it: if the set is full, its first range
-    /// may include closed holes.
+    /// Estimates [`Self::exact_from`] for ranges that came without it: if the set is full, with `SPANS`
+    /// ranges or more, its first range may include closed holes.
     pub fn mark_inexact_if_full(&mut self) {
         if self.ranges.len() >= limits::SPANS {
             self.mark_inexact_below(self.ranges[0].end);

@@ -5,8 +5,8 @@
 //! implementations skip.
 //!
 //! There are three extensions. A *receipt* tells a peer that its data is being read. *Notes* let a node get
-//! each author's messages from one peer, and only announcements from the others. An *acknowledgement* tells a
-//! peer that only sends that a *span*, a range of its numbered messages, has arrived.
+//! each author's messages from one peer, and only their IDs from the others. An *acknowledgement* goes to a
+//! send-only peer, and tells it that a *span*, a range of its numbered messages, has arrived.
 //!
 //! ```text
 //!   message RPC {                                  each prefixed with its length as a varint
@@ -141,7 +141,7 @@ pub(super) fn messages<'a>(rpc: Fields<'a>) -> impl Iterator<Item = RawMessage<'
     rpc.messages(2).map(RawMessage::from_fields)
 }
 
-/// Returns the counter of an RPC's receipt: how many more receipts will follow at least.
+/// Returns the counter of an RPC's receipt, if it has one: the peer will send at least that many more.
 pub(super) fn receipt(rpc: Fields<'_>) -> Option<u8> {
     rpc.number(RECEIPT)?.try_into().ok()
 }
@@ -243,6 +243,7 @@ impl<'a> RawMessage<'a> {
     /// Encodes a length-prefixed RPC with only this message. Also returns the position of the data in it.
     pub(super) fn frame(&self) -> (Box<[u8]>, Range<usize>) {
         let length = self.length();
+        // The 1 is the byte of the key of `publish`, the RPC's field 2.
         let rpc = 1 + varint_length(length) + length;
         let mut frame = Vec::with_capacity(varint_length(rpc) + rpc);
         write_varint(&mut frame, rpc as u64);
@@ -256,6 +257,7 @@ impl<'a> RawMessage<'a> {
 
 /// Encodes a subscription, or its end, as a field of an RPC.
 pub(super) fn write_subscription(rpc: &mut Vec<u8>, is_subscribed: bool, topic: &str) {
+    // `tag << 3` is the protobuf key of a varint field, here and below. Field 1 is `subscribe`.
     let mut entry = vec![1 << 3, is_subscribed.into()];
     write_bytes(&mut entry, 2, topic.as_bytes());
     write_bytes(rpc, 1, &entry);

@@ -1,7 +1,7 @@
 //! Parses a command line according to a [`Grammar`].
 //!
-//! The grammar's parser splits the words into options and operands. This module descends into subcommands,
-//! checks the result against the grammar, and adds hints to the error messages.
+//! The grammar's parser, which is built on the crate argh, splits the words into options and operands. This
+//! module descends into subcommands, checks the result against the grammar, and adds hints to the errors.
 //!
 //! A grammar lists a command's options, operands (positional arguments) and subcommands, with one `Spec` for
 //! each argument. Its `specs` are the command's own arguments, and `shared` are options that it has in common
@@ -97,9 +97,11 @@ impl CommandLine {
                 self.enter(command)?;
                 return self.read(&operands[at + 1..]);
             }
+            // `-` means standard input, so only a `file` operand takes it, unless the line has a `--`.
             let fits = |operand: &&Spec| word != "-" || operand.field == "file" || words.contains(&"--");
             let operand =
                 self.operand().filter(fits).ok_or_else(|| Stop::Invalid(self.unknown_argument(word)))?;
+            // A value is recorded with the index of its `Spec`. The operands are the last entries of `specs`.
             let row = self.grammar.specs.len() - self.grammar.operands().len() + self.operands;
             self.given.own.push((row, word.into()));
             if operand.times != Times::Many {
@@ -137,6 +139,7 @@ impl CommandLine {
     /// Converts an error of argh, and adds hints. argh's errors can be distinguished only by their text.
     fn explain(&mut self, exit: EarlyExit, words: &[&str]) -> Stop {
         let why = exit.output.strip_suffix('\n').unwrap_or(&exit.output);
+        // Both mean a request for help: argh complains of trailing arguments if options follow that request.
         if exit.status.is_ok() || why.starts_with("Trailing arguments") {
             return self.help(words);
         }
@@ -158,11 +161,12 @@ impl CommandLine {
     fn add_option(&mut self, field: &str, value: &str) -> Result<(), String> {
         let Grammar { specs, shared, mode, .. } = self.grammar;
         let option = format!("--{}", field.replace('_', "-"));
+        // `run` and `relay` share one table of options, and `mode` selects the rows that apply.
         let row = |specs: &[Spec]| specs.iter().position(|spec| spec.is_in(mode) && spec.matches(&option));
         let (spec, at, values) = match (row(specs), row(shared)) {
             (Some(at), _) => (&specs[at], at, &mut self.given.own),
             (_, Some(at)) => (&shared[at], at, &mut self.given.shared),
-            // A room is the only operand of the commands that have one.
+            // `--room NAME` may stand for a `room` operand, which is always the only operand of its command.
             _ if field == "room" && specs.last().is_some_and(|spec| spec.field == field) => {
                 self.operands = 1;
                 (&specs[specs.len() - 1], specs.len() - 1, &mut self.given.own)
@@ -230,6 +234,7 @@ impl CommandLine {
                 known.push(command.name);
             }
         }
+        // A word such as `-5` is probably meant as the next operand, and not as an option.
         let is_number = word.as_bytes().get(1).is_some_and(u8::is_ascii_digit) && self.operand().is_some();
         let hint = match self.with_subcommand(word).or_else(|| closest_match(word, &known)) {
             _ if features::CONTROL.is_built && is_number => {

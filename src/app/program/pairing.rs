@@ -28,6 +28,7 @@ use crate::{
 /// Implements `warren pair`. `trim` returns freed memory to the system.
 pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     let fault = |e: CtlError| Fault::Ctl { code: e.code(), why: e.to_string() };
+    // `true` means that a node was running, and the pairing is done.
     if ctl::pair_running_node(&args).map_err(fault)? {
         return Ok(());
     }
@@ -46,7 +47,8 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     if !config.source.has_explicit_rooms {
         config.rooms.clear();
     }
-    // Insist on the key file, since pairing with a temporary identity would be useless.
+    // Insist on the key file: with `File`, the node cannot fall back to a temporary identity, with which a
+    // pairing would be useless.
     match &config.identity {
         IdentitySource::State(path) => config.identity = IdentitySource::File(path.clone()),
         IdentitySource::Temporary => {

@@ -1,4 +1,5 @@
-//! The released functions of `face::ctl`: the subcommands that talk to a node through its control socket.
+//! The functions that release 0.2 published as `face::ctl`: the subcommands that talk to a node through its
+//! control socket.
 //!
 //! They take the option structs of [`super::cli`], which are frozen as in release 0.2, and call the current
 //! (*live*) client. `warren ctl` has no such structs any more, so [`run`] turns its command back into
@@ -43,7 +44,8 @@ pub fn run(args: Ctl) -> Result<(), CtlError> {
     }
 }
 
-/// Validates the arguments, to return the specific error variants of 0.2. The live parser returns `Usage` for all of them.
+/// Validates the arguments, to return the specific error variants of 0.2. The live parser returns `Usage` for
+/// all of them.
 fn check(command: &CtlCommand) -> Result<(), CtlError> {
     let room = |word: &Option<String>| word.as_deref().map(Room::read).transpose().map(drop);
     let peer = |word: &Option<String>| word.as_deref().map(str::parse::<PeerName>).transpose().map(drop);

@@ -43,8 +43,9 @@ const FILE_BYTES: usize = 3 * limits::HISTORY_SAVE_BYTES;
 /// only after months, when it has filled [`limits::HISTORY_FILES`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A check compacts the files if their expired bytes exceed the size of the history divided by this. So
-/// retained values, which never expire, are not rewritten daily for the sake of a few expired messages.
+/// A check compacts the files if they hold more than `kept + kept / EXPIRED_PART` bytes, where `kept` is the
+/// size of the unexpired messages. So retained values, which never expire, are not rewritten daily for the
+/// sake of a few expired messages.
 const EXPIRED_PART: usize = 8;
 
 /// A room, and the envelope of one of its messages: the signed bytes as they travel.
@@ -227,12 +228,13 @@ impl Disk {
         }
         let mut messages = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
-        // `Some` if the messages can be appended to the latest file.
+        // The `slack` that is left after appending the messages, or `None` if they cannot be appended.
         let left =
             if self.needs_compaction { None } else { self.slack.checked_sub(encoded_bytes(&messages)) };
-        // With this bound, no message is written more than twice on average, however long the history is.
+        // The files are compacted once they hold `most` bytes. With this bound, no message is written more
+        // than twice on average, however long the history is.
         let most = 2 * history.bytes().max(FILE_BYTES);
-        // Each process begins a file, which may stay small.
+        // Their number is bounded too, because each process begins a file, which may stay small.
         let files = limits::HISTORY_FILES.max(2 * most / limits::HISTORY_SAVE_BYTES);
         let is_full = self.stored_bytes >= most || self.files.len() >= files;
         self.is_compacting = self.needs_compaction || (left.is_none() && is_full);
@@ -305,6 +307,7 @@ fn encode(messages: &[Stored]) -> Vec<u8> {
     for (room, data) in messages {
         let name = room.as_str().as_bytes();
         let rest = [&[name.len() as u8], name, data].concat();
+        // The length includes the checksum that follows it, which is the first 8 bytes of the hash.
         bytes.extend((rest.len() as u32 + 8).to_be_bytes());
         bytes.extend(&sha256(&rest)[..8]);
         bytes.extend(rest);

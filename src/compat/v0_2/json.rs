@@ -1,9 +1,7 @@
-//! The released functions of `face::json`, which parse and encode JSON lines with the frozen types of [`super::api`].
+//! The functions that release 0.2 published as `face::json`, which parse and encode JSON lines.
 //!
-//! The frozen types are those of release 0.2. Most functions convert them, and call the JSON frontend. Only
-//! [`command`] has an encoder of its own. It uses the builder `Object` of `app/frontend/json/object.rs`,
-//! whose methods each add one field: `show` adds the string form of a value, and `maybe` does so unless it is
-//! `None`.
+//! They use the types of [`super::api`], which are frozen as in that release. Most functions convert those to
+//! the current types, and call the JSON frontend. Only [`command`] has an encoder of its own.
 
 use std::io;
 
@@ -60,6 +58,8 @@ pub fn answer(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) ->
 
 /// Encodes a command as one line: the inverse of [`parse`].
 pub fn command(command: &Command, id: u32) -> String {
+    // Each method of `Object` adds one field: `show` adds the string form of a value, and `maybe` does so
+    // unless the value is `None`.
     let cmd = |name| Object::command(name).number("id", id);
     match command {
         Command::Send { room, content } => json::content(cmd("send").maybe("room", room.as_ref()), content),

@@ -1,14 +1,15 @@
 //! The state of a search in the history of a room, which goes from the latest message backwards.
 //!
-//! `scanning.rs` passes this state to the node, which feeds it the messages of one slice at a time.
+//! The node scans one slice of the history at a time, so that it can handle other events in between.
+//! `scanning.rs` passes this state to the node again for each slice.
 
 use crate::base::{
     base64,
     model::{Message, MessageId, Room, Timestamp, words::Words},
 };
 
-/// Total size of the hits at which a search stops, in bytes. In JSON they may be six times as large, which
-/// still fits into one line of JSON for an operator, a peer that controls this node remotely.
+/// Total size of the hits at which a search stops, in bytes. JSON's escapes can make them six times as large.
+/// Even then the answer fits into the line that is sent to an operator, a peer that controls this node.
 const SEARCH_HIT_BYTES: usize = 128 * 1024;
 
 /// A search, and what it has found so far.
@@ -35,7 +36,7 @@ pub(crate) struct Bookmark {
     /// Identifies the last envelope (a signed batch of messages) that was scanned completely: the time that
     /// users are shown for it, its timestamp, and its ID.
     pub(crate) before: (u64, Timestamp, MessageId),
-    /// How many messages at the end of the next envelope were scanned.
+    /// How many messages of the next older envelope were scanned already, counted from its end.
     pub(crate) lines: u32,
 }
 
@@ -44,7 +45,8 @@ impl Search {
         Search { room, words, next: Some(start), hits: Vec::new(), limit, bytes: 0, is_full: false }
     }
 
-    /// Adds a message to the hits if its text or file name has the words. Returns `false` if it does not fit.
+    /// Adds a message to the hits if its text or file name has the words. Returns whether the scan should go
+    /// on: `false` only if the message matches but does not fit.
     pub(crate) fn take(&mut self, line: Message) -> bool {
         let file = line.content.attachment();
         let text = file.as_ref().map_or(line.content.text().0, |file| &file.name);

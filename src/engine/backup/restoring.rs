@@ -1,9 +1,9 @@
 //! Restores a node's files from a backup.
 //!
 //! The files are first written to a staging folder ([`Stage`]), and nothing is replaced until the whole
-//! backup is verified and on the disk. The old key is moved away first, and the new key is installed last. In
-//! between, the staging folder keeps a node from generating a key of its own. So after a power cut, a node
-//! starts with all of the old state, with all of the new state, or not at all.
+//! backup is verified and on the disk. The old identity key is moved away first, and the new one is installed
+//! last. In between, a node that finds the staging folder does not generate a key of its own. So after a
+//! power cut, a node starts with all of the old state, with all of the new state, or not at all.
 
 use std::{
     fs::File,
@@ -51,9 +51,10 @@ pub(crate) fn examine(input: &mut dyn BufRead) -> Result<Contents> {
 /// Restores a backup. Returns its summary, and the folders to which the replaced files were moved.
 pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Contents, Vec<PathBuf>)> {
     let mut reader = Reader::new(input)?;
-    // An old state file that the backup lacks would not match the restored ones, so it is moved aside too.
-    // Received files and a history can stay.
+    // The closure selects the old entries that are moved aside even if the backup has none of that name,
+    // because they would not match the restored state. Received files and a history can stay.
     let mut state = Stage::new(&to.dir, |name, path| path.is_file() || names::is_transient(name))?;
+    // Lock the identity key, in the state directory or outside it. That fails if a node is running with it.
     let mut locks = Vec::new();
     for key in
         [Some(to.dir.join(names::KEY)), ExternalPaths::read(&Kept::in_dir(&to.dir)).key].iter().flatten()
@@ -65,6 +66,8 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
     // The path of the history's destination within the state directory, if it is inside.
     let inside = to.history.as_ref().and_then(|history| places::relative_path(&to.dir, history));
     while let Some(item) = reader.next_item()? {
+        // The first argument of `add` is a subfolder of the stage, or empty for its top level. An item that
+        // is not wanted is read and discarded.
         match (&inside, &to.history) {
             _ if !item.is_external_history() => state.add(b"", &item, &mut reader)?,
             _ if !to.with_history => reader.copy(&item, &mut |_| Ok(()))?,

@@ -3,8 +3,7 @@
 //! A roster lists a room's members under names of the form `person/device`, which the room's owners give. A
 //! word can mean a person, a device, a nickname, or the end of a peer ID. The functions here do no I/O.
 //!
-//! A peer is *addressed* once the user has written to it or reached it by its nickname. A *present* device is
-//! one that has not been removed.
+//! A *present* device is one that has not been removed, whether or not it is online.
 
 use libp2p::PeerId;
 
@@ -21,13 +20,15 @@ use crate::{
 /// result is empty if no roster has that name.
 ///
 /// An owner can give any name in its own room. So a name is refused if it means another peer in another
-/// private room, or if the user has addressed another peer by that name.
+/// private room, or if the user has *addressed* another peer by that name: written to it, or reached it by
+/// its nickname.
 pub(super) fn resolve_in_all_rosters(
     rosters: &[Roster],
     seen: &Seen,
     word: &Nick,
 ) -> Result<Vec<PeerId>, PeerNameError> {
     let mut found = Vec::new();
+    // The other peers that the word could mean. A rival that is not among `found` makes the word ambiguous.
     let mut rivals = addressed(rosters, seen, word);
     let mut was_removed = false;
     for roster in rosters {
@@ -128,10 +129,11 @@ struct Matches {
 }
 
 impl Matches {
+    /// Matches a word against the present devices, or against the removed ones if `is_removed`.
     fn new(roster: &Roster, word: &Nick, is_removed: bool) -> Self {
         let text = word.as_str();
         let devices = || roster.devices.iter().filter(|one| one.is_removed == is_removed);
-        // Split first: the comparison of look-alikes ignores the slash, but `ada/m` is not a device of
+        // Split at the slash before comparing. `are_alike` ignores slashes, and would take `ada/m` for
         // `adam`.
         let (person, device_name) =
             text.split_once('/').map_or((text, None), |(person, device_name)| (person, Some(device_name)));

@@ -1,12 +1,10 @@
 //! Decides when to publish and read address records in the mainline DHT, and when to poll signalling slots.
 //!
-//! The schedule has one [`Entry`] for each relation, which is a secret shared with a peer or a group. An
-//! entry publishes this node's record, reads the other end's record, and *calls* that end by writing to its
-//! signalling slot (see [`call`]).
+//! The records live in *slots*, which are mutable items of BitTorrent's mainline DHT. Each node also polls
+//! *signalling slots* of its own, and a peer *calls* the node by writing to one of them (see [`call`]).
 //!
-//! A *slot* is one mutable item of BitTorrent's mainline DHT. A node's *signalling slot* is the one that it
-//! polls for calls, and a room's *shared slot* is one into which all members write their records. A relation
-//! is *open* if anybody can derive its secret from a peer ID, and otherwise *trusted*.
+//! The schedule has one [`Entry`] for each *relation*, which is a secret shared with a peer or a group. An
+//! entry publishes this node's record, reads the other end's record, and calls that end.
 //!
 //! The schedule does no I/O except for drawing random numbers. It takes the time as an argument, and returns
 //! [`Action`]s.
@@ -84,8 +82,9 @@ const FIRST_READ_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum pause between reads of an awaited peer's record after [`QUICK_PERIOD`].
 const SLOW_READ_MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// Maximum pause between reads of a missing member's record, to be multiplied by the number of missing
-/// members. A member that returns calls by itself, so these reads matter only if a signalling slot is jammed.
+/// Maximum pause between reads of a missing member's record. It is multiplied by the number of missing
+/// members: with three, each is read hourly. A member that returns calls by itself, so these reads matter
+/// only if a signalling slot is jammed.
 const MISSING_READ_MAX_PAUSE: Duration = Duration::from_secs(20 * 60);
 
 /// The slots of yesterday and tomorrow are read once in this many reads, to find a peer with a wrong clock.
@@ -120,9 +119,10 @@ const REPUBLISH_RATE: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE }
 pub(crate) struct MeetingTarget {
     pub(crate) relation: Relation,
     /// Whether the secret is derived from a peer ID, so that anybody can know it. Only that peer publishes a
-    /// record.
+    /// record. A relation that is not *open* is called *trusted*.
     pub(crate) is_open: bool,
-    /// Whether the other end is a member of a room that has a shared slot.
+    /// Whether the other end is a member of a room that has a *shared slot*, into which all members write
+    /// their records.
     pub(crate) has_shared_slot: bool,
     /// Whether the other end is a contact, a peer that the user has paired with.
     pub(crate) is_contact: bool,
@@ -204,7 +204,8 @@ struct LocalNode {
     peer: PeerId,
     /// This node's addresses and its NAT. `None` until the external address is known.
     address_info: Option<AddressInfo>,
-    /// See [`PeerRecord::number`].
+    /// A random number that changes with the external address. Both ends derive the token of a hole punch
+    /// from their two numbers. See [`PeerRecord::number`].
     number: u32,
     /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so
     /// that a stranger cannot jam the first.
@@ -313,6 +314,8 @@ impl Schedule {
             }
             self.entries.push(entry);
         }
+        // `former` now has the relations that have ended. Their other ends may know the trusted signalling
+        // slot from this node's records.
         self.needs_new_signal_slots |=
             former.iter().any(|entry| entry.publishes_record() && !entry.target.is_open);
         self.is_outdated |= self.needs_new_signal_slots;
@@ -497,7 +500,8 @@ impl Schedule {
                 && let Some(slot) = SlotKey::of_record(&secret, with.peer().map(|_| self.own.peer), self.day)
             {
                 let is_new = std::mem::take(&mut entry.is_new);
-                // A record that is only repeated is not urgent.
+                // A record that is only repeated is not urgent. `Urgency::Now` is the least value, so the
+                // `max` below makes such a put no more urgent than `Soon`.
                 let is_first = std::mem::replace(&mut entry.published_slot, slot.public) != slot.public;
                 let urgency = if has_few_relations || is_first || bucket_after_republish.is_some() {
                     entry.urgency(has_few_relations || is_new)
@@ -532,6 +536,7 @@ impl Schedule {
                 None => (is_awaited && now >= entry.searching_since + RECORD_PATIENCE)
                     .then_some((Obstacle::NoRecord, relation.with.peer())),
             }?;
+            // A missing record or answer proves something only if this node has reached the slots involved.
             let is_proven = match obstacle {
                 Obstacle::NoRecord => entry.read_slot.is_reached,
                 Obstacle::NoAnswer => {
@@ -618,7 +623,8 @@ impl Entry {
         }
     }
 
-    /// Whether this node publishes a record for the relation.
+    /// Whether this node publishes a record for the relation. It does for the guests to whom it has given the
+    /// secret, but not for the host that has given it the secret.
     fn publishes_record(&self) -> bool {
         match self.target.relation.with {
             With::Guests | With::Members => true,
@@ -683,7 +689,8 @@ impl Entry {
             self.reads = self.reads.wrapping_add(1);
             let Relation { secret, with } = self.target.relation;
             let writer = if self.target.is_open { None } else { with.peer() };
-            // The other end's clock may show another day.
+            // The other end's clock may show another day. So the third read of each period also tries
+            // yesterday's slot, and the fourth tomorrow's.
             let today = seconds / SECONDS_PER_DAY;
             let period =
                 if max_pause == SLOW_READ_MAX_PAUSE { OTHER_DAYS_PERIOD_SLOW } else { OTHER_DAYS_PERIOD };
@@ -727,6 +734,7 @@ impl Entry {
             }
             return None;
         }
+        // `stage` is the step of a hole punch that is due, and `signal` the call or answer to write, if any.
         let Step { stage, signal, is_likely_online } = remote.step(target, own.number, time);
         let PeerRecord { peer, address_info, number, signal_seed, .. } = &remote.record;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {

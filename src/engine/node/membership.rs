@@ -5,11 +5,8 @@
 //! until the files are written.
 //!
 //! A *private* room is encrypted, and needs an invitation. It is *closed* while this node cannot read it. The
-//! *lobby* is the public room that a node joins by default. A *leaf* is a device that reaches a room only
-//! through one member, its *hub*. The *mark* of an invitation is an address that is only a peer ID. It says
-//! that the inviter can be found in the mainline DHT, BitTorrent's public DHT. `self.choices` stores the
-//! user's choices for the next start. Among them are the *paired* rooms: the private rooms that were entered
-//! by a pairing or a command.
+//! *lobby* is the public room that a node joins by default. `self.choices` stores the user's choices for the
+//! next start.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
@@ -52,7 +49,8 @@ impl Node {
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let is_default = !config.rooms.is_empty() && !config.source.has_explicit_rooms;
         let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
-        // An unattended node with private rooms must not fall back to the public lobby.
+        // A node without a prompt that shows a person its room is *unattended*. If it has private rooms, it
+        // must not fall back to the public lobby.
         let must_avoid_lobby =
             is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
         let why_no_rooms = empty_file_complaint(config, &self.rooms)
@@ -79,6 +77,7 @@ impl Node {
                 self.choices.remember_room(room, rooms);
             }
         }
+        // The lobby is *named* if the user has chosen it explicitly, and so means to write there.
         let is_lobby_named = config.has_explicit_lobby() || self.choices.remembered().is_lobby_named();
         self.choices.set_lobby_named(is_lobby_named, &mut self.rooms);
         if config.nick.is_some() {
@@ -131,8 +130,9 @@ impl Node {
     /// Joins a room of the configuration. If its invitation is refused, the room is kept as a closed room and
     /// the node runs anyway.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
-        // A member that has invited this node may be offline without that being reported as a problem. That
-        // does not hold for the hub of a leaf.
+        // `friends` are the members that have invited this node. They may be offline without that being
+        // reported as a problem. That does not hold if this node is a *leaf*, a device that reaches its room
+        // only through one member, its *hub*.
         if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {
             self.connections.bootstraps.friends.clone_from(&config.invited);
         }
@@ -156,8 +156,7 @@ impl Node {
         };
         match result {
             Err(why @ (Refusal::Expired(_) | Refusal::NameTaken(_) | Refusal::NotAdmitted(_))) => {
-                // `hold` keeps the room in the list as a closed room, so that lines typed for it go to no
-                // other room.
+                // The room stays in the list, so that lines typed for it go to no other room.
                 self.in_rooms(|rooms, cx| rooms.list_as_closed(room, why, cx))
             }
             result => result,
@@ -171,8 +170,8 @@ impl Node {
         Ok(())
     }
 
-    /// Joins a private room, and creates it first if there is none of that name. Answers when its key is
-    /// stored.
+    /// Joins a private room, and first founds (creates) it if there is none of that name. Answers when its
+    /// key is stored.
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.join_or_create_private(&room, cx)) {
             Ok(()) => {
@@ -217,6 +216,8 @@ impl Node {
             }
             _ => Ok(Answer::Done),
         };
+        // Choose the file that the answer waits for. Refusals and answers about public rooms wait for none.
+        // `Answer::Peer` is the answer to muting or unmuting.
         let stored = match &result {
             Ok(Answer::Joined { .. }) if !accepts_private_room => return reply(&answer, result),
             Err(_) | Ok(Answer::Invitation { invitation: Invitation { secret: None, .. }, .. }) => {
@@ -267,6 +268,8 @@ impl Node {
             }
         };
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
+        // The *mark* is an address that is only a peer ID. It says that the inviter can be found in the
+        // mainline DHT, BitTorrent's public DHT.
         let inviter = Invitation::take_mark(&mut addrs);
         if let Some(inviter) = inviter {
             self.on_mainline_inviter(&room, inviter);
@@ -277,8 +280,9 @@ impl Node {
                 logs::info!("an address of the invitation is left out: {refusal}");
             }
         }
-        // The direct dials fail from any other network, so their failures are not reported to the user. The
-        // result that matters comes from the mainline DHT, or from the dial through the relay.
+        // The invitation's direct addresses may work only in the inviter's own network, so their failures are
+        // not reported to the user. The result that matters comes from the mainline DHT, or else from the
+        // dial through the relay.
         if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
             let is_failure_reported =
                 |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
@@ -375,7 +379,8 @@ impl Node {
         Directory::new(&self.rooms, &self.leaves, &mut self.seen)
     }
 
-    /// Joins the private rooms that were entered by a pairing or a command. A failure only causes a warning.
+    /// Joins the *paired* rooms: the private rooms that were entered by a pairing or a command. A failure
+    /// only causes a warning.
     fn return_to_paired_rooms(&mut self) {
         for room in self.choices.paired_rooms().to_vec() {
             // If the keys were deleted, or an older warren has left the room, the name would mean a public

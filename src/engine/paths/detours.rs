@@ -14,9 +14,9 @@ use crate::net::scope;
 /// out by then.
 const DETOUR_PAUSE: Duration = Duration::from_secs(8);
 
-/// After this many rounds, only one round in this many tries QUIC, which costs 6 kB where nothing answers.
-/// The same holds for TCP while the host does not answer the *knocks*, the TCP connection attempts of
-/// `outages.rs`.
+/// The first 8 rounds all try the other transport. After that only every 8th round does, if that transport is
+/// QUIC, which costs 6 kB where nothing answers. The same holds for TCP while the host does not answer the
+/// *knocks*, the TCP connection attempts of `outages.rs`.
 const QUIC_GUESS_ROUNDS: u32 = 8;
 
 #[derive(Default)]

@@ -61,14 +61,15 @@ impl Connections {
         // `go` lists the peers to disconnect, and `again` says when to prune again.
         for peer in verdict.go {
             logs::debug!("the room of {peer} has enough neighbours: closing the connection");
-            // Being on the local network is no reason to dial it again.
+            // This keeps the node from dialling the peer again only because it is on the local network.
             self.candidates.unused(&peer, now);
             network.disconnect(peer);
         }
         self.schedule_pruning(verdict.again);
     }
 
-    /// Closes connections when there are too many.
+    /// Closes connections when there are more than `CONNECTIONS_HIGH`. Peers that use this node as their
+    /// relay are left out.
     pub(super) fn prune_to_low_water(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
         let mut links = self.links(rooms, network);
         links.retain(|link| !network.is_served(&link.peer));
@@ -88,6 +89,7 @@ impl Connections {
         rooms: &Rooms,
         network: &mut dyn Network,
     ) {
+        // The connections that are being closed already may be enough to get back within the limit.
         if network.excess() <= self.table.closing() {
             return;
         }
@@ -110,8 +112,8 @@ impl Connections {
         }
         let victim = displaced.unwrap_or(peer);
         let Some(entry) = self.table.peers.get_mut(&victim) else { return };
-        // Of the newcomer's own connections, close the new one if nothing is displaced, and otherwise an
-        // older one.
+        // Close the victim's newest open connection. If the victim is the newcomer itself, that has to be the
+        // new connection `id` if `displaced` is `None`, and an older one if `displaced` names the newcomer.
         let open = entry.connections.iter_mut().filter(|(other, connection)| {
             !connection.is_closing && (victim != peer || displaced.is_none() == (**other == id))
         });
@@ -127,7 +129,8 @@ impl Connections {
         self.prune_due = time.map_or(self.prune_due, |time| self.prune_due.min(time));
     }
 
-    /// Closes the connections to each peer that has a better one.
+    /// Of several connections to one peer, closes the worse ones. `messages` are the numbers of messages that
+    /// this node has sent and shown so far: if they have not changed since the last check, it has been quiet.
     ///
     /// Messages in transit on a closed connection are lost, and gossip does not always repeat them. Peers
     /// recover them by comparing their histories ([`crate::engine::rooms::history`]). For a peer without that
@@ -144,16 +147,19 @@ impl Connections {
         let mut has_surplus_left = false;
         let mut has_circuits = false;
         let relays = self.table.relays_in_use();
+        // Of the two ends, only the one with the greater peer ID closes connections.
         for (peer, entry) in self.table.peers.iter().filter(|(peer, _)| self.local > **peer) {
             let mut surplus = entry.surplus();
             surplus.retain(|id| {
-                // Only the relay chooses the connection of an inbound circuit.
+                // The relay chooses over which connection an inbound circuit arrives, so any direct
+                // connection to a relay in use may carry one.
                 let is_to_relay = relays.contains(peer) && entry.is_direct(*id);
                 let is_used = is_to_relay || network.has_circuit_over(*peer, *id);
                 has_circuits |= is_used;
                 !is_used
             });
-            // A better connection that died unnoticed must not replace one that works.
+            // A better connection that died unnoticed must not replace one that works. So wait until the
+            // newest connection has lasted a while, and all are known to work.
             let is_settled = now >= entry.latest + limits::SURPLUS_GRACE && entry.is_checked();
             // `recalls`: the peer keeps a history, so messages that are lost by closing can be recovered.
             if !is_settled || !(is_quiet || entry.recalls) {
@@ -175,7 +181,7 @@ impl Connections {
         }
     }
 
-    /// Returns all connected peers, each with its value to this node.
+    /// Returns one `Link` for each connected peer, with the peer's value to this node.
     fn links(&self, rooms: &Rooms, network: &dyn Network) -> Vec<Link> {
         let mesh: FlatSet<PeerId> = network.mesh().into_iter().collect();
         let in_rooms: FlatSet<PeerId> =

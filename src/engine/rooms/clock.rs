@@ -6,21 +6,19 @@
 //! node estimates the current time by these rules:
 //!
 //! 1. It uses the system clock, if that is plausible. No single peer can override it.
-//! 2. If it has neighbours in [`limits::CLOCK_NETWORKS`] IP networks and none of them agrees with the system
-//!    clock, it uses their median.
+//! 2. If it has *neighbours* (connected members of its rooms) in at least [`limits::CLOCK_NETWORKS`] IP
+//!    networks, and none of them agrees with the system clock, it uses their median.
 //! 3. Without a plausible system clock it uses the median of the neighbours, even if there is only one.
 //!
 //! Each [`Timestamp`] of this node is later than all its earlier ones, and than the messages that it answers.
-//! To achieve that, timestamps run ahead of the estimated time by at most [`limits::CLOCK_FOLLOWED`], or by
-//! hours if those of most networks do, as after a power cut. A message whose timestamp is further ahead
-//! states this *lead*, and readers subtract it.
+//! To achieve that, timestamps may run ahead of the estimated time: by at most [`limits::CLOCK_FOLLOWED`], or
+//! by hours if those of most networks do, as after a power cut. A message whose timestamp is far ahead states
+//! by how much. Readers subtract this *lead*.
 //!
 //! The machine may lose its clock, so the module `reserve` persists an upper bound of the timestamps. After a
-//! crash, the node continues from the current time rather than from that bound if the machine was not
-//! rebooted, or its clock gets set, or a neighbour agrees with its clock.
-//!
-//! A *neighbour* is a member of a room to which this node is connected. A *goodbye* is the message with which
-//! a node leaves a room.
+//! crash, the node continues from that bound, which may be hours ahead. It returns to the current time if it
+//! can confirm that time first: the machine was not rebooted, or its clock gets set, or a neighbour agrees
+//! with its clock.
 
 mod neighbours;
 mod ntp;
@@ -59,8 +57,8 @@ pub struct Clock {
     /// Whether the system clock contradicts the persisted upper bound: it lost its time while the machine was
     /// off, or it is far ahead.
     is_wall_doubtful: bool,
-    /// The lead that was persisted before this start. It is cleared once the node knows the time or issues a
-    /// timestamp.
+    /// How far at most the timestamps were ahead of the system clock before this start, as persisted with the
+    /// upper bound. It is cleared once the node knows the time or issues a timestamp.
     persisted_lead: Option<Lead>,
     /// Whether a neighbour has disagreed with the system clock. After that, no neighbour can confirm the
     /// clock, so an attacker has only one guess.
@@ -109,13 +107,14 @@ impl Clock {
     pub fn check_step(&mut self, wall: SystemTime, now: Instant) {
         let wall = Timestamp::from_wall(wall);
         if self.is_unsure() && self.has_been_set(wall, now) {
-            // A clock that was fast was probably fast before the restart, too.
+            // If the clock was set back, use the time that it would show otherwise: a clock that was fast was
+            // probably fast before the restart, too.
             self.resume_at(wall.max(self.expected(now)));
         }
     }
 
-    /// Lowers the latest timestamp to `time` plus the persisted lead. Given that `time` is correct, the node
-    /// cannot have used the rest of the reserved timestamps before its restart.
+    /// Lowers the latest timestamp from the persisted upper bound to `time` plus the persisted lead. If
+    /// `time` is correct, the node cannot have issued a later timestamp before its restart.
     fn resume_at(&mut self, time: Timestamp) {
         if let Some(lead) = self.persisted_lead.take_if(|lead| time >= lead.since) {
             self.latest = self.latest.min(time.ahead(lead.max_ahead));
@@ -191,7 +190,8 @@ impl Clock {
     pub fn follow(&mut self, other: Timestamp, wall: SystemTime, now: Instant) {
         let clocks = self.neighbours.clocks(now);
         let time = self.read(wall, &clocks, now).time;
-        // A time that more than half of all networks have reached, counting this node's own network.
+        // `clocks` has one clock for each IP network, in ascending order. Pick a time that more than half of
+        // all networks have reached, even if this node's own network is counted and has not.
         let majority = (clocks.len() / 2).checked_sub(1).and_then(|at| clocks.get(at)).copied();
         let limit = majority.unwrap_or_default().min(time.ahead(limits::CLOCK_AHEAD));
         if other <= limit.max(time.ahead(limits::CLOCK_FOLLOWED)) {
@@ -217,8 +217,8 @@ impl Clock {
         self.upper_bound.renewal(self.latest, self.time(wall, now), self.lead(wall), now)
     }
 
-    /// Returns the upper bound to persist at a clean shutdown, after which only goodbyes are sent. Returns
-    /// `None` if the persisted bound can stay.
+    /// Returns the upper bound to persist at a clean shutdown, after which the node sends only the goodbyes
+    /// with which it leaves its rooms. Returns `None` if the persisted bound can stay.
     pub fn end(&mut self) -> Option<Bound> {
         self.upper_bound.end(self.latest)
     }
@@ -239,6 +239,7 @@ impl Clock {
         };
         let is_certain = self.has_been_set(wall, now) || !clocks.is_empty() && clocks.iter().all(agrees);
         let is_plausible = wall.is_plausible() && (is_certain || !self.is_wall_doubtful);
+        // Whether there are enough networks to overrule the system clock.
         let is_majority = clocks.len() >= limits::CLOCK_NETWORKS;
         let is_refuted = is_majority && !clocks.iter().any(agrees);
         match clocks.get(clocks.len().saturating_sub(1) / 2) {

@@ -1,8 +1,8 @@
 //! The paths of the *notes*: files outside a node's state directory that list the names of its private rooms.
 //!
 //! The commands `warren pub` and `warren sub` read the notes to learn whether a room is private when they
-//! cannot ask the node. The node reads its own notes when its state is lost. A *file of names* is such a list
-//! beside the file of room keys.
+//! cannot ask the node. The node reads its own notes when its state is lost. The node also keeps such a list
+//! inside its state, beside the file of room keys (`private-rooms`). That list is the *file of names*.
 
 use std::{
     env, fs,
@@ -48,6 +48,7 @@ impl NameNotes {
         // Commands look in these directories anyway, so a node there needs no note in the home directory.
         let is_in_searched_dir = home_state_dir().is_some_and(|dir| is_in(&dir))
             || SERVICE_STATE_DIRS.iter().any(|dir| is_in(dir.as_ref()));
+        // All of a user's notes share one directory, so each is named by a hash of its key file's path.
         let name = base64::encode_url(&sha256(keys_file.as_os_str().as_bytes()));
         let in_home = match Self::dir() {
             Some(dir) if !is_in_searched_dir && has_own_home() => Some(dir.join(name)),

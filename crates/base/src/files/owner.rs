@@ -27,7 +27,7 @@ pub fn inherit_in(folder: &File, name: &[u8]) {
     let _ = hand_over(folder, name, None);
 }
 
-/// Like [`inherit`], but a file that replaces a `former` file gets that file's owner.
+/// Like [`inherit`], but a file that is the successor of a `former` file gets that file's owner.
 pub fn succeed(path: &Path, former: Option<Metadata>) {
     let name = path.file_name().unwrap_or_default().as_bytes();
     // Some file systems keep no owners.
@@ -39,7 +39,8 @@ pub fn succeed(path: &Path, former: Option<Metadata>) {
 fn hand_over(folder: &File, name: &[u8], former: Option<Metadata>) -> io::Result<()> {
     let parent = folder.metadata()?;
     let owner = former.as_ref().unwrap_or(&parent);
-    // In a directory such as /tmp, any user could have made the former file.
+    // `0o002` means that anybody may write to the directory, as in /tmp. Any user could then have made the
+    // former file.
     if !geteuid().is_root() || owner.uid() == 0 || parent.mode() & 0o002 != 0 {
         return Ok(());
     }

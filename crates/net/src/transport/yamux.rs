@@ -90,8 +90,9 @@ struct Shared {
 }
 
 impl Shared {
-    /// Runs `act` on the locked core. Passes the state of the budget to the core before, and updates the
-    /// budget afterwards. Must not be nested, and `act` must not enforce the budget, because both would lock
+    /// Runs `act` on the locked core. Beforehand, it tells the core whether the budget is scarce, and how
+    /// large the window of a bulk stream may be (`bulk_room`). Afterwards, it charges the core's unread bytes
+    /// to the budget. `act` must call neither this function nor `Budget::enforce`, because both would lock
     /// the core again.
     fn with<R>(&self, act: impl FnOnce(&mut Core) -> R) -> R {
         let mut core = self.core.lock();
@@ -132,8 +133,8 @@ pub struct Muxer<C> {
     unflushed: usize,
     /// The deadline for closing, once closing has begun.
     closing: Option<Delay>,
-    /// Whether the connection has failed. `io` must then not be polled again: a stream whose protocol was
-    /// proposed but never confirmed panics at its next use.
+    /// Whether the connection has failed. `io` must then not be polled again: it may itself be a libp2p
+    /// stream, which panics at its next use if its protocol was proposed but never confirmed.
     has_failed: bool,
 }
 
@@ -157,6 +158,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
                 Ok(received) => frames += received,
                 Err(error) => return Poll::Ready(error),
             }
+            // If all connections together now hold too many unread bytes, this ends streams.
             self.shared.unread.budget().enforce();
             if frames > limits::YAMUX_FRAMES_AT_ONCE {
                 break;
@@ -213,6 +215,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
         self.shared.with(Core::end);
         self.has_failed = true;
         if error.is_violation() {
+            // A frame that is partly written has to be completed before the GoAway. Any other is dropped.
             if self.written == 0 {
                 self.frame.clear();
             }

@@ -78,7 +78,8 @@ struct Findings<'a> {
 }
 
 /// Like [`open`](crate::app::frontend::ctl::own_node::open), but fails if the client would end up in a public
-/// room by mistake, or against the configuration.
+/// room by mistake, or against the configuration. Also returns whether the node is a temporary one, which
+/// this command has started.
 pub(super) fn open(
     room: &Room,
     room_kind: RoomKind,
@@ -96,6 +97,8 @@ pub(super) fn open(
     if room_kind == RoomKind::Private {
         visit_private(&mut client, room)?;
     } else if is_temporary {
+        // A temporary node has to obey a configuration that forbids public rooms: that of this user, of the
+        // user who invoked `sudo`, or of a service.
         let users = settings::user_file();
         let sudo_users = if services.is_empty() { None } else { other_node::sudo_users_dirs() };
         let sudo_users = sudo_users.map(|dirs| os_text::encode(dirs.config_file()));
@@ -113,6 +116,7 @@ pub(super) fn open(
 
 /// Asks the node to enter a room, and fails unless the room is private.
 fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError> {
+    // The counter is restored below, since --json prints the IDs of the command's own requests.
     let sent_commands = client.sent_commands;
     client
         .ask(&Object::command("visit").show("room", room).flag("sendOnly", true).flag("privateOnly", true))?;
@@ -153,6 +157,8 @@ fn open_by_name(
     let mut findings = Findings { room, private: None, read_failure: None };
     // A socket that the user has set explicitly selects that node, so other nodes' files do not matter.
     let control = control.or_else(sockets::socket_from_environment);
+    // An identity named `identity.key` is taken for the key of a state directory, whose private rooms are
+    // searched, unless it has a file of private rooms of its own. Other identities need no search.
     match own.identity.as_deref().map(os_text::decode).as_deref() {
         Some(key)
             if key.ends_with("identity.key")
@@ -164,8 +170,8 @@ fn open_by_name(
         _ => {}
     }
     let Some(refusal) = findings.refusal() else { return own_node::open(control, own, start) };
-    // The room is or may be private, so only a running node will do. This function refuses to start a
-    // temporary one.
+    // The room is or may be private, so only a running node will do. The closure, which would start a
+    // temporary node, therefore always fails.
     let mut client = match own_node::open(control, own, &|_| Err(String::new())) {
         Err(CtlError::Start(_)) => return Err(refusal),
         opened => opened?.0,
@@ -231,6 +237,7 @@ impl Findings<'_> {
             self.read_failure = read_failure;
             self.read_names(&NameNotes::beside(socket));
         }
+        // A socket that this user may not open, and that has no such list, may hide a node with the room.
         for socket in existing_sockets(None)?.into_iter().filter(|socket| !has_note(socket)) {
             if let Err(e) = rustix::fs::access(&socket, rustix::fs::Access::WRITE_OK) {
                 self.on_error(&socket, &e.into());
@@ -239,7 +246,7 @@ impl Findings<'_> {
         Ok(())
     }
 
-    /// Searches a list of room names, and returns whether it has the room.
+    /// Searches a list of room names, and returns whether it has the room, be it as private or as public.
     fn read_names(&mut self, path: &Path) -> bool {
         let found = noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
         if let Ok(Some(true)) = found {
@@ -251,6 +258,7 @@ impl Findings<'_> {
     /// Searches the list of room names beside `keys`, which is a node's file of private rooms.
     fn read_state(&mut self, keys: &Path) {
         let names = NameNotes::beside(keys);
+        // The list may be incomplete if it is missing beside existing keys, or if the keys were damaged.
         let is_unlisted =
             store::exists(keys) && !store::exists(&names) || store::damaged_copy(keys).is_some();
         if !self.read_names(&names) && is_unlisted {

@@ -25,8 +25,8 @@ pub(super) fn reference(object: Object, large: &Large) -> Object {
         .text("reference", &base64::encode(&large.encode()))
 }
 
-/// Adds the lists `messages` and `large` to an answer to `history`. The `index` of a large message is its
-/// position in the two lists combined.
+/// Adds the lists `messages` and `large` to `ok`, the successful answer to `history`. The `index` of a large
+/// message is its position among all messages, so that a client can merge the two lists again.
 pub(super) fn history(ok: Object, messages: &[Message]) -> Object {
     let mut small = Vec::new();
     let mut large = Vec::new();

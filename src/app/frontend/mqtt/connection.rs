@@ -30,8 +30,8 @@ pub(super) struct Connection {
     pub(super) input: Vec<u8>,
     /// The large PUBLISH whose payload continues in `input`.
     pub(super) incoming: Option<Incoming>,
-    /// While a large PUBLISH waits for memory that those of other connections use, the time at which it is
-    /// refused.
+    /// Set while a large PUBLISH waits for memory, which the large packets of other connections occupy. At
+    /// this time the PUBLISH is refused.
     pub(super) upload_wait_deadline: Option<Uptime>,
     /// Bytes that are not written yet.
     pub(super) output: Vec<u8>,
@@ -44,7 +44,7 @@ pub(super) struct Connection {
     pub(super) gathering: Gathering,
     /// A large payload that is being sent. It is written before `output`.
     pub(super) download: Option<Download>,
-    /// Whether the first packet of `input` is complete, but has to wait.
+    /// Whether the first packet of `input` is complete, but the broker cannot handle it yet.
     pub(super) is_paused: bool,
     /// When the client's latest packet arrived.
     pub(super) last_packet_at: Uptime,
@@ -72,8 +72,8 @@ pub(super) struct Incoming {
     pub(super) id: u16,
     /// Bytes of the payload that have yet to arrive.
     pub(super) missing: usize,
-    /// The payload so far, or `None` if it is being skipped. A client that was disconnected instead would
-    /// send the packet again for ever.
+    /// The payload so far, or `None` if it is being read and discarded. Disconnecting the client instead
+    /// would make it send the packet again for ever.
     pub(super) payload: Option<Vec<u8>>,
     /// Bytes reserved for the payload, out of the budget for all large packets.
     pub(super) reserved: usize,

@@ -10,7 +10,8 @@ use super::{Uptime, mark::DeviceId, publication::Publication, subscriptions::SYS
 /// The state of a client with a will, since its latest CONNECT.
 #[derive(Default)]
 pub(super) struct Device {
-    /// The ID by which other brokers recognise the device, or `None` if they cannot.
+    /// The ID by which other brokers recognise the device. `None` if it has no client identifier or no will,
+    /// or if the will is on a `$SYS/` topic.
     pub(super) id: Option<DeviceId>,
     /// When the device connected here.
     pub(super) connected_at: Uptime,
@@ -48,5 +49,6 @@ impl Device {
 fn device_id(name: &str, will: &Publication) -> DeviceId {
     let payload = if will.is_retained { &[][..] } else { &will.payload };
     let hash = Sha256::digest([name.as_bytes(), will.topic.as_bytes(), payload].join(&0));
+    // Each character of the ID is one hexadecimal digit, from the low half of a byte of the hash.
     std::array::from_fn(|at| b"0123456789abcdef"[usize::from(hash[at] & 15)])
 }

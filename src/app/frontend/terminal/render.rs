@@ -156,7 +156,7 @@ fn is_redundant(message: &Message, lines: &[Message]) -> bool {
 }
 
 /// Whether an event is a network detail, which `/status`, `/whoami` and `/peers` show on request. The first
-/// outbound connection after the user has dialled is not.
+/// outbound connection after the user has dialled is no detail, and asking about it clears `is_dialling`.
 fn is_detail(event: &Event, style: Style<'_>) -> bool {
     match event {
         Event::PeerConnected { inbound, .. } => *inbound || !style.is_dialling.swap(false, Ordering::Relaxed),
@@ -180,6 +180,7 @@ fn transfer(transfer: &Transfer, line: &str, style: Style<'_>) -> String {
             if style.is_log { format!("{line}\n* in a shell: warren files --accept {number}") } else { line }
         }
         TransferState::Waiting if style.is_quiet() && transfer.cause.is_empty() => {
+            // `line` ends with the state, so this reads "waiting for the peer".
             format!("* {line} for the peer")
         }
         TransferState::Failed => format!("! {line}"),
@@ -216,7 +217,7 @@ fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
     }
     let sum =
         peer.to_bytes().iter().fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
-    // Six colours that are readable on black and on white.
+    // The ANSI colours 31 to 36, red to cyan, are readable on black and on white.
     format!("\x1b[{}m{text}\x1b[0m", 31 + sum % 6)
 }
 

@@ -11,8 +11,8 @@
 //! ```
 //! Changes are appended. A record replaces an earlier one with the same ID, and takes its position.
 //!
-//! A *tray* is the queue of lines for one room. The *envelope* is the signed line, and the *meeting point*
-//! identifies a private room.
+//! The *envelope* is the signed line, and the *meeting point* identifies a private room. The code calls a
+//! `RoomQueue`, the queue of lines for one room, a *tray*.
 
 use std::str::FromStr;
 
@@ -59,10 +59,11 @@ impl Contents {
         bytes
     }
 
-    /// Returns the bytes to append, or `None` if the whole file has to be written, as when half of it would
-    /// be outdated.
+    /// Returns the bytes to append, or `None` if the whole file has to be written: its length is unknown, or
+    /// it would grow to more than twice the size of the current records.
     pub(super) fn encode_changes(&mut self, trays: &mut [RoomQueue], key: &Keypair) -> Option<Vec<u8>> {
         let (mut bytes, changed_count) = seal_changed(trays, key);
+        // The loop takes out the IDs of the lines that still exist, which leaves those of the removed ones.
         let mut removed_ids = std::mem::take(&mut self.ids);
         let mut new = 0;
         let mut live_bytes = 0;
@@ -103,14 +104,15 @@ impl Contents {
             if apply(record, key, &mut lines).is_none() {
                 is_intact = false;
             }
+            // A record that adds no line has replaced or removed one, or is damaged.
             self.has_outdated |= lines.len() <= before;
         }
         (lines, is_intact)
     }
 }
 
-/// Encodes and encrypts each line that lacks a record. Returns the new records in the file's format, and
-/// their number.
+/// Encodes and encrypts each line that is new or has changed, which its empty `record` shows. Returns the new
+/// records in the file's format, and their number.
 fn seal_changed(trays: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
     let mut bytes = Vec::new();
     let mut count = 0;

@@ -90,6 +90,7 @@ pub enum FrameError {
     Forged,
     #[error("a member has sealed it wrong")]
     Sealed,
+    /// The envelope does not fit into the largest padded size, of which its length takes 2 bytes.
     #[error("it has more than {} bytes", limits::FRAME_MESSAGE_BYTES - 2)]
     Long,
     #[error("the system has no random numbers")]

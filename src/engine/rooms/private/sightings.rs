@@ -34,8 +34,8 @@ pub(super) struct Sighting {
     /// without reading them, or else 0.
     #[prost(fixed32, tag = "5")]
     keeper: u32,
-    /// Whether the device ran 0.5 or later when it was last connected, and so honours the terms of
-    /// invitations.
+    /// Whether the device ran 0.5 or later when it was last connected, and so honours the *terms* of
+    /// invitations, which are the conditions that an owner has put on their use.
     #[prost(bool, tag = "6")]
     knows_terms: bool,
     /// The version of warren that the device has announced last. It is empty for releases before 0.5.
@@ -114,6 +114,8 @@ impl Sightings {
         is_namesake_by_presence: bool,
         is_member: &dyn Fn(&PeerId) -> bool,
     ) -> bool {
+        // The stored order contradicts the answer if it says the opposite about this device, and gives that
+        // answer to another member with a similar nickname: the two have swapped places.
         let is_contradicted = self
             .0
             .get(peer)

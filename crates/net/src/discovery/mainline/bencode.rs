@@ -1,4 +1,7 @@
 //! Bencoding (BEP 3). The reader neither allocates nor recurses.
+//!
+//! A string is `4:spam`, and an integer is `i42e`. A list is `l`, its values and `e`. A dictionary is `d`,
+//! its keys and values in turn, and `e`.
 
 /// The bytes of one encoded value. The default is empty and represents a missing value.
 #[derive(Clone, Copy, Default)]
@@ -52,7 +55,7 @@ pub(super) fn split(bytes: &[u8]) -> Option<(Value<'_>, &[u8])> {
     }
 }
 
-/// Appends `before`, which is encoded already, and a string.
+/// Appends `before` as it is, such as the encoded key `1:v`, and then encodes `string`.
 pub(super) fn put_string(out: &mut Vec<u8>, before: &str, string: &[u8]) {
     out.extend_from_slice(format!("{before}{}:", string.len()).as_bytes());
     out.extend_from_slice(string);

@@ -2,11 +2,12 @@
 //! progress.
 //!
 //! A *slot* is a location in the DHT that holds one signed value. A *holder* is a node that has returned a
-//! write token, and so can store values (BEP 44). A *host* is a bootstrap node. `seq` is the sequence number
-//! of a slot's value. A lookup is *near* if it has reached the nodes closest to the slot, or else *far*.
+//! write token, and so can store values (BEP 44). `seq` is the sequence number of a slot's value. A lookup is
+//! *near* if it has reached the nodes closest to the slot, or else *far*.
 //!
-//! A get is a [`Stage::Lookup`] or a [`Stage::Poll`]. A put is a lookup, [`Stage::Store`] and [`Stage::ReadBack`]. No stage
-//! waits for late nodes if enough others have answered.
+//! A get is a [`Stage::Lookup`] or a [`Stage::Poll`]. A put is a lookup, [`Stage::Store`] and
+//! [`Stage::ReadBack`]. A node whose answer is overdue is *late*. No stage waits for late nodes if enough
+//! others have answered.
 
 mod lookup;
 
@@ -29,7 +30,7 @@ use super::{
     node_id::{self, Id},
 };
 
-/// A lookup that finds fewer nodes with BEP 44 searches a wider area around the slot.
+/// A lookup that finds fewer holders than this searches a wider area around the slot.
 const MAINLINE_FEW: u8 = 6;
 
 /// Number of holders after the two closest through which polls rotate. A poll asks one of these, and one of
@@ -66,7 +67,7 @@ const MAINLINE_STAGE: Duration = Duration::from_secs(15);
 /// Back-off between lookups that do not get near their slot.
 const FAR: Backoff = Backoff { first: MAINLINE_FAR_MEMORY, most: MAINLINE_MEMORY };
 
-/// The distance assumed for a host until it has reported its ID.
+/// The distance assumed for a *host*, which is a bootstrap node of the DHT, until it has reported its ID.
 const FARTHEST: Id = [0xff; 20];
 
 pub(super) struct Search {
@@ -110,7 +111,7 @@ pub(super) struct Search {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Stage {
     Idle,
-    /// Waiting for the client to start a lookup.
+    /// Waiting for the DHT client, which owns all searches, to start a lookup.
     Queued,
     /// Searching for the nodes closest to the slot.
     Lookup,
@@ -194,9 +195,11 @@ impl Search {
         }
     }
 
-    /// Starts a get on an idle search. `turns` is the number of holders per IP family that a poll asks.
+    /// Starts a get on an idle search. `turns` is the number of holders per IP family that a poll asks: each
+    /// *turn* is one step in the rotation through the holders.
     pub(super) fn get(&mut self, turns: usize, now: Instant) {
         self.near.retain(|near| near.token.is_some() || near.state != State::Done);
+        // How long the result of the last lookup may be used.
         let memory = if self.far_lookups > 0 {
             FAR.nth(self.far_lookups.into())
         } else if self.holders() >= limits::MAINLINE_ENOUGH && self.losses < MAINLINE_LOSSES {
@@ -282,6 +285,7 @@ impl Search {
             self.polls_without = 0;
         }
         let is_put = self.put.is_some();
+        // An answer without an ID is an error message, by which the node refuses the query.
         match (&mut self.put, answer.id) {
             (Some(put), id) if self.stage == Stage::Store && near.token.is_some() => {
                 put.is_refused |= id.is_none();
@@ -297,7 +301,8 @@ impl Search {
                 near.state = State::Due;
                 near.is_guide = true;
             }
-            // The refusal of a put from the stage before, or the acknowledgement, says nothing about the token.
+            // The node is answering a put of the stage before. Such an answer has no token, so keep the old
+            // one.
             _ if answer.token.is_none() && near.token.is_some() && is_put => {}
             _ => {
                 // One machine is one holder, however many ports and IDs it has.
@@ -496,6 +501,7 @@ impl Search {
     fn ask(&mut self, at: usize, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let near = &mut self.near[at];
         let query = match (self.stage, &self.put, &near.token) {
+        // `Query::Get(seq)` asks for the value only if its sequence number is greater than `seq`.
             _ if near.is_guide => Query::FindNode(self.target),
             (Stage::Store, Some(put), Some(token)) => put.query(&self.slot, token),
             (Stage::ReadBack, Some(put), _) => Query::Get(Some(put.seq - 1)),
@@ -517,8 +523,9 @@ impl Search {
 
     /// Returns the indices of the closest nodes of an IP family that are `wanted`.
     ///
-    /// Anybody can choose an ID next to a slot, but not one that also matches its IP address. Many honest
-    /// nodes have no matching ID either, so such nodes may make up half of the result.
+    /// Anybody can choose an ID next to a slot, but not one that also matches its IP address (`is_bound`).
+    /// Many honest nodes have no matching ID either. So nodes without one may make up half of the result, and
+    /// more only if too few others are known.
     fn closest(&self, is_ipv6: bool, wanted: &dyn Fn(&Candidate) -> bool) -> Vec<usize> {
         let mut indices = Vec::new();
         let mut bound = 0;

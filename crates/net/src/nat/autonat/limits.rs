@@ -93,7 +93,8 @@ pub const AUTONAT_RECEIVE: Duration = Duration::from_secs(10);
 /// Timeout of a dial-back. libp2p's clients wait for 10 s.
 pub const AUTONAT_DIAL: Duration = Duration::from_secs(6);
 
-/// Timeout for sending the nonce, and for reading one. This takes four messages.
+/// Timeout for sending the nonce, and for reading one. The server sends the client's nonce over the
+/// dial-back, which proves that the dial has arrived. This takes four messages.
 pub const AUTONAT_HANDOVER: Duration = Duration::from_secs(3);
 
 /// Burst of requests that the server accepts from one peer.
@@ -123,6 +124,7 @@ const _: () = assert!(AUTONAT_DATA_LEAST < AUTONAT_DATA_MOST && AUTONAT_DATA_MOS
 
 const _: () = assert!(AUTONAT_DATA_PIECE + 16 < AUTONAT_MESSAGE_BYTES && AUTONAT_MESSAGE_BYTES < 1 << 14);
 
+// The 10 s are how long libp2p's clients wait for a dial-back, and how long servers may take for the dial.
 const _: () = assert!(
     AUTONAT_DIAL.as_secs() + AUTONAT_HANDOVER.as_secs() < 10 && AUTONAT_REQUEST_TIMEOUT.as_secs() > 2 * 10
 );
@@ -130,7 +132,8 @@ const _: () = assert!(
 const _: () =
     assert!(AUTONAT_BURST_PER_PEER < AUTONAT_BURST_PER_OWNER && AUTONAT_BURST_PER_OWNER < AUTONAT_BURST);
 
-// This bounds the number of clients that can take tokens in the time that a bucket needs to refill.
+// This and the next assertion bound the number of owners, and of peers, that can take tokens in the time that
+// one bucket needs to refill. So the table has space for every bucket that is not full.
 const _: () = assert!(
     AUTONAT_BURST as u128
         + AUTONAT_RATE_PER_OWNER.as_millis() * AUTONAT_BURST_PER_OWNER as u128 / AUTONAT_RATE.as_millis()

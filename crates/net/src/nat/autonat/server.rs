@@ -37,6 +37,8 @@ impl Server {
     /// Counts a request from `peer` at `ip` against the rate limits. Returns `false` if it must be rejected.
     pub fn admit(&mut self, peer: PeerId, ip: IpAddr, now: Instant) -> bool {
         let owner = Prefix::of_owner(ip);
+        // `take` changes nothing: it returns the bucket as it would be without one token. The buckets are
+        // stored only if all three limits allow the request.
         let peer_used = PEER.take(self.peers.get(&peer).copied(), now);
         let of_owner = self.owners.get(&owner).copied();
         // When few shared tokens are left, they are kept for the owners that have used the fewest.

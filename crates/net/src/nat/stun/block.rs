@@ -49,19 +49,22 @@ impl Block {
         all.filter(|port| *port >= limits::PUNCH_LEAST_PORT).collect()
     }
 
-    /// Whether the real block may contain `port`, which must be at most half a block size outside this one.
+    /// Whether the real block may contain `port`: it lies within this estimate, or at most `size / 2`
+    /// outside.
     pub fn is_near(self, port: u16) -> bool {
         port.rotate_left(self.offset.into()).abs_diff(self.first.saturating_add(self.size / 2)) <= self.size
     }
 
     /// Returns the maximum number of mappings that a survey creates. Of `n` mappings to each of two servers,
-    /// `n² / size` are expected to share a port if the NAT reuses ports.
+    /// `n² / size` are expected to share a port if the NAT reuses ports. So the survey needs `2 * n` mappings
+    /// with `n = sqrt(SURVEY_COLLISIONS * size)`, but it takes at most half of the block.
     pub fn samples(self) -> usize {
         usize::from((2 * (limits::SURVEY_COLLISIONS * self.size).isqrt()).min(self.size / 2))
     }
 
-    /// Returns how many mappings hole punches may hold at once. If each mapping may occupy a port, a quarter
-    /// of the block stays free.
+    /// Returns how many mappings hole punches may hold at once. Unless the NAT reuses ports, each mapping may
+    /// occupy one. Punches then get three quarters of the block, less the ports of a survey and of the node's
+    /// other connections, but at least `PUNCH_BLOCK_SOCKETS`.
     pub fn spare(self) -> usize {
         if self.reuses_ports {
             return limits::PUNCH_SEARCH;

@@ -124,6 +124,7 @@ impl Direction {
                 self.is_closed = true;
                 return Poll::Ready(Ok(()));
             }
+            // The meter says how many bytes may be read now, and is pending while it throttles the circuit.
             let read = match meter.poll(buffer.len(), cx) {
                 Poll::Ready(room) => Pin::new(&mut *from).poll_read(cx, &mut buffer[..room])?,
                 Poll::Pending => Poll::Pending,

@@ -41,7 +41,8 @@ pub struct Handler {
     is_serving: bool,
     /// Running message exchanges and circuits.
     tasks: FuturesUnordered<BoxFuture<'static, TaskResult>>,
-    /// Number of requests that are being read or answered, up to [`limits::RELAY_REQUESTS`].
+    /// Number of requests that are being read or answered, up to [`limits::RELAY_REQUESTS`]. A request counts
+    /// until its response is written, or until its circuit begins.
     requests: usize,
     /// Circuits to offer, each on a new stream.
     offers: VecDeque<CircuitOffer>,

@@ -44,6 +44,7 @@ pub(super) fn uses(dump: &[u8]) -> Vec<(u32, LinkUse)> {
 
 /// Parses a `struct rtmsg` and its attributes. Returns the route's interface and the use that it shows.
 fn use_of(payload: &[u8]) -> Option<(u32, LinkUse)> {
+    // The struct has 12 bytes, with `rtm_flags` at offset 8. `RTA_OIF` is the outgoing interface.
     let (header, attributes) = payload.split_first_chunk::<12>()?;
     let interface = u32_at(attribute(attributes, RTA_OIF)?, 0)?;
     let link = match u32_at(header, 8)? & LINK_DOWN {

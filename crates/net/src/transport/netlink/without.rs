@@ -26,6 +26,7 @@ pub(super) fn addresses() -> Option<Vec<(Assignment, u8)>> {
     // Without `/proc`, at least the source address for the Internet can be found, though not its network.
     let internet = INTERNET.map(|destination| (destination, if destination.is_ipv4() { 32 } else { 128 }));
     for (destination, prefix) in [loopback].into_iter().chain(internet) {
+        // Nothing is sent, so the port 1 is arbitrary. The index 0 means that the interface is unknown.
         if let Ok(ip) = source((destination, 1).into())
             && !found.iter().any(|(known, _)| known.ip == ip)
         {
@@ -92,6 +93,7 @@ impl<'a> Route<'a> {
     pub(super) fn v6(line: &'a str) -> Option<Self> {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let [to, len, _, from_len, gateway, metric, _, _, flags, interface] = fields[..] else { return None };
+        // Skip routes that apply only to certain source addresses.
         if from_len != "00" {
             return None;
         }
@@ -111,7 +113,8 @@ impl<'a> Route<'a> {
         if self.gateway.is_some() || self.prefix == 0 {
             return None;
         }
-        // The kernel selects our address as the source for any host in the network.
+        // The kernel selects our address as the source for any host in the network. Ask about the first host,
+        // or about the only address of a /32.
         let other = Ipv4Addr::from_bits(network.to_bits() | u32::from(self.prefix < 32));
         let ip = source((other, 1).into()).ok()?;
         Some(Assignment { ip, index: index(self.interface), prefix: self.prefix })

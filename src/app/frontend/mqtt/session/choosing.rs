@@ -74,8 +74,9 @@ impl Queue {
         let is_full = self.in_flight.len() >= to.max_in_flight;
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
         for at in 0..MAX_OVERTAKEN_MESSAGES {
-            // Continue a replay, unless the message at this index was sent before or precedes the replay
-            // (`precedes_replays`), or earlier messages have yet to be read from the room (`holds_replays`).
+            // Insert the next message of a replay here, unless something has to go first: the message at this
+            // index, if it was sent before (`id != 0`) or precedes the replay, or earlier messages that have
+            // yet to be read from the room (`holds_replays`).
             if !self.replays.is_empty()
                 && !self.deferred.holds_replays()
                 && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.options.precedes_replays)
@@ -101,7 +102,8 @@ impl Queue {
                 continue;
             }
             if is_full && next.options.qos > 0 {
-                // The node cannot drop a body while it is held here, and the client may never accept it.
+                // Give back the bodies that have arrived. The node cannot free one while it is held here, and
+                // the client may never acknowledge enough to be sent it.
                 for delivery in self.waiting.iter_mut().take(MAX_OVERTAKEN_MESSAGES) {
                     delivery.release_body(context.bodies);
                 }
@@ -126,6 +128,7 @@ impl Delivery {
         context: &SendContext<'_>,
         may_keep_retrying: bool,
     ) -> Poll<Payload> {
+        // At QoS 2, the client has confirmed the message, and only the PUBREL is left to send.
         if self.is_released {
             return Poll::Ready(Ok(None));
         }

@@ -1,5 +1,6 @@
-//! Merges several *stretches* (ranges) of an index into one sorted sequence of messages, so that no statement
-//! has to sort. A walk holds one key of each stretch in memory, and seeks once for each step.
+//! Merges several *stretches* of an SQLite index into one sorted sequence of messages, so that no statement
+//! has to sort. A stretch is a range that is sorted already, such as a room's messages of one kind. A walk
+//! holds one key of each stretch in memory, and seeks once for each step.
 //!
 //! A *kind* is a value of the column `kind`, whose flags `rows.rs` describes. A *share* is the messages of
 //! one class (chat, data or deletions) of one author.
@@ -118,6 +119,7 @@ impl View<'_, '_> {
         visit: Visit<'_>,
     ) -> Result<()> {
         let start = if direction == Direction::Forward { IndexKey::before } else { IndexKey::after };
+        // The room's tally knows which kinds occur in it. Each matching kind is one stretch.
         let kinds = self.books.tally(room).kinds().filter(|kind| kind & mask == mask);
         let starts = kinds.map(|kind| start(from, kind)).collect();
         walk(starts, direction, &|key| self.next_of_kind(room, key, direction), visit)

@@ -37,9 +37,11 @@ impl Sending {
         let own = author_of(&shared.membership.local());
         // The ledger is the record of which lines of each run have arrived at this node.
         self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
-        // If this node was recently restored from a backup, an empty run reports that to the members.
+        // If this node was recently restored from a backup, it reports that to the members by the ending of
+        // a run without lines.
         self.endings.add_restore_run(room, shared.clocks.hybrid().now(), shared.clocks.steady());
-        // Record the runs that a crash or a restore has cut short, for the links between hubs and leaves.
+        // Record the runs that a crash or a restore has cut short. Their lines may be lost, which has to be
+        // reported to leaves (devices that reach a room through one member) and to hubs (those members).
         self.note_cuts(room, shared);
         self.runs.insert(room.clone(), OwnRun::new(shared.clocks.now()));
         self.writers.on_joined(room);
@@ -61,6 +63,7 @@ impl Sending {
         cx: &mut Context<'_>,
     ) -> Option<()> {
         let state = shared.membership.joined().get(room)?;
+        // A *plain* node sends bare text instead of envelopes, and therefore no announcements.
         if shared.membership.is_plain() || !state.presence.announcer().is_due(now) {
             return None;
         }
@@ -74,8 +77,8 @@ impl Sending {
             match self.publish(room, &self.publisher.announcement(addrs), shared, cx) {
                 Ok((sealed, id)) => {
                     let was_cut_off = shared.membership.presence_mut(room)?.on_announced(now);
-                    // The announcement has carried this node's challenges and answers that guard against
-                    // replays.
+                    // Announcements also carry the *echoes*: challenges and their answers, which show that a
+                    // peer's messages are not replayed. Record that this node's have been sent.
                     shared.echoes.on_announced(room, &id, now);
                     if was_cut_off {
                         // Ask who is still in the room.
@@ -108,8 +111,10 @@ impl Sending {
         cx: &mut Context<'_>,
     ) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
-        // A clock that is not sure of the time yet delays the texts only until the first announcement, which
-        // calls this function again.
+        // The texts wait while lines from a hub or a leaf are being stored (*staging*), and until the key of
+        // a private room is confirmed. A clock that is not sure of the time yet delays them only until the
+        // first announcement, which calls this function again. An *exclusion* is a reason why this node may
+        // not write in the room.
         let is_ready = has_neighbour
             && !self.is_staging()
             && shared.membership.privacy().keys.is_confirmed(room)
@@ -119,6 +124,7 @@ impl Sending {
             && shared.membership.exclusion(room, &shared.clocks).is_none()
         {
             let texts = self.publisher.take_first_texts();
+            // A recovery code makes its holder an owner of a private room, so it must not be published.
             if !texts.is_empty() && shared.membership.privacy().has_code(&texts.join("\n")) {
                 return shared.membership.report(format!("--publish failed: {}", Refusal::RecoveryCode));
             }
@@ -134,6 +140,7 @@ impl Sending {
                 match checked.and_then(|()| self.publish(room, &body, shared, cx)) {
                     Ok((sealed, id)) => {
                         self.on_sent(room, body, &sealed, (id, Origin::Configuration), shared, cx);
+                        // The text has taken the number of any envelope that waits to be sent.
                         self.reseal(room, shared);
                     }
                     Err(e) => {
@@ -194,6 +201,8 @@ impl Sending {
 
     /// Says goodbye in a room, and records where the run has ended.
     pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        // *Staged* lines come from a hub or a leaf, and wait until they are stored. Those that still wait are
+        // published at the next join.
         self.poll_staged(shared, cx);
         self.abandon_staged(room);
         // While its clock is unsure, this node has not announced itself.

@@ -91,8 +91,8 @@ fn cipher_suites() -> Vec<SupportedCipherSuite> {
     }
 }
 
-/// The source of random numbers and keys for the provider. rustls exports its own only as part of a provider
-/// with all algorithms.
+/// Stands in for the source of random numbers and the key loader of rustls' ring provider. rustls exports
+/// those only as part of a provider with all algorithms.
 #[derive(Debug)]
 struct Ring;
 
