@@ -9,8 +9,8 @@ use crate::base::model::limits::ROOMS;
 // The limit on a node's reported problems of one kind allows two for each room.
 const _: () = assert!(FAULTS_OF_KIND == 2 * ROOMS);
 
-/// How long a starting node waits for the lock on the control socket's directory, in multiples of
-/// `CONTROL_LOCK`, the interval between two attempts.
+/// Number of attempts that a starting node makes to lock the control socket's directory. They are
+/// `CONTROL_LOCK` apart.
 pub const CONTROL_LOCK_TRIES: usize = 20;
 
 /// Maximum size of a key file. warren's keys have up to 68 bytes, and RSA keys of other programs have a few

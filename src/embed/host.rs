@@ -33,8 +33,8 @@ const NODE_STACK_BYTES: usize = 8 * 1024 * 1024;
 /// How long tasks that are always ready, such as those of a download, may run before they yield to the node.
 const TASK_TIME_SLICE: Duration = Duration::from_micros(300);
 
-/// Maximum time that one poll of the node or the tasks is charged. A longer poll probably means that the process
-/// was suspended.
+/// Maximum time that `poll_fairly` counts for one poll of the node or the tasks. A longer poll probably means
+/// that the process was suspended.
 const LONGEST_TURN: Duration = Duration::from_secs(1);
 
 /// The resources that a node needs for as long as it runs.
@@ -134,7 +134,8 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
                 _ => 1,
             };
             let other = 1 - own;
-            // An idle side does not accumulate credit.
+            // The other side counts as having spent at least as much, so that it cannot save up time while it
+            // is idle, and then keep the thread for long.
             spent[other] = spent[other].max(spent[own]);
             let began = clock.unwrap_or_else(Instant::now);
             if Pin::new(&mut sides[own]).poll(cx).is_ready() {

@@ -220,6 +220,7 @@ impl Node {
         let outbound = Outbound::of_node(config.proxy.clone());
         let built = transport::build_for(&key, config.transports, config.is_metered, &outbound)
             .map_err(|e| StartFault::Transport(e.to_string()))?;
+        // `side` gives other protocols, such as STUN, the use of the QUIC sockets. It is `None` without QUIC.
         let Built { transport, driver, circuits: mut relay_client, side, handshakes, traffic, budget } =
             built;
         task::spawn_boxed(&executor, Account::Transport, Box::pin(driver)).detach();
@@ -363,6 +364,7 @@ impl Node {
                 work_since_yield = Duration::ZERO;
                 future::yield_now().await;
             }
+            // `None` means that the node was asked to stop, or that no handle is left.
             let task = self.next().await;
             let began = Instant::now();
             self.read_clocks(began);
@@ -379,7 +381,8 @@ impl Node {
         self.end().await;
     }
 
-    /// Passes a task to the subsystem that it belongs to.
+    /// Passes a task to the subsystem that it belongs to. A `Task` is an event or a request that has woken
+    /// the loop, and not a task of the executor.
     #[inline(always)]
     fn handle(&mut self, task: Task) {
         match task {

@@ -61,7 +61,8 @@ impl Queue {
         self.bytes.iter().find(|(other, _)| *other == origin).map_or(0, |(_, bytes)| *bytes)
     }
 
-    /// Returns the numbers of the peers that are not read until some of their messages have left this queue.
+    /// Returns the numbers of the peers whose forwarded messages have reached their byte limit in this queue.
+    /// The node stops reading from those peers until some of the messages have left it.
     pub(super) fn paused_origins(&self) -> Vec<u32> {
         let mut numbers = Vec::new();
         for (origin, bytes) in &self.bytes {
@@ -142,7 +143,8 @@ impl Queue {
 }
 
 impl Lane {
-    /// Takes the first message of another author than last time, or else the first message.
+    /// Takes the first message whose author differs from that of the previously taken one. If there is none
+    /// within `LOOKAHEAD`, takes the first message.
     fn pop(&mut self) -> Option<Item> {
         let other = self.messages.iter().take(LOOKAHEAD).position(|item| item.author != self.last);
         let item = self.messages.remove(other.unwrap_or(0))?;

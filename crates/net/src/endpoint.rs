@@ -70,7 +70,7 @@ pub struct Endpoint<B: NetworkBehaviour = dummy::Behaviour> {
     events: VecDeque<Event<B::ToSwarm>>,
     timer: Delay,
     inputs_since_yield: usize,
-    /// The last field, so that the tasks see the other fields dropped.
+    /// This field is dropped last: its `drop` runs the tasks, which end only once the other fields are gone.
     tasks: Tasks,
 }
 
@@ -272,8 +272,10 @@ impl<B: NetworkBehaviour> Endpoint<B> {
     fn on_input(&mut self, input: Input<B>) {
         match input {
             Input::Stream(peer, protocol, stream) => {
-                // A stream does not say which connection it is on. But that connection counts as having an
-                // exchange until the protocol's next poll, which reveals whether the stream may be relayed.
+                // A relayed stream has to keep its connection open, but a stream does not say which
+                // connection it is on. That connection counts as having an exchange until the protocol is
+                // polled again. So the stream may be relayed only if a relayed connection of the peer has an
+                // exchange now.
                 let circuit = self.peers.hold_circuits(peer, |id| self.streams.has_exchange_on(id));
                 self.events.push_back(Event::Stream {
                     peer,
@@ -340,7 +342,7 @@ impl<B: NetworkBehaviour> Endpoint<B> {
         }
     }
 
-    /// Handles addresses at which the swarm has begun or ceased to listen.
+    /// Handles addresses at which the swarm has begun or ceased to listen, and reports each as `event`.
     fn on_listeners(&mut self, addresses: Vec<Multiaddr>, event: fn(Multiaddr) -> Event<B::ToSwarm>) {
         self.nat.on_listeners_changed(&mut self.swarm);
         // A reservation is reported by its external address instead.
@@ -356,6 +358,9 @@ impl<B: NetworkBehaviour> Endpoint<B> {
         let after = self.peers.path(peer);
         self.nat.on_established(peer, id, endpoint, after == Some(Path::Direct));
         self.report_path(peer, before, after);
+        // Above the connection limit, a peer from an IP network with more connections than the new peer's
+        // makes room. If there is no such peer, the new connection is closed, unless this endpoint has
+        // dialled it.
         if self.swarm.behaviour().admission.excess() > 0 {
             let is_relay = |peer: &PeerId| self.swarm.behaviour().is_relay(peer);
             match self.peers.displaced_by(peer, is_relay, self.nat.networks()) {

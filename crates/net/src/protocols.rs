@@ -200,7 +200,7 @@ impl<T: Send + 'static> Protocol<T> {
     /// Runs a task that serves a peer. Its result is a [`StreamEvent::Done`].
     ///
     /// If there is no slot, the task is dropped at once without a result. If it is evicted later for another
-    /// stream, its result is `displaced`.
+    /// stream, the value `displaced` is reported in place of its result.
     pub fn serve(&mut self, caller: Caller, task: impl Future<Output = T> + Send + 'static, displaced: T) {
         self.serve_for(limits::STREAM_PATIENCE, caller, task, displaced);
     }
@@ -295,7 +295,7 @@ impl Runner {
             return logs::debug!("too many streams of {} are served to serve {}", self.name, caller.peer);
         };
         let end = async move {
-            // Nothing is ever sent.
+            // Nothing is ever sent: this returns when the slot's sender is dropped, which evicts the task.
             let _ = end.recv().await;
             displaced
         };
@@ -320,7 +320,7 @@ impl Runner {
             self.streams.control.set_busy(&self.name, !self.is_idle());
             return Poll::Pending;
         };
-        // There may be more.
+        // There may be more events, so ring the bell for the next poll.
         self.bell.waker.wake_by_ref();
         Poll::Ready(event)
     }

@@ -4,7 +4,7 @@
 //! A *frontend* is an interface through which people or programs use a node, such as the terminal, the
 //! control socket, the web page or the MQTT server. An *operator* is a peer that controls nodes remotely, and
 //! those nodes are its *fleet*. An *envelope* is a signed message of a room, which can carry several MQTT
-//! messages. The *member page* is a web page that makes a browser a member of a room.
+//! messages.
 
 use std::time::Duration;
 
@@ -18,12 +18,14 @@ use crate::{
     },
 };
 
-/// Maximum size of the member page's HTML file, of which each response holds a copy in memory. It is several
-/// times the file's actual size.
+/// Maximum size of the HTML file of the *member page*, which makes a browser a member of a room. Each
+/// response holds a copy of the file in memory. The limit is several times the file's actual size.
 pub const PAGE_BYTES: u64 = 512 * 1024;
 
+// A part of a large payload fits into an input line as base64, with 256 bytes to spare for the other fields.
 const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
 
+// A cursor fits into an input line, and into a string of the MQTT broker's journal.
 const _: () = assert!(CURSOR_CHARS < LINE_BYTES && CURSOR_CHARS <= u16::MAX as usize);
 
 /// Number of earlier messages that a terminal shows after joining a room.
@@ -292,8 +294,9 @@ pub const MQTT_SUSPECTS: usize = 16;
 /// after padding, for the frame.
 pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
 
-/// A connection may use the reserve at the end of the budget for retained messages only if it has added at
-/// most this many bytes of them, or a 32nd of the budget if that is more.
+/// The end of the budget for retained messages is a reserve, of which a *modest* connection may use more than
+/// others. A connection is modest if the retained bytes that it has added are at most
+/// `max(MQTT_RETAINED_MODEST_BYTES, budget / 32)`.
 pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
 
 /// Minimum interval between two warnings about clients. Reports in between are logged at the level info.

@@ -66,7 +66,7 @@ impl Packer {
         Ok(Self::new(Heads::Walk(Walk::new(&root)?), root))
     }
 
-    /// Creates a packer from `heads`, the concatenated headers of an earlier [`Walk`].
+    /// Creates a packer from `heads`, a file with the concatenated headers of an earlier [`Walk`].
     pub(crate) fn listed(root: PathBuf, heads: BufReader<File>) -> Self {
         Self::new(Heads::Listed(heads), root)
     }
@@ -124,6 +124,8 @@ impl Packer {
             (_, Heads::Bundle(paths)) => {
                 let Some(path) = paths.pop() else { return Ok(None) };
                 let metadata = file.insert(super::open(&os_text::decode(&path))?).metadata()?;
+                // In a bundle, a unique number precedes each name. The count of remaining paths serves as
+                // one.
                 let path = format!("{} {}", paths.len(), name_of(&path)).into();
                 Some(Head { entry: Entry::Present(FileMetadata::of(&metadata)), size: metadata.len(), path })
             }

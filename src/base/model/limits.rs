@@ -35,8 +35,9 @@ pub const INVITATION_ADDRESSES: usize = 4;
 /// secret, and 400 bytes for each address.
 pub(crate) const INVITATION_BYTES: usize = 2048;
 
-/// How long after the first line of a wrapped invitation or recovery code similar text is treated as its next
-/// line, and not sent. This is enough to paste the lines one by one.
+/// An invitation or a recovery code may be pasted wrapped into several lines. For this long after its first
+/// line, similar text is treated as its next line, and is not sent as a message. This is enough to paste the
+/// lines one by one.
 pub(crate) const INVITATION_REST: Duration = Duration::from_secs(60);
 
 /// Maximum number of muted peers, at 80 bytes each.
@@ -56,6 +57,7 @@ pub const NAMESAKES: usize = 8;
 /// each. A higher limit would let a member reserve names in advance.
 pub const NAMES_HELD: usize = 4;
 
+// The shortest text form of a peer ID has 46 characters.
 const _: () = assert!(NICK_BYTES < 46, "a nickname is no peer ID");
 
 /// Maximum number of positions in a cursor, at 48 bytes each: one for each member of a full room.

@@ -1,7 +1,8 @@
 //! The queue through which all clients send their commands and internal requests to the node.
 //!
-//! While a message is blocked by a slow peer, all later requests of its sender wait, and so do the messages of
-//! other clients. Other requests overtake them, but the requests of each client stay in order.
+//! A *message* is a request that publishes something in a room. While one is blocked by a slow peer, all
+//! later requests of its sender wait, and so do the messages of other clients. Other requests overtake the
+//! waiting ones, but the requests of each client stay in order.
 
 use std::{
     collections::VecDeque,
@@ -56,7 +57,7 @@ pub struct Requests {
     requests: Receiver<Queued>,
     /// Requests that were overtaken. Each client has only a few here, since it pauses to wait for its answers.
     waiting: VecDeque<Queued>,
-    /// The client that sent the last message.
+    /// The client whose message was last handed to the node. If a message is blocked, this is its sender.
     latest_sender: u32,
 }
 

@@ -7,9 +7,7 @@
 //!
 //! A *follower* is a reader with a *cursor*, which records how far it has read. A *run* is the lines that an
 //! author has numbered since one start, and the cursor has a *position* for each run. The room's *log* has
-//! the lines in this node's order of delivery, each at an *offset*, and a *mark* is an offset together with
-//! the ID of its log. A *post* is one entry of the log. The *steady* clock is this node's count of
-//! milliseconds, which nobody can set and which stands still while the node is off.
+//! the lines in this node's order of delivery, each at an *offset*.
 
 use super::Start;
 use crate::base::model::{
@@ -37,8 +35,9 @@ pub(crate) struct StartPoint {
     pub(crate) is_from_now: bool,
     /// The moment at which the reader first followed this node.
     beginning: Beginning,
-    /// The first offset that was appended after a restart of the node since the reader began. The node was off
-    /// for an unknown time.
+    /// The first offset that was appended after a restart of the node since the reader began, or `u64::MAX`
+    /// if there was no restart. The node was off for an unknown time, so the steady clock cannot tell whether
+    /// lines from this offset on were written before the reader began. They count as new.
     restart_offset: u64,
     /// The end of the log and the clocks when this start point was created.
     present: Present,
@@ -47,9 +46,11 @@ pub(crate) struct StartPoint {
 /// The end of a room's log and the node's clocks, at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Present {
-    /// The point just after the latest line.
+    /// The point just after the latest line. A *mark* is an offset together with the ID of its log.
     pub(crate) mark: Mark,
     pub(crate) time: Timestamp,
+    /// The *steady* clock: this node's count of milliseconds, which nobody can set and which stands still
+    /// while the node is off.
     pub(crate) steady: Steady,
 }
 
@@ -161,6 +162,9 @@ impl StartPoint {
     /// Whether a line was unread when the reader began, judged only by positions, marks and clocks.
     fn wants_above_floor(&self, line: &LineInfo) -> bool {
         let LineInfo { end, written, offset, .. } = *line;
+        // `is_new`: the line may have been written after the reader began. `is_live` is stronger: it
+        // certainly was, or it has reached this node since this start point was created, and not as history.
+        // `is_after_mark`: the line is new, and lies beyond what the reader has read of this node's log.
         let is_new = written.at >= self.beginning.steady
             || offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
         let is_live = written.is_exact && written.at >= self.beginning.steady
@@ -169,8 +173,9 @@ impl StartPoint {
             });
         let is_after_mark =
             is_new && self.is_native && offset.is_some_and(|(offset, _)| offset >= self.offset);
-        // Timestamps decide only for an author that does not number its lines, and for runs that the cursor
-        // may have forgotten.
+        // Timestamps decide only for an author that does not number its lines (run 0), and for runs that the
+        // cursor may have forgotten. `horizon` is the author's earliest position, if the cursor may have
+        // dropped earlier ones.
         let reference_position = match end.next.run {
             0 => self.cursor.latest(end.author),
             _ => self.cursor.horizon(end.author),
@@ -182,6 +187,8 @@ impl StartPoint {
             _ if (is_live || is_after_mark) && end.next.run != 0 => true,
             (_, Some(read)) if end.time > read.time => true,
             (_, Some(read)) => {
+                // By its timestamp, the line precedes what the reader has read. It can be unread only if the
+                // author's clock has been set back since.
                 let is_set_back = self.author_time(end.time, written).ahead(CLOCK_SET_BACK) < read.time;
                 is_set_back
                     && (is_new || (written.is_exact || !written.is_dated) && self.is_since_start(line))
@@ -212,10 +219,13 @@ impl StartPoint {
         line.written.at >= self.beginning.steady || self.is_since_start(line)
     }
 
-    /// Whether one of the clocks dates a line after the start.
+    /// Whether the author's clock or this node's dates a line after the time from which the reader wants
+    /// messages. This is never so for a reader that wants no earlier messages.
     pub(super) fn is_since_start(&self, LineInfo { shown_ms, written, .. }: &LineInfo) -> bool {
         let start = self.beginning.start;
         let shown = Timestamp::from_ms(*shown_ms);
+        // The line's age counts if it is exact. An inexact age counts only if the line's displayed time is
+        // not trusted (`is_dated`), and either the reader has resumed or that time is implausible.
         let has_age = written.is_exact || !written.is_dated && (self.is_resumed || !shown.is_plausible());
         // If the start is still in the future by the author's clock, that clock cannot show what preceded it.
         let is_young = self.is_resumed && start > self.author_time(shown, *written).ahead(CLOCKS_AGREE)
@@ -235,7 +245,7 @@ impl StartPoint {
 }
 
 impl LineInfo {
-    /// Describes the last line of a post.
+    /// Describes the last line of a *post*, which is one entry of the log and can have several lines.
     pub(crate) fn of(post: &Post, offset: Option<u64>) -> Self {
         let end = Position::new(author_of(&post.author), post.time, post.place.after(post.lines));
         let offset = offset.map(|offset| (offset, post.origin));

@@ -82,6 +82,7 @@ impl Blobs {
                 continue;
             }
             match entry.search.due {
+                // No client waits for the body, and its value was replaced or is not published yet.
                 Some(_) if entry.need() == Need::Keeping && entry.rank() == Rank::Spare => {
                     entry.search.due = None
                 }
@@ -126,6 +127,7 @@ impl Blobs {
             return false;
         }
         let room = entry.room.clone();
+        // If the node has a part of the body (`uses_space`), it has the hashes of all its pieces.
         let question = Question::Get { id: entry.id, has_hashes: entry.uses_space() };
         let search = &mut self.cache.entries[at].search;
         search.is_asking = true;
@@ -145,7 +147,9 @@ impl Blobs {
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             to_dial.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
         }
-        // Each node starts with a different peer.
+        // Each node starts with a different peer, chosen by its own short ID, whose lowest two bits are
+        // always 0. In both lists, the body's `source` (its author, or the member that offered it) then moves
+        // to the front.
         let start = author_of(&view.rooms.membership().local()) as usize >> 2;
         for (peers, max_peers) in [(&mut peers, usize::MAX), (&mut to_dial, 2)] {
             let turn = (start + round) % peers.len().max(1);
@@ -173,6 +177,9 @@ impl Blobs {
         if is_neighbour_fetching {
             entry.progress_at = now;
         }
+        // The body is *missing* from the second round on, if there is no reason to expect it or the search
+        // has made no progress for too long. Waiting clients are then refused. That counts as a *loss* only
+        // if the body is recent, retained or awaited by a client.
         let is_missing =
             entry.search.round > 0 && (!may_come || now >= entry.progress_at + limits::BODY_PATIENCE);
         let is_loss = is_missing && (is_young || is_current || !entry.waiters.is_empty());
@@ -180,6 +187,7 @@ impl Blobs {
             entry.answer(&Err(Refusal::NoBody(entry.id.size)));
         }
         let search = &mut entry.search;
+        // The pauses stay short while a client waits or a neighbour is fetching the body.
         let max_pause = if entry.waiters.is_empty() && !is_neighbour_fetching {
             RETRY.most
         } else {
@@ -234,7 +242,8 @@ impl Blobs {
         }
     }
 
-    /// Sends a question to a peer, which is dialled if necessary. The result goes to [`Self::on_answer`].
+    /// Sends a question to a peer, which is dialled if necessary. The result goes to [`Self::on_answer`]. A
+    /// *call* lasts from here until `finish_call`.
     pub(super) fn call(&mut self, peer: PeerId, room: Room, question: Question, view: &View<'_>) {
         let topic = view.rooms.membership().wire_name(&room);
         // The pass has this node's proof of access to the room, and checks the peer's proof.

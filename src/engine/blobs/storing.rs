@@ -41,8 +41,8 @@ use crate::{
 const BODY_REFERENCE_WAIT: Duration = Duration::from_secs(15 * 60);
 
 /// Delay before a node with lazy storage writes an important body (see [`Entry::is_important`]) to disk.
-/// Other bodies wait as long as messages do, so that most of a camera's snapshots are gone before they wear
-/// the flash.
+/// Other bodies wait as long as messages do (`HISTORY_SAVE`), so that most of a camera's snapshots are gone
+/// before they wear the flash.
 const BODY_WRITE_DELAY: Duration = Duration::from_secs(3);
 
 /// A body that a client wants to publish, and that waits for space in the budget.
@@ -77,6 +77,7 @@ impl Blobs {
         if view.rooms.membership().members(&room).is_none() {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
         }
+        // The author is not known here, so a new entry gets 0.
         let at = self.cache.find_or_insert(&room, id, 0, view.now);
         self.due = Some(view.now);
         // A client may ask again for each part, even for a body whose reference this node has forgotten.
@@ -173,6 +174,7 @@ impl Blobs {
         for victim in [self.cache.victims(at, need, now)?, self.victims_in_memory(at, need)?].concat() {
             let entry = &mut self.cache.entries[victim];
             entry.search.due = None;
+            // Evicting a retained value is no loss if the body that is being published replaces that value.
             let is_replaced = matches!(&*entry.claims, [claim] if need == Need::Publishing(claim.subject));
             if entry.rank() == Rank::Retained && entry.is_complete() && !is_replaced {
                 self.losses.add(BodyLoss::Evicted);
@@ -182,9 +184,9 @@ impl Blobs {
         Ok(())
     }
 
-    /// Creates the draft for a body for which space has been made. Its pieces go to a file if possible, but a
-    /// node with lazy storage keeps them in memory while it has enough. Returns `None` if the memory cannot
-    /// be allocated.
+    /// Creates the *draft*, which collects the arriving pieces, for a body for which space has been made. The
+    /// pieces go to a file if possible, but a node with lazy storage keeps them in memory while it has
+    /// enough. Returns `None` if the memory cannot be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
         let is_memory_tight =
             self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
@@ -244,6 +246,8 @@ impl Blobs {
             let room = &entry.room;
             let rank = entry.rank();
             entry.claims.retain(|claim| view.rooms.is_current(room, claim));
+            // A new serial marks the entry as changed, so that it is offered to keepers again. A *keeper* is
+            // a node that stores a private room without being able to read it.
             if entry.rank() != rank {
                 self.serial += 1;
                 entry.serial = self.serial;
@@ -356,6 +360,9 @@ impl Blobs {
             }
             let is_idle = !entry.is_pinned() && !entry.is_served();
             let is_spare = !entry.is_worth_writing();
+            // The cases, in order: a written body leaves memory. One that is not worth writing is dropped if
+            // memory is tight. Either kind is checked again later if it has to stay for now. Any other body
+            // waits for its `write_time` with lazy storage, or else is written, one at a time.
             if entry.has_file && is_idle {
                 entry.memory = None;
             } else if is_spare

@@ -4,9 +4,7 @@
 //! messages with one member, its *hub*. The links are owned by `LeafLinks`. This module makes a node a leaf,
 //! and lets a hub invite, approve, rename and remove its leaves, which it calls its *fleet*.
 //!
-//! A *link* is the stream between a leaf and its hub. A leaf's *seclusion* restricts whom it connects to: a
-//! node that is nothing but a leaf looks for no other peers. A *contact* is a peer that this node knows by a
-//! local name.
+//! A *link* is the stream between a leaf and its hub.
 
 use std::time::Instant;
 
@@ -63,6 +61,8 @@ impl Node {
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
+        // A *contact* is a peer that this node knows by a local name. A leaf's hub is one, so only a second
+        // contact counts.
         let has_other_duties =
             self.contacts.stored().list().contacts.len() > 1 || self.reloads.config().is_relay;
         if let Some(hub) = self.leaves.update_seclusion(&self.rooms, table, has_other_duties) {
@@ -70,7 +70,8 @@ impl Node {
         }
     }
 
-    /// Adapts the bootstrap peers and the connections of a leaf to its new seclusion.
+    /// Adapts the bootstrap peers and the connections of a leaf to its new *seclusion*, which restricts whom
+    /// it connects to: a node that is nothing but a leaf looks for no other peers.
     fn on_seclusion_changed(&mut self, hub: PeerId, now: Instant) {
         let is_only_leaf = self.leaves.is_only_leaf();
         let config = self.reloads.config();
@@ -106,8 +107,8 @@ impl Node {
         self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(configured), now);
     }
 
-    /// Reads the files of the hub and the leaf if they have become readable, and updates the faults about
-    /// leaves.
+    /// Reads the state files of the hub and the leaf if they were unreadable and can be read now, and updates
+    /// the faults about leaves.
     pub(super) fn review_leaves(&mut self) {
         let Some(leaves) = self.leaves.get_mut() else { return };
         leaves.hub.take_recovered();
@@ -176,6 +177,8 @@ impl Node {
             .rooms
             .roster(room)
             .is_ok_and(|roster| roster.devices.len() == 1 && roster.invitations.is_empty());
+        // A node cannot be its own hub. An existing private room of this name is an obstacle if it is shared,
+        // or if this node is a hub and is not already a leaf in that room.
         if hub == membership.local()
             || membership.knows_private_room(room)
                 && (!is_unshared || leaves.hub.is_used() && !leaves.leaf.is_in(room))
@@ -221,6 +224,7 @@ impl Node {
         let is_only_leaf = self.leaves.is_only_leaf();
         let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
         let result = match &request.command {
+            // Each arm returns early or yields a result, in which `Ok(None)` passes the request on.
             Command::Confirm { room, .. }
                 if self
                     .rooms
@@ -329,7 +333,8 @@ impl Node {
         None
     }
 
-    /// Carries out a command that changes the hub's file. Returns `None` for any other command.
+    /// Carries out a command that changes the hub's state file, which records its leaves and their
+    /// invitations. Returns `None` for any other command.
     fn change_fleet(&mut self, command: &Command) -> Result<Option<Answer>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let (room, command) = match command {
@@ -354,6 +359,7 @@ impl Node {
                 .transpose(),
             RosterCommand::RemoveLeaf(name) => self.remove_leaf(name, room, true),
             RosterCommand::Approve { board, is_forced } => {
+                // `board` is the name or the peer ID of the device that waits for approval.
                 let Approval { room, peer, replaced: removed, dropped_commands } =
                     leaves.hub.approve(board, room, *is_forced, rooms, &mut leaves.links)?;
                 let mut access = self.revoke_access(&removed);
@@ -495,7 +501,9 @@ impl Node {
         access
     }
 
-    /// Lists the nodes of `--fleet`, with the leaves of its rooms. Returns `None` in a build without tunnels.
+    /// Lists the nodes that this node controls remotely (`--fleet`, the other meaning of "fleet"), with the
+    /// leaves of the rooms that the option names. Without the option, `or_members` allows the members of all
+    /// rooms instead, and all leaves are added. Returns `None` in a build without tunnels.
     fn whole_fleet(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
         let Some(tunnels) = self.tunnels.get() else { return Ok(None) };
         let mut nodes = tunnels.fleet(or_members, &self.rooms)?;

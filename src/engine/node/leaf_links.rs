@@ -81,8 +81,8 @@ impl LeafLinks {
         self.get().is_some_and(|leaves| leaves.hub.is_used())
     }
 
-    /// Whether the connection to a peer needs no discovery: the peer is a leaf of this hub and no member of
-    /// its rooms, or this node is nothing but a leaf.
+    /// Whether the connection to a peer needs no discovery. That is so if this node is nothing but a leaf, or
+    /// if the peer is a leaf of this hub and no member of its rooms.
     pub(super) fn is_only_for_link(&self, peer: &PeerId, rooms: &Rooms) -> bool {
         self.is_only_leaf() || self.has_leaf(peer) && !rooms.membership().lists(peer)
     }

@@ -16,10 +16,11 @@ use libp2p::{Multiaddr, PeerId};
 use super::limits;
 use crate::net::gossip::limits::DEAD_LINK;
 
-/// Later in an outage, the pause between knocks is the duration of the outage divided by this.
+/// The pause between knocks is `max(KNOCK_PAUSE, outage / KNOCK_DIVISOR)`: 1 s at first, and 18 s once the
+/// outage has lasted an hour.
 const KNOCK_DIVISOR: u32 = 200;
 
-/// Replaces [`KNOCK_DIVISOR`] on a metered uplink, which results in about 140 knocks.
+/// Replaces [`KNOCK_DIVISOR`] on an uplink that is paid for by volume. That makes about 140 knocks in all.
 const KNOCK_DIVISOR_METERED: u32 = 20;
 
 /// How long a lost host gets knocks, about 900 in all. The pauses are then as long as those of the regular
@@ -86,7 +87,8 @@ impl Outages {
         let Some(at) = self.0.iter().position(|lost| lost.peer == peer) else { return };
         let back = self.0.remove(at);
         for lost in &mut self.0 {
-            // Different connections notice the same outage at different times.
+            // Different connections notice the same outage up to `DEAD_LINK` apart, so a neighbour that was
+            // lost that much before the host still counts.
             if back.host_addrs.is_some() && lost.host_addrs.is_none() && lost.since + DEAD_LINK >= back.since
             {
                 lost.due = Some(now);

@@ -5,8 +5,7 @@
 //! decide which peers may send files, and whether the user has to accept them.
 //!
 //! The sender *offers* a file, again after each interruption, and the receiver replies with a *verdict*. A
-//! *record* is the saved state of one transfer. An *upload* is a file whose bytes a client passes to this
-//! node for sending. A *lane* is a kind of job (disk, inbound or outbound) with its own limit of threads.
+//! *record* is the saved state of one transfer.
 
 mod saved;
 mod slot;
@@ -71,7 +70,8 @@ pub(crate) struct Transfers {
     rules: Vec<FileRule>,
     /// The directories for the records and for received files, or `None` if the node has no state directory.
     dirs: Option<[String; 2]>,
-    /// At most [`limits::TRANSFERS`] transfers. A slot keeps its index and its file when it is reused.
+    /// At most [`limits::TRANSFERS`] transfers. A slot that is reused for another transfer keeps its index,
+    /// and the file in which its record is saved.
     slots: Vec<Slot>,
     /// The saved records that have no slot yet, because their file or their disk is not available.
     pending: PendingRecords,
@@ -116,6 +116,8 @@ impl Transfers {
         let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
         let (slots, pending) = dirs.as_ref().map(|[dir, _]| saved::read(dir, faults)).unwrap_or_default();
         let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
+        // The protocols run no tasks, so their limit of 1 is unused. With `false`, they accept no streams
+        // until `configure` offers them.
         Transfers {
             protocols: Version::ALL
                 .map(|version| (Protocol::new(streams, version.protocol(), 1, false), version)),
@@ -370,7 +372,8 @@ impl Transfers {
                 open += 1;
                 with_peer += usize::from(transfer.peer == peer);
             }
-            // The lowest is replaced. For a peer with many transfers, its own come before all others.
+            // The free slot with the lowest `eviction_order` is replaced. If the peer has many inbound
+            // transfers, one of its own goes first, so that it cannot push out those of other peers.
             let is_protected = has_many && !is_of_peer(&slot);
             let eviction_order = (is_protected, slot.last_change_number, transfer.number);
             if slot.is_free() && replaceable.is_none_or(|(_, oldest)| eviction_order < oldest) {
@@ -436,6 +439,7 @@ impl Transfers {
             Ok(Some(slot)) if slot.state() == State::Preparing => slot.client = Some(client),
             Ok(Some(slot)) => reply(&client, Ok(Answer::Transfers(vec![describe(slot, rooms)]))),
             Ok(None) => {
+                // Each transfer is inserted so that the list stays sorted by number.
                 let mut all: Vec<Transfer> = Vec::new();
                 for slot in &self.slots {
                     let earlier =
@@ -512,9 +516,10 @@ impl Transfers {
         }
     }
 
-    /// Starts the next job of a slot, unless its lane is full. Running jobs count towards that, and so do the
-    /// waiting jobs of earlier transfers. Each running transfer holds a piece of its file in memory, so fewer
-    /// run when memory is short.
+    /// Starts the next job of a slot, unless its lane is full. A *lane* is a kind of job (disk, inbound or
+    /// outbound) with its own limit of threads. Running jobs count towards that limit, and so do the waiting
+    /// jobs of earlier transfers. Each running transfer holds a piece of its file in memory, so fewer run
+    /// when memory is short.
     fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let number = self.slots[index].record.transfer.number;
         let is_in_lane = |slot: &&Slot| match &slot.worker {

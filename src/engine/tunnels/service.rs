@@ -234,6 +234,7 @@ impl Tunnels {
             stream.flush().await?;
             // A reset could overtake the refusal, so read past the peer's hello until the peer closes the
             // stream.
+        // The buffer is longer than the hello, so the read ends only when the stream does.
             stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
         };
         self.protocol.serve(caller, async { drop(io_timeout(STREAM_PATIENCE, refuse).await) }, ());
@@ -273,7 +274,8 @@ impl Tunnels {
         self.forwards.clear();
     }
 
-    /// Opens a channel to a peer's service. See [`TunnelCommand::Open`].
+    /// Opens a channel to a peer's service. See [`TunnelCommand::Open`]. The frontend is refused as busy if
+    /// the tunnels hold too much memory, or if the channel cannot be set up or passed to a tunnel.
     pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
         let service = open.service.clone();
@@ -419,8 +421,8 @@ impl Tunnels {
         self.tunnels = tunnels;
     }
 
-    /// Sends an input to the tunnel with a peer, which is started if there is none. Returns `None` if a limit
-    /// is reached.
+    /// Sends an input to the tunnel with a peer, which is started if there is none. `is_initiator` selects
+    /// the tunnel that this node has initiated, rather than the peer's. Returns `None` if a limit is reached.
     fn send(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
         self.tunnels.retain(|tunnel| !tunnel.inputs.is_closed());
         let mut other_tunnels = 0;

@@ -27,7 +27,8 @@ use crate::{
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(250);
 
 /// Number of heartbeats after which a peer counts as slow, if in each it was alive, had a full stream, and
-/// read less than a transport window (1 Mbit/s). A fast peer that stops has at most two such heartbeats.
+/// read less than `TRANSPORT_WINDOW` bytes, which corresponds to 1 Mbit/s. A fast peer that stops has at most
+/// two such heartbeats.
 const SLOW_HEARTBEATS: u8 = 3;
 
 /// Bytes from one peer within a heartbeat at which the peer is sent receipts. A chat stays below that, so it
@@ -64,8 +65,8 @@ impl Router {
         }
     }
 
-    /// Passes on that a peer is reading: the peers that are paused because of its queue get up to `count`
-    /// receipts.
+    /// Passes on that the peer `taker` is reading. The peers that this node has stopped reading from, because
+    /// their messages fill the queue for `taker`, get up to `count` receipts.
     pub(super) fn pass_receipt(&mut self, taker: &PeerId, count: u8, now: Instant) {
         let Some(taker) = self.peers.get(taker) else { return };
         let waiting = taker.queue.paused_origins();
@@ -116,6 +117,7 @@ impl Peer {
         let is_waited_for = self.is_blocked() && !self.is_stalled;
         if is_waited_for {
             self.blocked_heartbeats = self.blocked_heartbeats.saturating_add(1);
+            // `STALLED_BYTES` is what `MIN_RATE` amounts to in one heartbeat.
             self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
         }
         let moved = std::mem::take(&mut self.sent_since_heartbeat);
@@ -133,6 +135,7 @@ impl Peer {
 
     /// Returns how long the peer may neither read nor send before it counts as stalled.
     pub(super) fn stall_timeout(&self) -> Duration {
+        // A peer that has shown signs of life while it lagged is slow rather than dead, and gets more time.
         let lags_alive = self.lags_since.is_some_and(|since| self.last_progress > since + IN_FLIGHT_TIME);
         if lags_alive { limits::STALLED_IF_SLOW } else { limits::STALLED }
     }
@@ -141,7 +144,8 @@ impl Peer {
         self.slow_heartbeats >= SLOW_HEARTBEATS
     }
 
-    /// Whether a publisher has to wait for the peer's queue.
+    /// Whether a publisher has to wait, because this node's own messages fill their share of the peer's
+    /// queue. After `PUBLISH_HEARTBEATS` with a full stream, one more message may be added anyway.
     pub(super) fn is_full(&self) -> bool {
         self.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES
             && self.blocked_heartbeats < limits::PUBLISH_HEARTBEATS

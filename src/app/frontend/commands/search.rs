@@ -65,6 +65,7 @@ fn build(fields: &Fields) -> Result<Command, BadLine> {
         )));
     }
     let words = Words::new(typed);
+    // With `all`, a search without words is allowed. `warren export` uses that to read every message.
     if words.is_empty() && !fields.flag("all")? {
         return Err(bad("'words' is empty; give at least one word to search for".into()));
     }

@@ -146,7 +146,8 @@ pub(super) static TABLE: &[Row] = &[
         .chat_answer_template("you left {room}, and deleted {@lines}|you left {room}"),
     // `visit` enters a room only for as long as the client is connected.
     command("visit", |f| {
-        // A program written for 0.2 may have its own field `inviter`, so an invalid value is ignored.
+        // A client may add fields of its own to a command. One that was written for warren 0.2 may use the
+        // name `inviter` for such a field, so an invalid value is ignored.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
         let sends_only = f.flag_if_any("sendOnly") == Some(true);
         let is_private_only = f.flag_if_any("privateOnly") == Some(true);
@@ -312,6 +313,7 @@ pub(super) static TABLE: &[Row] = &[
         .needs(TRANSFERS),
     command("send_copy", |f| {
         let details = f.upload_details()?;
+        // With `has_more`, the size is not known yet, and `u64::MAX` is a placeholder.
         let size = if details.has_more { u64::MAX } else { f.required_number("size")? };
         let peer = f.peer()?;
         Ok(Command::File(FileCommand::SendCopy { size, peer, name: f.text("name")?.into() }, details))
@@ -415,7 +417,8 @@ pub(super) static TABLE: &[Row] = &[
         .chat_answer_template(""),
 ];
 
-/// Builds `disconnect`. If `peerId` is given, then `nick` is one of the program's own fields, and is ignored.
+/// Builds `disconnect`, for a peer that is given by `peerId` or else by `nick`. A client may add fields of
+/// its own to a command, so a `nick` next to a `peerId` is taken for one of those, and is ignored.
 fn disconnect(fields: &Fields) -> Result<Command, BadLine> {
     if fields.value.has("nick") && !fields.value.has("peerId") {
         return Ok(Command::DisconnectNamed(fields.peer()?));

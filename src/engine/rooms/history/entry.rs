@@ -4,10 +4,7 @@
 //! envelope can carry several consecutive *lines* of a *run*, the series that an author numbers from 0 after
 //! a start.
 //!
-//! The *envelope* is the message as it travels. A *retained value* is the message that members keep as the
-//! current one of its *subject*, a label such as `kitchen/temp`. An *offset* is a position in a room's *log*,
-//! which has the room's messages in the order of their delivery. The *steady time* is this node's count of
-//! the milliseconds for which it has been running.
+//! The *envelope* is the message as it travels.
 
 use std::sync::Arc;
 
@@ -37,7 +34,8 @@ pub struct Entry {
     pub id: MessageId,
     /// The author. The lowest two bits hold the message's [`Class`], which [`Self::author`] masks out.
     pub(super) author: Author,
-    /// The hash of the subject if the message is retained, or else 0.
+    /// The hash of the subject if the message is retained, or else 0. A *retained value* is the message that
+    /// members keep as the current one of its *subject*, a label such as `kitchen/temp`.
     pub(crate) subject: u64,
     /// Decides which retained value of the subject wins.
     pub(crate) version: Version,
@@ -54,12 +52,13 @@ pub struct Entry {
     pub(crate) is_large: bool,
     /// How often the line has been edited, or [`DELETED`](crate::base::model::links::DELETED).
     pub(crate) revision: u8,
-    /// When the author wrote the message, in this node's steady time.
+    /// When the author wrote the message, in this node's *steady time*: its count of the milliseconds for
+    /// which it has been running.
     pub(crate) said: Dating,
     /// When the message arrived at this node. Expiry counts from this time.
     pub(crate) arrived: Steady,
-    /// The offset of the message in this node's log, and how the message arrived. `None` while it waits for
-    /// earlier messages.
+    /// The *offset* of the message, and how the message arrived. An offset is a position in the room's *log*,
+    /// which has the messages in the order of their delivery. `None` while it waits for earlier messages.
     pub(crate) offset: Option<(u64, Origin)>,
     /// For a retained value: [`History::serial`](super::History::serial) when the value was stored.
     pub(crate) serial: u32,
@@ -113,12 +112,12 @@ impl Entry {
         }
     }
 
-    /// Returns the key by which logs are sorted.
+    /// Returns the key by which the history sorts a room's entries. This is not the order of the offsets.
     pub(super) fn sort_key(&self) -> (Timestamp, &MessageId) {
         (self.time, &self.id)
     }
 
-    /// Sorts entries by timestamp and ID, as a log does.
+    /// Sorts entries by timestamp and ID, as the history does.
     pub(super) fn sort(entries: &mut [Entry]) {
         entries.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
     }
@@ -144,8 +143,8 @@ impl Entry {
         self.revision > 0 && self.is_same_line(other) && (self.revision, self.id) > (other.revision, other.id)
     }
 
-    /// Applies an edit to a copy of an entry, if `version` replaces it. The copy keeps its ID, which
-    /// determines its position in a page.
+    /// Applies an edit to a copy of an entry, if `version` replaces it. The copy keeps its ID, which is part
+    /// of its `page_key`, and so keeps its position.
     pub(crate) fn update(&mut self, version: &Entry) {
         if self.data.is_some() && version.replaces(self) {
             self.data = version.data.clone();
@@ -173,7 +172,8 @@ impl Entry {
         self.time.shown_ms(self.lead)
     }
 
-    /// Returns the key by which pages of the history are sorted.
+    /// Returns the key by which entries are sorted in a *page*, a part of the history as a reader is shown
+    /// it.
     pub(crate) fn page_key(&self) -> (u64, Timestamp, MessageId) {
         (self.shown_ms(), self.time, self.id)
     }

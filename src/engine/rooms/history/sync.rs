@@ -124,6 +124,7 @@ impl Hello {
         Hello { since, window: window.encode(), evicted: evicted.clone(), ..self }
     }
 
+    /// Returns this side's window. `self.common(self)` is just this greeting's `since`, as a timestamp.
     pub(crate) fn window(&self) -> Window {
         Window::decode(&self.window, self.common(self))
     }
@@ -143,6 +144,7 @@ impl Hello {
 
     /// Returns the earliest timestamp that both sides keep.
     pub fn common(&self, other: &Hello) -> Timestamp {
+        // A timestamp holds the milliseconds in its upper 48 bits, so a greater number would overflow.
         Timestamp::from_ms(self.since.max(other.since).min(u64::MAX >> 16))
     }
 }
@@ -194,7 +196,8 @@ pub struct Responder {
 }
 
 impl Side {
-    /// `entries`: the messages since [`Hello::common`], sorted by timestamp and ID.
+    /// Hashes each ID with the nonces of both greetings, which gives its *salted* ID. `entries` are the
+    /// messages since [`Hello::common`], sorted by timestamp and ID.
     fn new(initiator: &Hello, responder: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
         let mut set = NegentropyStorageVector::with_capacity(entries.len());
         let mut salted = Vec::with_capacity(entries.len());
@@ -225,7 +228,7 @@ impl Side {
     }
 
     /// Counts a step against the limits, and returns its envelopes. The peer may exceed a total of `max_bytes`
-    /// bytes by one step.
+    /// bytes by one step, and by the two bytes of length before each envelope.
     fn receive(&mut self, step: &Step, max_bytes: usize) -> Result<Vec<Vec<u8>>, Violation> {
         self.steps += 1;
         self.received_bytes += step.envelopes.len();

@@ -100,8 +100,11 @@ impl KnownRooms {
     }
 
     /// Returns the *relations*, which are the secrets by which this node finds the members of its joined
-    /// rooms in the DHT: at most twice [`limits::RELATIONS`], plus the boards. A *board* is the DHT slot that
-    /// all members of a room write. Rooms take turns, so that a large room cannot use up the limit.
+    /// rooms in the DHT. A *board* is the DHT slot that all members of a room write (`With::Members`).
+    ///
+    /// The list is cut at twice [`limits::RELATIONS`], plus one for each of up to that many boards. It has
+    /// the first relation of each room, then the second of each, and so on, so that a large room cannot use
+    /// up the limit.
     pub(super) fn relations(&self, own: &Identity) -> Vec<(Room, Relation)> {
         let mut all = Vec::new();
         for (name, known) in self.joined() {

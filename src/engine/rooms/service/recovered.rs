@@ -3,12 +3,11 @@
 //! messages is the main caller.
 //!
 //! A *line* is one message, a *post* is a validated envelope, and a *neighbour* is a connected member. A
-//! *replacement* is the new version of a line, and a *correction* is the message that carries it. A *series*
-//! is the numbered envelopes of an MQTT server.
+//! *replacement* is the new version of a line, and a *correction* is the message that carries it.
 //!
-//! The *ledger*, which records the lines that have arrived, has a replaced line's number. So an outdated
-//! version is never mistaken for a new line. The history keeps that version's ID, so a neighbour that
-//! compares by time sends it only once.
+//! The *ledger* records the numbers of the lines that have arrived, and keeps the number of a line that is
+//! replaced. So an outdated version is never mistaken for a new line. The history keeps that version's ID, so
+//! a neighbour that compares its history with this one by time sends the version only once.
 
 use std::time::Duration;
 
@@ -45,8 +44,8 @@ pub(super) struct Fetch {
     pub(super) was_live: bool,
 }
 
-/// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is
-/// new.
+/// Stores a valid fetched message, and gives its post to the ordering stage, which holds a line until its
+/// author's earlier lines have arrived. Returns whether the message is new.
 pub(super) fn post_recovered(
     room: &Room,
     mut post: Post,
@@ -61,10 +60,14 @@ pub(super) fn post_recovered(
     let bytes = entry.size();
     // Run 0 means that the line has no number, so the ledger cannot tell whether it was delivered.
     let was_shown = post.place.run == 0 && post.time >= now.back(since_join) && was_live;
+    // A line is *young* if it was written since this node joined, and at most `HISTORY_YOUNG` ago. The second
+    // limit does not apply to a *series*, which is the numbered envelopes of an MQTT server.
     let max_young_age = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
     let is_young = |extra_age: Steady| post.written.age(shared.clocks.steady() + extra_age) <= max_young_age;
-    // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a
-    // replay, so the author's timestamp has to fit too, unless the author itself has sent the line.
+    // A young line is delivered like a live one (`Origin::Recovered`), and not as history. A neighbour could
+    // claim any age for a replay, so the age needs support. Either the author's timestamp fits this node's
+    // clock. Or the age is exact, and the author itself has sent the line or one of its live posts confirms
+    // the age (`vouches_for`).
     if is_young(0) && is_only_late(&post, since_join, now, shared)
         || post.written.is_exact
             && is_young(exchange_duration)

@@ -1,12 +1,10 @@
-//! Recovers missed messages. `Recovery` decides when this node compares its history with a neighbour's,
-//! queues the fetched envelopes for the intake, and reports to the ordering stage how each comparison has
-//! ended. `Rooms` polls it.
+//! Recovers missed messages. `Recovery` decides when this node compares its history with that of a neighbour
+//! (a connected member), and queues the fetched envelopes for their validation. It reports how each
+//! comparison has ended to the *ordering stage*, which holds received messages (*lines*) until their authors'
+//! earlier lines have arrived. `Rooms` polls it.
 //!
 //! An *exchange* is one stream on which two neighbours compare a *window*, which is a span of time. A *sweep*
-//! is the series of windows that covers a history. The *terms* of an exchange are the limits of a side, such
-//! as its budget. A *neighbour* is a connected member, and a *line* is one message. The *ordering stage*
-//! holds received lines until their authors' earlier lines have arrived. A *retained* value is the current
-//! one of its subject.
+//! is the series of windows that covers a history.
 
 mod supply;
 
@@ -75,8 +73,8 @@ pub(super) struct Recovery {
     withheld: Vec<WithheldExchange>,
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
     received: VecDeque<Received>,
-    /// The channel on which the tasks of exchanges ask for data from the log. Each task has at most one
-    /// errand open.
+    /// The channel on which the tasks of exchanges send *errands*, which are requests for data from the log.
+    /// Each task has at most one errand open.
     errands: (Sender<DataRequest>, Receiver<DataRequest>),
     /// The errand that has woken the node.
     waking_errand: Option<DataRequest>,
@@ -108,8 +106,9 @@ impl Recovery {
         }
     }
 
-    /// Schedules a comparison with a new neighbour. The peer with the greater ID goes first. `is_spare` is
-    /// set if this node has enough other neighbours, and so waits to see whether the connection lasts.
+    /// Schedules a comparison with a new neighbour. The peer with the greater ID goes first, and the other
+    /// waits `HISTORY_SECOND` for that. `is_spare` is set if this node has enough other neighbours, and so
+    /// waits to see whether the connection lasts.
     pub(super) fn on_neighbour(
         &mut self,
         room: &Room,
@@ -137,6 +136,7 @@ impl Recovery {
                 continue;
             };
             if members.neighbours() > ROOM_LINKS {
+                // `true`: with this many neighbours the peer is a spare one, so the comparison can wait.
                 self.on_neighbour(room, peer, true, now, shared);
             } else {
                 shared.exchanges.request(room, peer, now);
@@ -225,6 +225,8 @@ impl Recovery {
                 shared.exchanges.schedule.sweep(&room, peer);
             // Each halving halves how much one exchange compares.
             let halvings = halvings.max(if shared.log.is_low_on_memory() { LOW_MEMORY_HALVINGS } else { 0 });
+            // An optional sweep only passes on messages that gossip was still spreading. It is skipped if the
+            // peer has them by now.
             if is_optional
                 && let Some(topic) = shared.membership.subscription(&room)
                 && !cx.mesh.take_unconfirmed(&peer, topic)
@@ -232,6 +234,8 @@ impl Recovery {
                 shared.exchanges.on_gone(&room, &peer);
                 continue;
             }
+            // The *terms* say how much history a side can keep. The neighbour's are `None` until it has
+            // answered, and `Some(None)` if it runs warren 0.2, which has no terms.
             let own = own_terms(&room, shared);
             let terms = match terms {
                 None => Some(own),
@@ -316,7 +320,8 @@ impl Recovery {
         let mut offer = self.offer(&room, peer, window, pass, shared)?;
         offer.own.window.terms = window.terms.map(|_| own_terms(&room, shared));
         // A browser that is a member (a member page) sends no terms, and compares by time alone. After a long
-        // absence it needs old chat, so a room that keeps its chat for ever offers all of it.
+        // absence it needs old chat, so a room that keeps its chat for ever offers all of it. With `true`,
+        // `max_age` returns the limit for chat.
         if features::HISTORY.is_built
             && window.terms.is_none()
             && shared.log.max_age(&room, true) == Duration::MAX
@@ -341,8 +346,9 @@ impl Recovery {
         let history = shared.log.history();
         let time = shared.clocks.time();
         let mut since = history.since(time).max(state.since(time, shared.clocks.now()));
-        // Members with 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out the
-        // period that a full history has dropped, or they would send those messages again.
+        // Members with warren 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out
+        // the period that this history has dropped for lack of space, or they would send those messages
+        // again.
         if state.order.ledger.checkpoint(peer).is_some()
             && let Some(ms) = shared.log.extent(room).whole_since_ms
         {
@@ -364,7 +370,7 @@ impl Recovery {
         })
     }
 
-    /// Whether retained values are compared in a window.
+    /// Whether retained values, the current ones of their subjects, are compared in a window.
     ///
     /// A peer with 0.2 sends no terms, and compares all values at once. If there are many values, it keeps an
     /// unknown subset. The values are then compared only just after a neighbour has arrived, or each exchange
@@ -417,8 +423,9 @@ impl Recovery {
             &shared.clocks,
         );
         if has_news {
-            // These sweeps are spaced out, so that frequent new messages do not keep the members comparing
-            // all the time.
+            // These sweeps are at least `HISTORY_FIRST` apart, so that frequent new messages do not keep the
+            // members comparing all the time. If the messages are so recent that gossip may still be
+            // spreading them (`is_spreading`), the sweeps wait for that, and are optional.
             let next = self.next_sweeps.get_or_insert(room.clone(), now);
             let at = if is_spreading { now + limits::GOSSIP_SPREAD_TIME } else { now }.max(*next);
             *next = at.max(now + HISTORY_FIRST);
@@ -510,10 +517,11 @@ fn ask_for_missing_lines(room: &Room, Question { peers, from, needed }: Question
 /// Makes the ordering stage stop waiting for a neighbour that cannot be asked.
 fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
     let now = shared.clocks.now();
+    // `false`: this is no complete answer, so it does not show that the neighbour lacks the lines.
     shared.log.with_ordering_stage(room, |order| order.on_answer(peer, now, false, now), &shared.clocks);
 }
 
-/// Returns this node's limits for an exchange.
+/// Returns this node's limits for an exchange. The budget is capped at 1 GiB, as in `Window::decode`.
 fn own_terms(room: &Room, shared: &Shared) -> Terms {
     let budget = shared.log.budget(room).min(1 << 30) as usize;
     let is_keeper = shared.membership.privacy().is_keeper_of(room);

@@ -7,8 +7,7 @@
 //! of lines that this node has numbered from 0 in a room. A line is *queued* if it is accepted although no
 //! member receives it now, so that members fetch it from the history later.
 //!
-//! A *leaf* is a node that is no member of the room, and exchanges its lines with one member, its *hub*. A
-//! node *stays* in a room that the user has joined, and only *visits* one while a client is connected.
+//! A *leaf* is a node that is no member of the room, and exchanges its lines with one member, its *hub*.
 
 mod announcements;
 mod dispatch;
@@ -71,7 +70,8 @@ pub(super) struct Sending {
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     /// Finds the version that a new retained value has to exceed to replace the room's current value.
     writers: Writers,
-    /// The lines from a hub or a leaf that have to be committed to the disk before they are published.
+    /// The *staged* lines: those from a hub or a leaf, which have to be committed to the disk before they are
+    /// published.
     staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
 }
 
@@ -91,7 +91,8 @@ impl Sending {
     }
 
     /// Publishes messages that are ready together. The answer comes when they are on their way, which may be
-    /// after this call. If they share one `answer`, sending stops at the first refusal.
+    /// after this call. With `answer`, all lines share that one answer, and sending stops at the first
+    /// refusal. Without it, each line is answered on its own channel, if it has one.
     pub(super) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -383,6 +384,7 @@ impl Sending {
         cx: &mut Context<'_>,
     ) {
         cx.stats.sent = cx.stats.sent.wrapping_add(body.lines());
+        // In plain mode, rooms carry bare text instead of envelopes.
         if shared.membership.is_plain()
             && let Body::Said(content) = &body
         {
@@ -424,6 +426,7 @@ impl Sending {
         let seen = self.writers.version_to_exceed(room);
         shared.log.track_lone_value(room, &post, is_alone, seen, &shared.clocks);
         expect_acknowledgement(room, &post, shared, cx);
+        // `true`: the post is new to this node.
         shared.post(room, post, true, cx);
     }
 
@@ -492,7 +495,7 @@ impl Sending {
     }
 
     /// Republishes the *lone* values, which this node retained while it had no neighbour, if they have lost
-    /// to older values.
+    /// to values that were written earlier but have a greater version.
     pub(super) fn repeat_lone(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if !self.writers.review(room, cx.mesh, shared) {
             return;
@@ -579,7 +582,8 @@ fn queue(
 }
 
 /// Whether a message needs no peer: another client or a leaf of this node reads the message, or it is a
-/// retained value and this node stays in the room.
+/// retained value and this node stays in the room. A node *stays* in a room that the user has joined, and
+/// only *visits* one while a client is connected.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.is_visited(room);
     shared.membership.event_bus().has_other_listener(client, room, is_visited)
@@ -598,12 +602,15 @@ fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
     data.values().all(|value| crossings.has_leaf_for(value.subject))
 }
 
-/// Whether a message that gossip has refused waits for another try.
+/// Whether a message that gossip has refused waits for another try: if the peers are busy, or if a member has
+/// just lost its connection and may be back soon (`Away`). An impatient client does not wait for that member.
 fn may_wait(error: &SendError, is_impatient: bool) -> bool {
     matches!(error, SendError::Busy) || matches!(error, SendError::Away) && !is_impatient
 }
 
-/// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history.
+/// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history. Only
+/// queued lines and the numbered messages of an MQTT server (a *series*) qualify. If peers are merely busy,
+/// the message waits instead, until the topic has stalled or a queued line has waited until `give_up`.
 fn may_queue(
     room: &Room,
     outgoing: &Outgoing,
@@ -621,8 +628,8 @@ fn may_queue(
         })
 }
 
-/// Makes gossip track the acknowledgements for a sent post. If this node stays or reads, the post counts as
-/// acknowledged at once.
+/// Makes gossip track the acknowledgements for a sent post. They matter only to a node that visits the room
+/// just to send. At any other node, the post counts as acknowledged at once.
 fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Context<'_>) {
     let Some(spans) = shared.membership.subscription(room).and_then(|topic| cx.mesh.acknowledged(topic))
     else {

@@ -30,7 +30,7 @@ const MAINLINE_HOSTS: usize = 32;
 /// Maximum number of concurrent lookups. Polls do not count.
 const MAINLINE_LOOKUPS: usize = 6;
 
-/// Number of NAT entries reserved for each lookup.
+/// Number of NAT entries that one lookup is assumed to need.
 const MAINLINE_LOOKUP_FLOWS: usize = 60;
 
 /// How long NAT entries stay reserved after an urgent lookup, for further lookups that may follow it: those
@@ -61,7 +61,7 @@ pub(super) struct Client {
     pub(super) expects_hosts: bool,
     /// One search per slot, the least recently started first.
     searches: Vec<Search>,
-    /// Votes on the external address, for IPv4 and IPv6.
+    /// What the DHT's nodes report as this node's external address, for IPv4 and IPv6. Each report is a vote.
     votes: [Votes; 2],
     /// Since when work has been in progress without any answer.
     unanswered: Option<Instant>,
@@ -97,6 +97,7 @@ impl Client {
         }
     }
 
+    /// Reads a slot. If a poll is enough, it asks two holders.
     pub(super) fn get(&mut self, slot: &Slot, urgency: Urgency, now: Instant) {
         self.read(slot, urgency, 2, now);
     }
@@ -127,6 +128,7 @@ impl Client {
         self.unanswered = None;
     }
 
+    /// Returns this node's external address in one IP family, as the DHT's nodes see it.
     pub(super) fn seen(&self, is_ipv6: bool) -> Option<Seen> {
         self.votes[usize::from(is_ipv6)].seen
     }
@@ -161,7 +163,8 @@ impl Client {
         // The nodes that a host names seed all running lookups.
         let is_host = self.contacts.hosts.contains(&from);
         for (id, addr) in answer.nodes {
-            // An ID that `marked` leaves unchanged is that of a warren node, which answers no queries.
+            // A warren node marks its ID with a hash, so `marked` leaves such an ID unchanged. These nodes
+            // answer no queries.
             if self.contacts.is_usable(addr) && node_id::marked(id) != id {
                 for search in
                     self.searches.iter_mut().filter(|search| is_host || search.target == query.target)
@@ -185,6 +188,7 @@ impl Client {
     /// Sends the queries that are due and finishes completed stages. Returns when to call it again at the
     /// latest.
     pub(super) fn step(&mut self, now: Instant, send: SendDatagram<'_>) -> Option<Instant> {
+        // `lost` is when the next pending query will time out.
         let lost = self.contacts.expire(now);
         // This ends, because a search has few stages and tries.
         loop {
@@ -210,7 +214,8 @@ impl Client {
         let lookups = self.searches.iter().filter(|search| search.stage == Stage::Lookup).count();
         let queued = self.searches.iter_mut().filter(|search| search.stage == Stage::Queued);
         let Some(search) = queued.min_by_key(|search| search.urgency) else { return false };
-        // The number of lookups for which room is left in the NAT, shortly after an urgent one.
+        // Shortly after an urgent lookup, more may follow. This is the number of further lookups for which
+        // this one has to leave NAT entries free.
         let reserved = match search.urgency {
             _ if self.last_urgent.is_none_or(|at| now >= at + MAINLINE_RESERVE) => 0,
             Urgency::Now | Urgency::Soon => 1,

@@ -31,7 +31,8 @@ pub(super) const MQTT: Service =
 
 /// A request that was accepted.
 pub(super) struct Accepted {
-    /// The value of `Sec-WebSocket-Accept`, and the line with the subprotocol if there is one.
+    /// The value of `Sec-WebSocket-Accept`, followed by the header line `Sec-WebSocket-Protocol` if a
+    /// subprotocol was chosen.
     proof: String,
     /// Whether the request has an `Origin` header.
     pub(super) is_browser: bool,
@@ -103,6 +104,7 @@ pub(super) fn answer(
     }
     let text = |name| field(request.headers, name).unwrap_or_default();
     let key = text("sec-websocket-key");
+    // A key is 16 bytes in base64, which makes 24 characters.
     if !text("upgrade").eq_ignore_ascii_case("websocket")
         || text("sec-websocket-version") != "13"
         || key.len() != 24
@@ -127,7 +129,7 @@ pub(super) fn answer(
 /// dials.
 ///
 /// Any other page could reach into a home network through its visitor's browser. A host name proves nothing
-/// (DNS rebinding), nor does `null`, which any site can send from a sandboxed frame.
+/// (DNS rebinding), nor does the origin `null`, which any site can send from a sandboxed frame.
 fn is_trusted_origin(origin: &str, host: &str) -> bool {
     let Some(authority) = origin.strip_prefix("http://").or(origin.strip_prefix("https://")) else {
         return false;

@@ -13,8 +13,8 @@ use rustls::{ServerConfig, ServerConnection};
 
 use crate::{app::frontend::limits, net::transport::Unsecured};
 
-/// Maximum bytes of TLS without plaintext that a client can make the server hold: a handshake, and a whole
-/// record after it.
+/// Maximum bytes that a client may send in a row without any plaintext resulting, since the server may have
+/// to buffer them all. It is enough for a handshake, and a whole TLS record after it.
 const MQTT_TLS_BYTES: usize = 28 * 1024;
 
 struct Tls {

@@ -50,7 +50,8 @@ impl RetainedEntry {
 }
 
 impl Retained {
-    /// Sheds the larger payloads that the room has stored, unless a queue holds them anyway.
+    /// Sheds the larger payloads that the room has stored. A message that a client's queue also refers to is
+    /// left alone, since shedding it would free nothing.
     pub(in crate::app::frontend::mqtt) fn shed(&mut self) {
         for entry in &mut self.entries {
             let payload = &entry.message.payload;
@@ -78,9 +79,9 @@ impl Retained {
         true
     }
 
-    /// Returns the messages whose payloads to request from the room: that of `topic`, and the next shed ones,
-    /// since a new subscription gets the retained messages in this order. Returns `None` if the payload of
-    /// `topic` is not to be fetched.
+    /// Returns the messages whose payloads to request from the room: that of `topic`, and the shed ones that
+    /// follow it in `entries`, since a new subscription gets the retained messages in that order. Returns
+    /// `None` unless the payload of `topic` is shed and the room is believed to have it still.
     pub(in crate::app::frontend::mqtt) fn wanted(&self, topic: &str) -> Option<Vec<Arc<Publication>>> {
         let first = self.find(topic).ok().filter(|at| self.entries[*at].is_fetchable())?;
         let shed = self.entries[first..].iter().filter(|entry| entry.is_fetchable());

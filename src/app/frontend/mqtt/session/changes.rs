@@ -73,8 +73,8 @@ impl Session {
             || self.queue.deferred.is_changed()
     }
 
-    /// Appends the session's changes. `unreleased` are those of its unreleased packet identifiers whose
-    /// messages have been published.
+    /// Appends the session's changes. `unreleased` are the packet identifiers of the client's messages at
+    /// QoS 2 that have been published, and for which the client has not sent its PUBREL yet.
     pub(in crate::app::frontend::mqtt) fn write_changes(
         &mut self,
         out: &mut Vec<u8>,
@@ -87,6 +87,8 @@ impl Session {
         let has_head = is_head_changed || !is_known || self.queue.deferred.is_changed();
         let deferred = if has_head { self.queue.deferred.to_string() } else { String::new() };
         self.queue.deferred.on_saved();
+        // `put` appends byte strings, each after its length, and then numbers. The first number is the count
+        // of heads. The head for deferred messages has 0 in each of its four numeric fields.
         put(out, &[], &[u32::from(has_head) + u32::from(!deferred.is_empty())]);
         if !deferred.is_empty() {
             put(out, &[b"", deferred.as_bytes()], &[0; 4]);
@@ -109,6 +111,7 @@ impl Session {
         }
         put(out, &[], &[filters.len() as u32]);
         for filter in filters {
+            // The list has one item for a subscription, and none for a filter that was unsubscribed.
             match self.subscriptions.get(&filter) {
                 Some(each) => put(out, &[filter.as_bytes()], &[1, each.options.into(), each.id]),
                 None => put(out, &[filter.as_bytes()], &[0]),
@@ -162,9 +165,12 @@ impl Queue {
     /// Sorts the queue after all changes are read. Messages that were sent are sent again first, and in the
     /// same order (4.6 of MQTT 5).
     pub(in crate::app::frontend::mqtt) fn put_in_order(&mut self) {
+        // Packet identifiers wrap around, so the one after the latest is the oldest possible. A message that
+        // was never sent has the identifier 0.
         let oldest = self.latest_id.wrapping_add(1);
         let order = |each: &Delivery| (each.id == 0, each.id.wrapping_sub(oldest), each.serial);
         self.waiting.make_contiguous().sort_unstable_by_key(order);
+        // Serial 0 means that the journal does not have the delivery.
         for delivery in &mut self.waiting {
             delivery.serial = 0;
         }

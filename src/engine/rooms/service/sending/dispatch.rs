@@ -1,6 +1,6 @@
 //! The methods of `Sending` that put typed lines into the [outbox](crate::engine::rooms::outbox), and send
-//! them in order once the room can receive them. A *tray* holds the outbox's lines for one room. A sent line
-//! stays in its tray until `receipts.rs` finds that a member has it.
+//! them in order once the room can receive them. A *tray* (a `RoomQueue`) holds the outbox's lines for one
+//! room. A sent line stays in its tray until `receipts.rs` finds that a member has it.
 //!
 //! The *outbox* keeps the chat messages (*lines*) that no other member has yet. A *receipt* is the evidence
 //! that a member has a line. A line gets its *envelope*, the signed form in which it travels, only when it is
@@ -70,7 +70,8 @@ impl Sending {
         shared.membership.event_bus().emit(Event::Line(view.clone()));
         self.poll_outbox(shared, cx);
         let Some(outbox) = self.outbox.get_mut() else { return };
-        // If the line was signed at once, the outbox is already writing it to the disk.
+        // `current` is the line that the publisher is sending. If this line was signed at once, the outbox is
+        // already writing it to the disk.
         if outbox.current != Some(id) || outbox.writing.is_none() {
             outbox.save();
             outbox.note_when_stored(id);
@@ -151,6 +152,7 @@ impl Sending {
         let view = finish_line(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         shared.membership.event_bus().emit(Event::Withdrawn(view.content.text().0.into()));
+        // `true`: the command fails if the write does.
         outbox.answer_when_written(Answer::Line(view), true, answer);
     }
 
@@ -358,6 +360,7 @@ impl Sending {
             accept_replacements(room, &header, shared, cx);
             self.endings.extend(post.place.after(post.lines));
             shared.log.store_post(room, &post, entry, &shared.clocks);
+            // `true`: the post is new to this node.
             shared.post(room, post, true, cx);
         }
         Some(sent)

@@ -11,7 +11,7 @@ pub(super) const UTC_TIME: u8 = 0x17;
 pub(super) const GENERALIZED_TIME: u8 = 0x18;
 pub(super) const SEQUENCE: u8 = 0x30;
 
-/// Returns the tag of a constructed, context-specific element.
+/// Returns the tag of a constructed, context-specific element, which ASN.1 writes as `[number]`.
 pub(super) const fn context(number: u8) -> u8 {
     0xa0 | number
 }
@@ -43,6 +43,8 @@ impl<'a> Reader<'a> {
 
     /// Reads the next element, which must have this tag.
     pub(super) fn element(&mut self, tag: u8) -> Result<Element<'a>, Malformed> {
+        // A length below 128 is one byte. Otherwise `0x81` or `0x82` says that it follows in one or two
+        // bytes. The ranges reject a length that has a shorter form.
         let (header, length) = match *self.0 {
             [found, ..] if found != tag => return Err(Malformed),
             [_, length @ 0..=0x7f, ..] => (2, usize::from(length)),
@@ -70,7 +72,8 @@ impl<'a> Reader<'a> {
         self.contents(tag).map(Reader)
     }
 
-    /// Reads a bit string without unused bits, such as a key or a signature.
+    /// Reads a bit string of whole bytes, such as a key or a signature. Its first byte counts the unused bits
+    /// at the end, and must be 0.
     pub(super) fn bits(&mut self) -> Result<&'a [u8], Malformed> {
         match self.contents(BIT_STRING)? {
             [0, bytes @ ..] => Ok(bytes),
