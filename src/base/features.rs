@@ -94,7 +94,8 @@ pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
 /// Whether a part of this build needs tunnels, which are byte streams to a port or a service of a peer.
 pub const HAS_TUNNELS: bool = CONTROL.is_built;
 
-/// Whether a part of this build needs connections to single peers, as opposed to the members of a room.
+/// Whether a part of this build needs *leases*, which keep the node connected to a single peer, as opposed to
+/// the members of a room.
 pub const HAS_LEASES: bool =
     HAS_TUNNELS || HAS_LARGE || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
 

@@ -8,12 +8,13 @@ use std::time::Instant;
 
 use super::limits;
 
-/// Number of messages that have come only from other peers after which a mesh peer counts as idle. Counting
-/// messages instead of time means that a quiet topic makes no peer idle.
+/// The value of `Score::silence` from which a mesh peer counts as idle. A peer that forwards nothing reaches
+/// it after this many messages. Counting messages instead of time means that a quiet topic makes no peer
+/// idle.
 pub(super) const IDLE_MESSAGES: u8 = 32;
 
-/// A peer that sends or announces one in this many messages is not idle. In a busy topic, an honest peer does
-/// so for about every second message.
+/// How much `Score::silence` falls when the peer sends or announces a message. So a peer that does so for one
+/// message in eight is not idle. In a busy topic, an honest peer does so for about every second message.
 const IDLE_SHARE: u8 = 8;
 
 /// The offences of a peer. The score that they result in is zero or negative.

@@ -83,6 +83,7 @@ impl FromStr for ServerName {
         }
         // Strip the URI scheme of RFC 7064, unless `stun` is the host name.
         let named = plain.strip_prefix("stun:").filter(|rest| rest.contains('.') && !rest.starts_with('/'));
+        // The host must be one host: not empty, not a wildcard (`*`), and without an IPv6 zone (`%`).
         let is_one = |(host, _): &(String, _)| !host.is_empty() && !host.contains(['*', '%']);
         let (host, port) =
             spelling::host_and_port(named.unwrap_or(text)).filter(is_one).ok_or_else(bad_host)?;

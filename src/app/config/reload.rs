@@ -32,8 +32,8 @@ impl ReadOptions {
         options.map(Cow::Borrowed).unwrap_or_default()
     }
 
-    /// Converts the options to the source of a [`Config`]. `empty_file` is set if a file should have listed
-    /// the node's rooms but is empty, and is the path of that file.
+    /// Converts the options to the source of a [`Config`]. `empty_file` is the path of a file that should
+    /// have listed the node's rooms but is empty, if there is such a file.
     pub(super) fn into_source(self, empty_file: Option<String>) -> ConfigSource {
         let ReadOptions { given, all, is_users_file } = &self;
         let has_mqtt_files =

@@ -9,17 +9,9 @@
 //! does no I/O of its own. Clients of this node get each other's messages at once, without waiting for the
 //! room.
 //!
-//! These terms recur in the submodules:
-//!
-//! - A *turn* is one poll of the server's task. The work in a turn is bounded, so that other tasks get to
-//!   run.
-//! - An *envelope* is a signed message of the room. One envelope can carry several MQTT messages.
-//! - A *series* is the numbered sequence of envelopes that a broker sends between its start and its stop.
-//! - The *log* is the room's messages, in the order in which this node delivers them. A *cursor* records how
-//!   far the broker has read the log.
-//! - The *journal* is the file in which sessions survive a crash. A *commit* is one write to the journal.
-//! - A *gap* is the node's report that some messages of the room are missing and could not be fetched.
-//! - A *leaf* is a node that takes part in the room only through one member, its *hub*.
+//! A *turn* is one poll of the server's task. The work in a turn is bounded, so that other tasks get to run.
+//! An *envelope* is a signed message of the room, and can carry several MQTT messages. The *journal* is the
+//! file in which sessions survive a crash, and a *commit* is one write to it.
 //!
 //! Section numbers such as (3.1.2) refer to the MQTT 5 specification.
 
@@ -158,12 +150,14 @@ impl MqttServer {
         MqttServer { files, origins, ..self }
     }
 
-    /// Sets whether persistent sessions get messages that arrive late, after a gap was reported for them.
+    /// Sets whether persistent sessions get messages that arrive late, after the node has reported a *gap*
+    /// for them, which means that they were missing and could not be fetched.
     pub(crate) fn with_late_if(self, wants_late: bool) -> Self {
         MqttServer { wants_late, ..self }
     }
 
-    /// Sets whether a leaf prefixes its clients' topics with its name.
+    /// Sets whether a leaf prefixes its clients' topics with its name. A *leaf* is a node that takes part in
+    /// the room only through one member, its *hub*.
     pub(crate) fn with_site_if(self, is_site: bool) -> Self {
         MqttServer { is_site, ..self }
     }
@@ -175,6 +169,8 @@ impl MqttServer {
 
     /// Serves clients until the node stops. `retained_bytes` is the room's budget for retained messages.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
+        // The last argument is a random ID for the broker's *series*: the numbered sequence of envelopes that
+        // it sends between its start and its stop. `poll_stored` uses the IDs above this range.
         let mut broker =
             Broker::new(config.users, retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
         // Unless messages must be on disk before they are acknowledged, they may wait a millisecond for
@@ -271,8 +267,8 @@ impl Server {
             faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", is_missing.then(why));
         }
         if is_missing {
-            // The stored sessions cannot get what clients publish now. A series in this range records that,
-            // so that those sessions later get these messages from the room.
+            // The stored sessions cannot get what clients publish now. An ID from `MQTT_UNQUEUED_SERIES` up
+            // marks the series, so that those sessions later get these messages from the room.
             self.broker.outbox.position.series |= limits::MQTT_UNQUEUED_SERIES;
         }
         if let Some(files) = late_files {
@@ -284,9 +280,10 @@ impl Server {
 
     /// Restores sessions whose files could be read only after the server had started.
     ///
-    /// Stored sessions read the room from their own cursor. If there are any, the server therefore
-    /// disconnects all clients, and continues with a new broker. It also does so if clients have published
-    /// meanwhile, because the series of those messages has to end.
+    /// Stored sessions have their own *cursor*, which records how far they have read the *log*: the room's
+    /// messages, in the order in which this node delivers them. If there is such a cursor, the server
+    /// therefore disconnects all clients, and continues with a new broker. It also does so if clients have
+    /// published meanwhile, because the series that `poll_stored` has marked must end.
     fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
         let Some(stored) = &mut self.stored else { return };
         let Some((node, room)) = self.broker.bodies.node.clone() else { return };
@@ -360,6 +357,7 @@ impl Server {
     /// Reads from each client, and handles its packets. Paused clients come first, so that a later connection
     /// cannot overtake their packets.
     fn read(&mut self, cx: &mut Context<'_>) {
+        // The total bytes of incomplete packets, from the clients that are not paused.
         let mut incomplete = 0;
         // The size of the largest incomplete input, and the index of its client.
         let mut largest = (0, 0);

@@ -83,6 +83,7 @@ impl PeerPage {
 
     /// Returns the HTML with the node's addresses, and optionally an invitation, embedded as JSON.
     pub(super) fn configured(&self, addrs: &[&str], invitation: Option<&str>) -> String {
+        // Escape `<`, so that no text in the JSON can end the script element.
         let config = json::page_config(addrs, invitation).replace('<', "\\u003c");
         let before = &self.html[..self.placeholder_offset];
         let after = &self.html[self.placeholder_offset + CONFIG_PLACEHOLDER.len()..];
@@ -99,6 +100,7 @@ pub(super) fn link(invitation: &Invitation, node: &Handle) -> Option<String> {
     if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf || secret.role == Role::Keeper) {
         return None;
     }
+    // The node serves the page only if it can be loaded.
     PeerPage::load().ok()?;
     // Prefer a host name: a browser stores its key per origin, and a name outlasts an IP address.
     let by_ip =

@@ -30,7 +30,8 @@ impl BodyLoss {
         TOTALS[self as usize].fetch_add(1, Relaxed);
     }
 
-    /// Returns the label and count of each kind of loss.
+    /// Returns the label and count of each kind of loss. The array has the values of a metric's labels, of
+    /// which this metric has one.
     pub(crate) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
         Self::WORDS.iter().zip(&TOTALS).map(|(word, total)| ([*word], total.load(Relaxed).into()))
     }

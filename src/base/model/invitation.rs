@@ -1,8 +1,8 @@
 //! Formats and parses invitations. An invitation is one line with a room's name and the addresses of some
 //! members: `warren:ROOM?a=ADDR&a=ADDR`, or `warren:ROOM?p&a=ADDR#SECRET` for a private room.
 //!
-//! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without padding. Unknown
-//! parameters are ignored. What follows a `#` is a secret, and never part of an error.
+//! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without
+//! padding. Unknown parameters are ignored. What follows a `#` is a secret, and never part of an error.
 //!
 //! A node that can be found in the mainline DHT (BitTorrent's public DHT) puts its *mark* first: `m=ADDR`,
 //! whose address is the peer ID alone.
@@ -63,8 +63,8 @@ pub enum InvitationError {
 }
 
 impl Invitation {
-    /// Whether a text seems intended as an invitation, possibly wrapped or quoted. A message to a member
-    /// called warren, such as `warren: come here`, does not count.
+    /// Whether a text seems intended as an invitation, possibly quoted or *wrapped* (broken into several
+    /// lines). A message to a member called warren, such as `warren: come here`, does not count.
     pub fn is_meant(line: &str) -> bool {
         Self::begins(&unframed(line)) || wrapped::find(line).is_some()
     }
@@ -79,6 +79,7 @@ impl Invitation {
     pub(crate) fn private_room(text: &str) -> Option<Room> {
         let (line, _) =
             wrapped::find(text.trim_end_matches(spelling::is_quote)).filter(|(_, is_public)| !is_public)?;
+        // The name ends at the `?`. `true` tells `without_slashes` that parameters follow it.
         decode_percent(url::without_slashes(after_scheme(&line)?.split_once('?')?.0, true))?.parse().ok()
     }
 
@@ -141,6 +142,7 @@ fn base64url_length(text: &str) -> usize {
 /// also how a `#` in a room's name is written.
 fn split_secret(line: &str) -> (&str, Option<&str>) {
     let parameters = line.find('?').unwrap_or(line.len());
+        // Each candidate is the position and the length of the separator. The earlier one wins.
     let encoded = line[parameters..].find("%23").map(|at| (parameters + at, 3));
     let plain = line.find('#').map(|at| (at, 1));
     match [plain, encoded].into_iter().flatten().min() {
@@ -189,7 +191,8 @@ impl fmt::Display for Invitation {
                 write!(f, "&t={}", lifetime.seconds())?;
             }
         } else if self.addrs.is_empty() && url::decoded(start.clone()) != start {
-            // The name looks like an encoded invitation. A parameter without a meaning shows where it ends.
+            // Parsing would percent-decode this line once more, as it does for an invitation that was encoded
+            // for a URL. The parameter `n` has no meaning, and only shows where the name ends.
             f.write_str("?n")?;
         }
         for (number, addr) in self.addrs.iter().enumerate() {
@@ -220,7 +223,8 @@ impl FromStr for Invitation {
             return Self::from_line(&url::decoded(unframed(text)));
         };
         let whole = Self::from_line(&line);
-        // The last address of a public invitation may run into the text that follows it.
+        // The last address of a public invitation may run into the text that follows it. So drop characters
+        // from the end until the line parses, but not beyond the `=` of that address.
         while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with('=') {
             if let Ok(invitation) = Self::from_line(&line) {
                 return Ok(invitation);
@@ -239,7 +243,7 @@ impl Invitation {
         let (room, parameters) = public.split_once('?').unwrap_or((public, ""));
         let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
         // A private invitation that has lost its secret must not become an invitation to a public room of
-        // that name.
+        // that name. It is recognised by its parameter `p`, or by a final `?` if it was cut off before that.
         let is_private =
             |parameter: &str| parameter.split(|c: char| !c.is_ascii_alphanumeric()).next() == Some("p");
         if secret.is_none()

@@ -47,7 +47,7 @@ pub enum TunnelCommand {
     Fleet { or_members: bool },
 }
 
-/// The frontend that receives the calls to a service.
+/// The frontend that receives the calls to a service. Each `Call` is a channel that a peer has opened.
 pub(crate) trait Calls: Debug + Send + Sync {
     /// Whether the frontend accepts new calls.
     fn is_open(&self) -> bool;

@@ -10,7 +10,8 @@ pub(crate) type Bookmark = (Timestamp, MessageId);
 /// An iteration over the retained messages of a room, in passes.
 ///
 /// The first pass covers the messages that the history had when the pass began, and each later pass those that
-/// have arrived since. The numbers are the serial numbers that the history gives to retained messages.
+/// have arrived since. The history numbers retained messages as they arrive, with a *serial* that wraps
+/// around. A pass covers the serials `from..until`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Walk {
     /// Where the current pass continues. `None` between passes.

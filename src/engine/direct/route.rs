@@ -44,7 +44,8 @@ impl MailRoute {
         }
     }
 
-    /// Whether a letter still has to be sent over this route.
+    /// Whether a letter still has to be sent over this route. A letter that a mailbox holds is still offered
+    /// to its recipient, but not to the mailbox again.
     pub(super) fn carries(&self, letter: &Letter) -> bool {
         let needs_sending =
             if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };

@@ -81,12 +81,15 @@ impl Store {
         self.letters.iter_mut().find(|letter| letter.id == *id && letter.to == *to)
     }
 
-    /// Whether a new letter, unread or sent, fits in its box and in the shares of its peer and its network.
+    /// Whether a new letter, unread or sent, fits in its box. It must also fit in two smaller limits within
+    /// that box: one for the letters from its sender's network, and one for those between the same two peers.
     pub(super) fn has_space_for(&self, new: &Letter) -> bool {
         let is_own = new.from == self.local;
         let network = new.origin.map(Prefix::of_owner);
         let [mut total_bytes, mut box_bytes, mut network_bytes, mut peer_bytes] = [new.bytes(); 4];
         for letter in &self.letters {
+            // Only letters of the new one's kind count: those in the outbox, those in the inbox, or those
+            // that this node holds as a mailbox.
             let is_in_same_state = if is_own { letter.is_pending() } else { letter.state == new.state };
             if !is_in_same_state || (letter.from == self.local) != is_own {
                 continue;
@@ -110,7 +113,8 @@ impl Store {
     }
 
     /// Expires a letter in the outbox to make space for `new`, and returns its index. Only a letter that is
-    /// old, or that a mailbox holds, can expire.
+    /// old, or that a mailbox holds, can expire. If the recipient's share of the outbox is what lacks space,
+    /// only a letter to that recipient is chosen.
     pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
         let is_sent = |letter: &Letter| letter.is_pending() && letter.from == self.local;
         let to_peer = self.letters.iter().filter(|letter| is_sent(letter) && letter.to == new.to);
@@ -133,11 +137,13 @@ impl Store {
         let local = self.local;
         self.letters.retain(|letter| letter.from == local || letter.state != MailState::Delivered);
         while let Some(at) = self.next_to_evict(Letter::archived_bytes, limits::MAIL_ARCHIVE_BYTES) {
+            // A read letter loses only its content. Its ID stays, so that a repeated offer is recognised.
             match self.letters[at].state {
                 MailState::Read => self.letters[at].data = Vec::new(),
                 _ => drop(self.letters.remove(at)),
             }
         }
+        // Each letter of which only the ID is left has the weight 1, so this limits their number.
         while let Some(at) = self.next_to_evict(|letter| letter.data.is_empty().into(), limits::MAIL_IDS) {
             self.letters.remove(at);
         }

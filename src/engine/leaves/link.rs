@@ -1,15 +1,12 @@
 //! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends use this type.
 //!
 //! A *leaf* is a device that takes part in a room through one member, its *hub*. A *command* is a message
-//! from the hub to a leaf that is not retained. A hub sends commands to a leaf without a disk only after the
-//! leaf has answered a *probe*, which shows that the link is alive. A room's *log* has its messages in order,
-//! each at an *offset*, and a *commit* is one write to the history on disk.
+//! from the hub to a leaf that is not retained.
 //!
-//! A link reads messages (*lines* in the code) from the room's log, and sends them in frames as far as its
-//! window allows. It buffers received messages until `Links` stores them in a *round*, and then acknowledges
-//! them. The state that outlasts a stream is the *crossing*, which the rooms' [`Bridge`] stores with the
-//! history. It includes the *mark*: the position in the far end's log up to which this node has stored the
-//! messages. A *gap* is a placeholder for lost messages.
+//! A link reads messages (*lines* in the code) from the room's log, in which each has an *offset*, and sends
+//! them in frames as far as its window allows. It buffers received messages until `Links` stores them in one
+//! batch, a *round*, and then acknowledges them. The state that outlasts a stream is the *crossing*, which
+//! the rooms' [`Bridge`] stores with the history.
 
 use std::{
     collections::VecDeque,
@@ -49,8 +46,8 @@ const QUEUED_FRAMES: usize = 1024;
 /// Maximum number of log entries that one link reads in a turn of the node's loop.
 const READS_PER_TURN: usize = 256;
 
-/// Delay of an acknowledgement that the sender is not waiting for. Acknowledging each reading would double a
-/// leaf's traffic.
+/// Delay of an acknowledgement that the sender is not waiting for. Acknowledging each value that a sensor
+/// reports would double a leaf's traffic.
 const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_secs(60);
 
 /// Age from which a message counts as part of a backlog, and is acknowledged without delay.
@@ -82,10 +79,15 @@ struct SendState {
     in_flight: VecDeque<InFlight>,
     /// The offset up to which an immediate acknowledgement is wanted, for example by a waiting client.
     awaited_offset: Option<u64>,
-    /// Whether the link waits for a commit that records it, before which no message may be sent. Otherwise a
-    /// crash and many restarts could make this node forget the start that the far end's mark refers to.
+    /// Whether the link waits for a *commit* (a write to the history on disk) that records it, before which
+    /// no message may be sent.
+    ///
+    /// The far end keeps a *mark*: the position in this node's log up to which it has stored the messages.
+    /// The mark refers to one start of this node. Without the commit, a crash and many restarts could make
+    /// this node forget that start.
     is_unrecorded: bool,
-    /// The state of probing, if the far end is a leaf without a disk.
+    /// The state of probing, if the far end is a leaf without a disk. A hub sends commands to such a leaf
+    /// only after it has answered a *probe*, which shows that the link is alive.
     handover: Option<Handover>,
     /// For a renamed leaf: the offsets that are still to be searched for retained messages under its new
     /// name.
@@ -100,7 +102,8 @@ struct InFlight {
     end: u64,
     /// The bytes that the message counts against the window.
     cost: u32,
-    /// Whether it is a command that a device which replaces the leaf would not get.
+    /// Whether it is a command with a QoS above 0. Those wait for the leaf and count in the crossing's
+    /// `commands`, but a device that replaces the leaf would not get them.
     is_queued_command: bool,
 }
 
@@ -131,7 +134,8 @@ struct ReceiveState {
     is_probed: bool,
     /// The offsets just after the large payloads that the leaf lacks. See [`Progress::missed`].
     missed: Vec<u64>,
-    /// The number of gaps among all messages of the far end. See [`Progress::gaps`].
+    /// The number of *gaps* (placeholders for lost messages) among all messages of the far end. See
+    /// [`Progress::gaps`].
     gaps: u32,
 }
 
@@ -175,7 +179,8 @@ impl Link {
         }
     }
 
-    /// Notes this node's steady clock at the greetings, and the clock in the far end's greeting.
+    /// Notes this node's steady clock at the *greetings*, which the two ends exchange when a stream opens,
+    /// and the clock in the far end's greeting.
     pub(super) fn set_clocks(&mut self, own: Steady, far: Option<Steady>) {
         self.sent.read_at = own;
         self.sent.clock_sent_at = own;
@@ -223,7 +228,8 @@ impl Link {
     }
 
     /// Notes the large payloads that the leaf has `missed`, and queues `values`, those that a hub can send
-    /// again.
+    /// again. Each gets the link's current offset as its `end`, so that the leaf's mark does not move back,
+    /// and keeps its original one in `first_end`.
     pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, values: Vec<BridgedLine>) {
         self.received.missed = missed;
         for line in values.into_iter().filter(|line| line.end <= self.sent.offset) {
@@ -270,6 +276,7 @@ impl Link {
         let time_ms = bridge.time_ms();
         let crossing = bridge.crossing(&self.far)?;
         crossing.backlog = frame.backlog;
+        // `frame.stored` acknowledges that many of the oldest messages in flight.
         if let Some(last) = (frame.stored as usize).checked_sub(1) {
             if !self.far.is_hub() {
                 crossing.missed = frame.missed;
@@ -328,6 +335,8 @@ impl Link {
     /// cannot accept becomes a gap, since it would otherwise be resent for ever. Returns `None` if the far
     /// end may not use the subject.
     pub(super) fn convert_for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
+        // At a leaf, track which large payloads are missing: a gap in place of one adds it to `missed`, and
+        // its later arrival removes it.
         if !line.large.is_empty() && self.far.is_hub() {
             let missed = &mut self.received.missed;
             let end = line.first_end.unwrap_or(line.end);
@@ -431,6 +440,8 @@ impl Link {
             sent.clock_sent_at = steady;
         }
         if frame != Frame::default() {
+            // A leaf tells its hub how many messages it has yet to send. `true` says that this node is the
+            // leaf.
             if far.is_hub() && !sent.unsent.is_empty() {
                 frame.backlog = bridge.sendable_end(&far.room, true).saturating_sub(sent.offset)
                     + sent.unsent.len() as u64;

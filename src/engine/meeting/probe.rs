@@ -52,7 +52,8 @@ impl Probe {
         }
         let is_refused = |socket: &Socket| matches!(socket.take_error(), Ok(Some(error)) if error.kind() == ErrorKind::ConnectionRefused);
         for [udp, tcp] in self.sockets.drain(..) {
-            // A host that refuses both is reachable, but its DHT node is not running.
+            // UDP counts as blocked if the host has answered by TCP, by accepting or by refusing. The
+            // exception is a host that refuses both: UDP reaches it, but its DHT node is not running.
             if tcp.peer_addr().is_ok() || (is_refused(&tcp) && !is_refused(&udp)) {
                 self.is_udp_blocked = true;
             }

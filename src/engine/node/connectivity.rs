@@ -121,13 +121,14 @@ impl<'a> Connectivity<'a> {
         self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
     }
 
-    /// Whether this node relies on a named host. It does not rely on a member that has invited it, since
-    /// members may be offline.
+    /// Whether this node relies on a named host. It does not rely on a member that has invited it (one of the
+    /// `friends`), since members may be offline.
     pub(super) fn relies_on(&self, host: &NamedHost) -> bool {
         !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.friends.contains(&addr))
     }
 
-    /// Describes the port that has to be forwarded to this relay, if outside peers cannot dial it.
+    /// If this node is a relay that outside peers cannot dial, describes the port that its router has to
+    /// forward to it.
     ///
     /// `seen_by_mainline` is the external IP address that the mainline DHT reports.
     pub(super) fn missing_forwarding(&self, seen_by_mainline: Option<IpAddr>) -> Option<Forwarding> {

@@ -13,7 +13,7 @@ use crate::base::{features, store};
 pub struct Kept {
     /// The address book.
     pub peers: PathBuf,
-    /// The upper bound of the message clock, see `crate::engine::rooms::clock`.
+    /// The upper bound of the clock that gives messages their timestamps, see `crate::engine::rooms::clock`.
     pub clock: PathBuf,
     /// Lines that were typed at a terminal.
     pub history: PathBuf,
@@ -112,7 +112,8 @@ pub(crate) fn usual_state_dir() -> Option<PathBuf> {
     usual_dir("XDG_STATE_HOME", ".local/state")
 }
 
-/// Returns the state directory in the user's home, even if the environment names no home.
+/// Returns the state directory in the user's home. Unlike [`usual_state_dir`], it ignores `XDG_STATE_HOME`,
+/// and asks the user database if `HOME` is not set.
 pub(crate) fn home_state_dir() -> Option<PathBuf> {
     env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(".local/state/warren"))
 }
@@ -128,7 +129,8 @@ pub(crate) fn user_file() -> Option<String> {
     is_there.then(|| crate::base::files::os_text::encode(path))
 }
 
-/// Returns where this user's configuration file would be.
+/// Returns where this user's configuration file would be. A build without the feature `history` has no
+/// default configuration file, and returns `None`.
 pub(crate) fn user_file_path() -> Option<PathBuf> {
     if !features::HISTORY.is_built {
         return None;

@@ -3,10 +3,6 @@
 //! A peer can have several connections, and the router sends on the newest one that supports gossipsub. When
 //! that connection or its stream fails, the router *greets* the peer again, which repeats all subscriptions
 //! and GRAFTs, and offers it the messages that may be lost.
-//!
-//! Peers that support *notes*, the control messages of `tree.rs`, get each author's messages from one
-//! *parent*, and *choke* their other peers, which then only announce the messages. A peer has *stalled* if it
-//! reads too little. It shows that it is reading with *receipts*: see `pace.rs`.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -41,22 +37,25 @@ impl Router {
             self.peers.insert(id, peer);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        // In a large topic, connections outside the meshes come and go all the time, and each offer would
-        // list all recent messages. So skip the offer for a peer outside the mesh that supports notes, but
-        // only with unsigned messages, which warren uses for its own signed format. That peer has a mesh of
-        // its own, and also gets missed messages by comparing its stored history with those of others.
+        // A peer that reconnects is normally offered all recent messages. In a large topic that is costly,
+        // since connections outside the meshes come and go all the time. So the offer is skipped if the peer
+        // is in no mesh, supports *notes* (the control messages of `tree.rs`), and gossipsub does not sign
+        // the messages, as in warren, which signs them in its own format. Such a peer has a mesh of its own,
+        // and also gets missed messages by comparing its stored history with those of others.
         let needs_offer = !peer.branch.supports_notes || !peer.mesh.is_empty() || self.is_signed;
         peer.has_reconnected = needs_offer && (!peer.connections.is_empty() || peer.program.is_some());
         if peer.connections.is_empty() {
             peer.mesh = TopicSet::default();
         }
         let is_behind = peer.lacks_since.is_some() || !peer.queue.is_empty() || peer.is_stalled;
-        // If the peer is up to date on an older connection, only the very latest messages can be missing.
+        // `since` is the time of the oldest message that the peer may lack if this connection fails. If the
+        // peer is up to date on an older connection, only the very latest messages can be missing.
         let since = if is_behind || peer.connections.is_empty() {
             peer.since
         } else {
             now.checked_sub(limits::REQUEST_DELAY).unwrap_or(peer.since)
         };
+        // Reset the sending state. `None` means that no messages are marked as lost yet.
         peer.restart(None);
         peer.connected_at = now;
         peer.connections.push(Connection {
@@ -185,9 +184,10 @@ impl Router {
     pub fn on_open(&mut self, id: &PeerId, knows_idontwant: bool) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.knows_idontwant = knows_idontwant;
-            // The peer may have lost its parents, so forget its chokes and push all messages again. This is
-            // done for a new stream and not for a new connection, because a connection without gossipsub,
-            // such as AutoNAT's, is no sign of such a loss.
+            // A peer that supports notes gets each author's messages from one *parent*, and *chokes* its
+            // other peers, which then only announce them. It may have lost its parents, so forget its chokes
+            // and push all messages again. This is done for a new stream and not for a new connection,
+            // because a connection without gossipsub, such as AutoNAT's, is no sign of such a loss.
             peer.branch.choked = RecentIds::default();
         }
     }
@@ -222,7 +222,7 @@ impl Router {
     /// [`Action::Send`].
     ///
     /// Report partial writes, too. The router stops sending to a peer while 32 KiB are unreported, and
-    /// detects a stalled peer by the absence of these calls.
+    /// detects a *stalled* peer, one that reads too little, by the absence of these calls.
     pub fn on_sent(&mut self, id: &PeerId, connection: ConnectionId, bytes: usize, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         if peer.connection() != Some(connection) {
@@ -245,6 +245,7 @@ impl Router {
             self.schedule_heartbeat(now);
         }
         if has_moved {
+            // A *receipt* shows that a peer is reading: see `pace.rs`.
             self.pass_receipt(id, limits::FORWARDED_RECEIPTS, now);
         }
         self.is_dirty = true;

@@ -13,11 +13,11 @@
 //! Each message is a protobuf, prefixed with its length as a varint. Source: libp2p/specs,
 //! autonat/autonat-v2.md.
 //!
-//! The test passes through a NAT or firewall that has already seen this node send packets to the server. A
-//! server with one IP address can only test whether packets from *another of its ports* are admitted, not
-//! packets from another IP address. So behind address-dependent filtering (RFC 4787, section 5), an address
-//! seems reachable to all servers. A STUN server with two addresses reveals such filtering ([`super::stun`]),
-//! and overrules the result for the QUIC address that it observed.
+//! The test can pass wrongly, because this node's NAT or firewall has already seen it send packets to the
+//! server. A server with one IP address can only test whether packets from *another of its ports* are
+//! admitted, not packets from another IP address. So behind address-dependent filtering (RFC 4787, section
+//! 5), an address seems reachable to all servers. A STUN server with two addresses reveals such filtering
+//! ([`super::stun`]), and overrules the result for the QUIC address that it observed.
 //!
 //! - [`client`] decides which address to test, when, and with which server, and evaluates the results.
 //! - [`server`] decides which requests to accept, and which address to dial.

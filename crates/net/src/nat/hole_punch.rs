@@ -7,8 +7,8 @@
 //! dialled only if [`Networks::may_dial`](crate::scope::Networks) allows it.
 //!
 //! If two peers reach each other through a relay at the same time, both initiate, but they keep only one
-//! agreement. Otherwise both would take the same role over TCP, where all four dials result in one
-//! connection.
+//! agreement. Otherwise each would dial twice, once in each role. Over TCP those four dials result in one
+//! connection, on which both peers could take the same role in the handshake.
 
 pub mod dcutr;
 pub mod limits;
@@ -102,6 +102,7 @@ impl Attempts {
 impl HolePunch {
     /// Creates the subsystem. `datagrams` receives the punch packets that arrive at the QUIC sockets.
     pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
+        // The `true` below makes the node accept inbound DCUtR streams from the start.
         HolePunch {
             dcutr: Protocol::new(streams, dcutr::PROTOCOL, limits::DCUTR_AT_ONCE, true),
             udp: UdpPunch::new(streams, datagrams),
@@ -152,7 +153,7 @@ impl HolePunch {
         self.relayed.remove(peer);
     }
 
-    /// Handles a failed dial. If it was the last dial of an attempt, the attempt counts as missed.
+    /// Handles a failed dial. Once all dials of an attempt have failed, the metrics count it as missed.
     pub fn on_dial_failure(
         &mut self,
         peer: Option<PeerId>,
@@ -341,7 +342,7 @@ impl HolePunch {
     }
 
     /// Whether to respond to a peer that initiates. If both initiate at once, the one with the greater peer
-    /// ID continues.
+    /// ID continues. A node that is already responding to the peer ignores a second request.
     fn yields_to(&self, peer: &PeerId, view: &View<'_>) -> bool {
         let current = self.relayed.get(peer).and_then(|attempts| attempts.current);
         match current {
@@ -420,6 +421,7 @@ fn dials(
     let opts = |addrs| DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
     let quic: Vec<Multiaddr> = addrs.iter().filter(|addr| scope::is_quic(addr)).cloned().collect();
     let tcp: Vec<Multiaddr> = addrs.iter().filter(|addr| !scope::is_quic(addr)).cloned().collect();
+    // `override_role` makes B dial, but take the listener's part in the handshake.
     let mut dials = match role {
         DcutrRole::A => vec![opts(addrs).build()],
         DcutrRole::B => vec![opts(addrs).override_role().build()],

@@ -3,8 +3,7 @@
 //!
 //! A *check* is one round of STUN requests to the servers, and the *verdict* is the NAT behaviour that
 //! follows from it. A *punch* opens a direct path between two peers by sending datagrams, the *probes*, to
-//! predicted or guessed ports of their NATs. An *uplink* is one of the machine's IPv4 default routes. An
-//! *examination* tests which uplink works, by sending probes to the configured peers.
+//! predicted or guessed ports of their NATs.
 
 use std::time::Duration;
 
@@ -60,8 +59,8 @@ pub const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
 /// together.
 pub const SURVEY_STRAGGLERS: Duration = Duration::from_millis(100);
 
-/// Minimum time from the start of a failed survey until a later check may start another one. It ends before
-/// the second UDP punch to a peer.
+/// Minimum time from the start of a failed survey until a later check may start another one. It is short
+/// enough to be over before this node makes its second UDP punch to a peer.
 pub const SURVEY_RETRY: Duration = Duration::from_secs(30);
 
 /// Interval at which a survey round reads its sockets. Short compared with a round trip.
@@ -92,15 +91,18 @@ pub const PUNCH_SEARCH_LINGER: usize = 75;
 /// attempts for one connection together.
 pub const PUNCH_SEARCH_BACKOFF: Duration = Duration::from_secs(15 * 60);
 
-/// Number of sockets that a peer behind a block opens per
-/// [`PUNCH_PROBES`](crate::nat::hole_punch::limits::PUNCH_PROBES) ports of the block, if the other peer
-/// probes only that block. The probes miss all of them less than once in 1,000 times.
+/// Number of sockets that a peer behind a block opens for every 1,024 ports of the block, if the other peer
+/// probes only that block. The other peer sends that many probes
+/// ([`PUNCH_PROBES`](crate::nat::hole_punch::limits::PUNCH_PROBES)), which miss all the sockets less than
+/// once in 1,000 times.
 pub const PUNCH_BLOCK_SOCKETS: usize = 8;
 
 /// Number of mappings that a search leaves for punches to other peers, if each mapping may occupy a port.
 /// Enough for three punches from a block of up to 1,024 ports.
 pub const PUNCH_SEARCH_RESERVE: usize = 3 * PUNCH_BLOCK_SOCKETS;
 
+// Among n random ports of a block of b, about n² / 2b pairs are equal. So a survey of the largest block needs
+// about √(2 · collisions · b) responses, which the server's burst must cover with a margin.
 const _: () = assert!(2 * (SURVEY_COLLISIONS * BLOCK_PORTS).isqrt() as u32 <= SURVEY_ANSWERS);
 
 // The hello message of a punch has 12 bits for the block size.
@@ -118,9 +120,9 @@ pub const STUN_SENDS: u32 = 7;
 /// to a silent server fails after 39.5 s.
 pub const STUN_LAST_WAIT: u32 = 16;
 
-/// Maximum number of transmissions of a filtering or mapping test. A NAT may block the response, or the
-/// destination is known only from a server's report. With 10 % loss in each direction, all three are lost in
-/// 0.7 % of tests.
+/// Maximum number of transmissions of a filtering or mapping test. It is low because silence is likely: a NAT
+/// may block the response, or the destination is known only from a server's report. With 10 % loss in each
+/// direction, all three are lost in 0.7 % of tests.
 pub const STUN_TEST_SENDS: u32 = 3;
 
 /// Wait after a test's last transmission, in multiples of [`STUN_RTO`]. A test ends after 2.5 s.
@@ -164,7 +166,8 @@ pub const STUN_FRESH: Duration = Duration::from_secs(27);
 pub const STUN_BEHAVIOUR: Duration = Duration::from_secs(60 * 60);
 
 /// Idle time after which a NAT no longer admits packets from an address that this node sent to. The longest
-/// common timeout for two-way traffic is 300 s. An earlier filtering test would wrongly succeed.
+/// common timeout for two-way traffic is 300 s. Before then, a filtering test from that address would get
+/// through, and the NAT would seem more open than it is.
 pub const STUN_QUIET: Duration = Duration::from_secs(330);
 
 /// Number of addresses for which the [`STUN_QUIET`] period is tracked.
@@ -237,7 +240,8 @@ const _: () = assert!(STUN_FRESH.as_secs() - STUN_AHEAD.as_secs() > STUN_CHECK_L
 
 const _: () = assert!(STUN_QUIET.as_secs() < STUN_BEHAVIOUR.as_secs());
 
-// This bounds the number of owners that can take tokens in the time that a bucket needs to refill.
+// A bucket is stored only until it has refilled. The global limit bounds how many owners can get a response
+// in that time, and `STUN_OWNERS` must have room for twice as many.
 const _: () = assert!(
     2 * (STUN_BURST + STUN_RATE * STUN_OWNER_BURST.div_ceil(STUN_OWNER_RATE)) as usize <= STUN_OWNERS
 );
@@ -309,8 +313,8 @@ pub const PORTMAP_REQUEST_BURST: u32 = 4 * PORTMAP_MAPPINGS as u32;
 /// Interval between requests once [`PORTMAP_REQUEST_BURST`] is spent.
 pub const PORTMAP_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Minimum and maximum interval between early renewals of all mappings. The interval doubles while their
-/// causes keep appearing, as they do if the gateway's clock is wrong.
+/// Minimum and maximum interval between early renewals of all mappings. The interval doubles while there are
+/// new causes for such renewals, as there are if the gateway's clock is wrong.
 ///
 /// The causes are a response or UPnP notification that suggests a restart, a failed reachability test and,
 /// with an interval of its own, a peer that connects through a relay. A restart that PCP or NAT-PMP announces
@@ -412,7 +416,9 @@ const _: () = assert!(4 * UPNP_HTTP.as_secs() <= UPNP_JOB.as_secs());
 
 const _: () = assert!(UPNP_SEARCH_AGAIN.as_millis() + 1000 < UPNP_SEARCH.as_millis());
 
-/// Maximum number of default routes used as uplinks. Each dead one delays failover by the time of its probes.
+/// Maximum number of *uplinks*, which are the machine's IPv4 default routes. An *examination* tests which
+/// uplink works, by sending probes to the configured peers. Each dead one delays failover by the time of its
+/// probes.
 pub const UPLINKS: usize = 4;
 
 /// Delay between a change notification from the kernel and reading the routes. The kernel reports an
@@ -434,7 +440,8 @@ pub const UPLINK_PROBES: usize = 4;
 /// Interval between probes. All probes together leave TCP enough time to retransmit its SYN.
 pub const UPLINK_PROBE_PACE: Duration = Duration::from_millis(400);
 
-/// Minimum interval between examinations of a working uplink. Dials to dead peers look like a dead uplink.
+/// Minimum interval between examinations of a working uplink. It is needed because failed dials to dead peers
+/// make the uplink look dead.
 pub const UPLINK_PAUSE: Duration = Duration::from_secs(5);
 
 /// Interval between examinations of a dead uplink, and minimum interval between searches for a NAT64. The

@@ -14,7 +14,9 @@ const EMPTY: &[u8] = br"\c";
 /// Appends a text to `line`, for output to a pipe. A line break becomes a space, so that JSON keeps its
 /// meaning. Other control characters except tab become U+FFFD, since the pipe may lead to a terminal.
 pub(in crate::app::frontend) fn flatten(text: &str, line: &mut Vec<u8>) {
-    // Fast path. In UTF-8, every control character begins with a byte below 0x20, 0x7f or 0xc2.
+    // Fast path. In UTF-8, the first byte of a control character is below 0x20, or is 0x7f (DEL) or 0xc2
+    // (U+0080 to U+009F). `plain_length` always stops below 0x20, and takes exactly three more bytes to stop
+    // at, so 0xc2 is repeated. `false` lets spaces and other non-ASCII bytes pass.
     if scan::plain_length(text.as_bytes(), [0x7f, 0xc2, 0xc2], false) == text.len() {
         return line.extend_from_slice(text.as_bytes());
     }
@@ -37,6 +39,7 @@ pub(in crate::app::frontend) fn write(bytes: &[u8], line: &mut Vec<u8>) {
         for c in chunk.valid().chars() {
             let mut space = [0; 4];
             let bytes = c.encode_utf8(&mut space).as_bytes();
+            // U+061C, the Arabic letter mark, is an invisible direction mark that `unprintable` omits.
             if c == '\\' || c == '\u{61c}' || unprintable(c) {
                 escape(bytes, line);
             } else {

@@ -5,9 +5,7 @@
 //! parsing is shared with `pubsub`.
 //!
 //! A *subject* is a label such as `kitchen/temp` on data for programs, and a *retained* message is the one
-//! that is kept as the current value of its subject. A *cursor* records how far the room has been read, and
-//! each event has a *position* that advances it. A *gap* is a report that messages are missing and could not
-//! be fetched; with `--late`, they are still printed if they arrive later.
+//! that is kept as the current value of its subject.
 
 use std::{
     io,
@@ -124,7 +122,8 @@ struct Subscriber {
     room: Room,
     /// Selects data by its subject. Without a pattern, chat texts are printed.
     pattern: Option<Pattern>,
-    /// The file of `--cursor`.
+    /// The file of `--cursor`. A *cursor* records how far the room has been read, and each event has a
+    /// *position* that advances it.
     file: Option<CursorFile>,
     /// The number of messages after which to exit.
     count: Option<usize>,
@@ -149,13 +148,14 @@ impl Subscriber {
         self.client.enable_room_warnings(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
-        // Let the node join a batch into one event, unless the format needs an event per message. A cursor
-        // does, since it advances after each one.
+        // Let the node join a batch of messages into one event, with a line for each. JSON and terminal
+        // output need an event per message, and so does a cursor, since it advances after each one.
         let joins_batches = !self.is_json && !self.is_terminal && self.file.is_none();
         let follow = in_room("follow").flag("last", starts_with_retained).flag_if("joined", joins_batches);
         let wants_late = matches!(start, Start::WithLate(_));
         commands.push(with_start(follow, &start));
-        // Send `listen` last, since a publisher on this node may be waiting for a listener.
+        // Send `listen` last, since a publisher on this node may be waiting for a listener. With `live` off,
+        // the node does not leave out its history events.
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
         // This is the answer to `follow`, the last command but one.
@@ -223,7 +223,8 @@ impl Subscriber {
     }
 
     /// Handles an event from the node, and passes a selected message to [`Self::print`]. Returns whether to
-    /// continue. `retained` holds the retained messages that were printed at the start.
+    /// continue. `is_following` is false for a node of 0.2, which lacks `follow`. `retained` holds the
+    /// retained messages that such a node has returned at the start, and that are printed already.
     fn on_event(
         &mut self,
         event: &ReceivedLine,
@@ -232,6 +233,8 @@ impl Subscriber {
     ) -> Result<bool, CtlError> {
         let ReceivedLine { line, value } = event;
         let position = value.text("position");
+        // Whether the event belongs to this subscription. An event from `follow` has a position, or is marked
+        // `unordered`. A node of 0.2 sends the events of all rooms, and marks earlier messages as `history`.
         let is_ours = if is_following {
             !position.is_empty() || value.has("unordered")
         } else {
@@ -249,6 +252,8 @@ impl Subscriber {
             "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
                 self.print(value, line)?
             }
+            // A *gap* reports messages that are missing and could not be fetched. With `--late`, they are
+            // still printed if they arrive later.
             "gap" if is_ours && self.is_json => self.write(format!("{line}\n").as_bytes())?,
             "gap" if is_ours => {
                 print_error(&display::gap(value));
@@ -380,7 +385,8 @@ fn with_start(follow: Object, start: &Start) -> Object {
 
 /// Catches signals, so that the process is not killed between printing a message and recording its position.
 fn catch_signals() -> io::Result<Signals> {
-    // Leave SIGHUP ignored under `nohup`. It is the lowest bit of the mask.
+    // Leave SIGHUP ignored under `nohup`. It is the lowest bit of `SigIgn`, the mask of ignored signals. The
+    // argument of `Signals::stop` is whether to catch SIGHUP, too.
     let status = files::system_text("/proc/self/status");
     let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
     Signals::stop(ignored.unwrap_or(0) & 1 == 0)

@@ -7,9 +7,12 @@ use crate::engine::{api::Holder, settings::Grantee};
 /// Encodes a peer or a room with the permissions that it has at this node.
 ///
 /// A peer can have three names: `name` as a contact, `device` in a private room's member list, and `leaf` as
-/// a small device that reaches a room through this node. `rights` are the stored permissions that apply now,
-/// `byName` those that are tied to the name in a member list, and `configured` those from the node's options.
-/// `namings` are the entries of member lists to which the name in the command has resolved.
+/// a small device that reaches a room through this node.
+///
+/// There are three lists of permissions: `rights` are the stored ones that apply now, `byName` those that are
+/// tied to the peer's name in a member list, and `configured` those from the node's options.
+///
+/// `namings` are the entries of member lists that match the name which the user gave in the command.
 pub(super) fn holder(holder: &Holder) -> String {
     let object = match &holder.grantee {
         Grantee::Peer(peer) => Object::new().show("peerId", peer),

@@ -7,12 +7,8 @@
 //!
 //! - A *series* is the numbered sequence of envelopes that a broker sends between its start and its stop. An
 //!   envelope's *position* is its series and its number.
-//! - The *log* is the room's messages in the order in which this node delivers them. A *gap* is a report that
-//!   some are missing.
-//! - The *journal* is the file in which sessions survive a crash, and a *commit* is one write to it.
+//! - The *log* is the room's messages in the order in which this node delivers them.
 //! - Of two retained messages on one topic, the one with the higher *rank* wins. The room assigns the ranks.
-//! - A *leaf* is a node that takes part in the room only through one member, its *hub*. A message to a leaf
-//!   is called a *command*.
 
 mod catching_up;
 mod commits;
@@ -82,7 +78,8 @@ pub(super) struct Broker {
     allowance: MemoryAllowance,
     /// The clients' messages that wait to be sent to the room.
     pub(super) outbox: Outbox,
-    /// The progress of the journal.
+    /// The progress of the *journal*, the file in which sessions survive a crash. A *commit* is one write to
+    /// it.
     pub(super) commits: Commits,
     /// Where the node keeps the room's messages.
     pub(super) history: HistoryKind,
@@ -95,8 +92,8 @@ pub(super) struct Broker {
     pub(super) room: RoomState,
     /// Whether the stored sessions cannot be read yet. Persistent clients are refused meanwhile.
     pub(super) lacks_sessions: bool,
-    /// Set if this node is a leaf in the room. Clients can then publish only small payloads, under the leaf's
-    /// name.
+    /// Set if this node is a *leaf*, which takes part in the room only through one member, its *hub*. Clients
+    /// can then publish only small payloads, under the leaf's name.
     pub(super) leaf: Option<LeafRoom>,
     /// `--mqtt-site`: whether a leaf prefixes its clients' topics with its name.
     pub(super) is_site: bool,
@@ -126,7 +123,7 @@ pub(super) struct Broker {
     next_warning: Uptime,
     /// The state behind the topics under `$SYS`.
     system: SystemTopics,
-    /// Whether some envelopes of the room have been missed.
+    /// Whether the node has reported a *gap*, which means that some envelopes of the room have been missed.
     pub(super) has_gap: bool,
     pub(super) counts: Counts,
     /// The peer ID of this node.
@@ -292,8 +289,8 @@ impl Broker {
 
     /// Whether the server should read from a connection.
     ///
-    /// A connection that waits for its password check is still read, so that it does not use up a check if
-    /// the client has gone.
+    /// A connection without a session is read even while it is paused, if its password may not be checked
+    /// yet. The server thus notices if the client has gone, and spends no check on it.
     pub(super) fn wants_input(&self, from: &Connection) -> bool {
         // Reading the end of the stream would discard output that waits for a commit.
         !from.is_paused && from.commit.is_none()
@@ -315,14 +312,17 @@ impl Broker {
             if self.on_payload(&mut rest, from)? {
                 continue;
             }
+            // The first packet must be a CONNECT, and no later one may be.
             if from.session.is_none() != (first_byte == CONNECT) {
                 return Err(Reason::Protocol);
             }
+            // `missing` counts the bytes of the packet that follow the first `length` ones.
             let Some((body, length, missing)) = packet::frame(rest)? else { break };
             from.is_paused = from.is_not_reading() || self.must_wait(first_byte, from);
             if !from.is_paused {
                 if let Some(slot) = from.session {
                     self.on_client_packet(slot);
+                    // The high four bits are the packet's type, and the low four are the flags of a PUBLISH.
                     if first_byte & 0xf0 == PUBLISH {
                         self.on_publish(first_byte, body, missing, slot, from)?;
                     } else {
@@ -423,6 +423,10 @@ impl Broker {
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         // `is_earlier`: the message is from before this node joined the room, or from long ago.
         // `is_outdated`: it is a retained message whose replacement is in the log already.
+        // `position`: a step of the reader's cursor, or `None` if the message came too late to be in order.
+        // It is unrelated to `data.position()`, which is the position in a series.
+        // The last argument of `on_retained` is `true` to update only the broker's copy of the retained
+        // messages, and `false` to tell the subscribers of a change, too.
         let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated, .. } = envelope;
         let Some(data) = message.content.data() else { return };
         if message.content.is_chat() {
@@ -431,8 +435,9 @@ impl Broker {
         self.work += 1;
         if let Some(in_series) = data.position() {
             if self.local.is_some() && message.author == self.local {
-                // Messages of this node's clients are usually in the queues already, even those from before a
-                // restart.
+                // Messages of this node's clients are usually in the sessions' queues already, even those
+                // from before a restart. A series from `MQTT_UNQUEUED_SERIES` up is an exception: it was sent
+                // while the stored sessions could not be loaded.
                 self.outbox.on_found_in_room(in_series);
                 let is_queued =
                     !self.may_lack_own_messages && in_series.series < limits::MQTT_UNQUEUED_SERIES;
@@ -598,10 +603,9 @@ impl Broker {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
                 continue;
             };
-            // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored
-            // before a restart.
-            // `taken_ms` is set if the message has crossed between a hub and a leaf, and `is_downward` is
-            // whether it is addressed to leaves.
+            // A *command* is a message to a leaf. The link to the hub drops stale ones, but the leaf cannot
+            // tell the age of one that it stored before a restart. `taken_ms` is set if the message has
+            // crossed between a hub and a leaf, and `is_downward` is whether it is addressed to leaves.
             let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);
@@ -683,7 +687,8 @@ impl Broker {
         self.counts.add(Count::MessagesIn, 1);
         self.counts.add(Count::PayloadIn, message.payload_bytes());
         if message.topic.starts_with(SYSTEM) {
-            // A bridge's state is one digit.
+            // Only a bridge (another broker that connects as a client) may publish under `$SYS`, and only its
+            // own state, which is one digit. The last argument is the QoS.
             self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
             return true;
         }
@@ -724,7 +729,8 @@ impl Broker {
             if self.fits_envelope(&deletion) {
                 self.store(&message);
             } else if let Some(known) = self.retained.get(subject) {
-                // The topic has come from a subject under `all/`, and is too long for the leaf's name.
+                // A leaf has received this topic under `all/`, which addresses all leaves. With the leaf's
+                // name it is too long for an envelope, so it is deleted only in the broker's copy.
                 self.retained.insert(&message, known.version, true);
             }
         }
@@ -775,7 +781,8 @@ impl Broker {
     }
 }
 
-/// Returns the version of a retained message that the room has stored with this rank.
+/// Returns the version of a retained message that the room has stored with this rank. The last four bytes of
+/// the peer ID stand for the author.
 fn version(message: &Message, rank: u64) -> Version {
     let author = message.author.map(|author| author.to_bytes()).unwrap_or_default();
     Version::Stored(rank, author.last_chunk().map_or(0, |end| u32::from_be_bytes(*end)))

@@ -56,7 +56,8 @@ impl Mail {
         for active in self.routes.iter_mut().filter(|active| active.route.hop == peer) {
             active.current_offer = None;
         }
-        // Ask the mailbox whether it is configured to hold this node's mail.
+        // Ask the mailbox whether it is configured to hold this node's mail. A request with an owner and no
+        // letter means that.
         if self.config.is_mailbox(&peer)
             && let Some(Card { token, .. }) = self.card()
         {
@@ -92,6 +93,7 @@ impl Mail {
             && self.protocol.has_room()
             && take_token(&mut self.rates.typing_out, &TYPING, peer, now)
         {
+            // An empty request means that this node's user is typing.
             self.request(peer, Request::default(), |_, _| Outcome::Nothing);
         }
     }
@@ -161,6 +163,7 @@ impl Mail {
             .filter(|letter| !letter.is_changed)?;
         let hop = route.hop;
         let request = if hop == letter.to {
+            // A mailbox that hands over another peer's letter names the recipient as the owner.
             let owner = if letter.from == self.store.local { Vec::new() } else { hop.to_bytes() };
             Request { letter: letter.data.clone(), owner, token: Vec::new() }
         } else {

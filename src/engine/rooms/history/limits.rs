@@ -2,11 +2,9 @@
 //! here because they are part of the library's published API, or because several modules share them. An
 //! exchange covers one *window* of timestamps, and consists of *steps*.
 //!
-//! A *neighbour* is a member of a room to which this node is connected. An *envelope* is a signed message as
-//! it travels. A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A
-//! *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. Of two such values, the one with the greater *version* wins. A *page* is one part of the
-//! answer to a query. Numbers such as 0.2 are releases of warren.
+//! A *neighbour* is a member of a room to which this node is connected. A *retained value* is the message
+//! that members keep as the current one of its *subject*, a label such as `kitchen/temp`. Numbers such as 0.2
+//! are releases of warren.
 
 use std::time::Duration;
 
@@ -24,11 +22,11 @@ pub const HISTORY_ENTRIES: usize = 5000;
 /// Maximum number of messages and retained values in one window.
 pub(crate) const HISTORY_WINDOW: usize = HISTORY_ENTRIES - RETAINED_SUBJECTS;
 
-/// Bytes that a message in memory costs beside its envelope: its entry, spare capacity, and the allocator's
-/// overhead.
+/// Bytes that a message in memory costs beside its *envelope*, the signed form in which it travels: its
+/// entry, spare capacity, and the allocator's overhead.
 pub(crate) const HISTORY_ENTRY_BYTES: usize = 128;
 
-/// A full room evicts its size divided by this at once.
+/// A full room evicts 1/32 of its size at once, since each eviction scans all its messages.
 pub(crate) const EVICTION_DIVISOR: usize = 32;
 
 /// Maximum number of authors without a remaining message for which a room remembers what it has evicted, at
@@ -39,8 +37,9 @@ pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 /// Later versions limit only their bytes.
 pub const RETAINED_SUBJECTS: usize = 1000;
 
-/// Maximum number of neighbours that a writer asks for the version of a subject. Some may run older versions,
-/// or have just started themselves.
+/// Maximum number of neighbours that a node asks for a subject's *version* before it writes a retained value.
+/// Of two values, the one with the greater version wins. Several neighbours are asked, since some may run an
+/// older release, or have just started themselves.
 pub(crate) const INQUIRY_PEERS: usize = 8;
 
 /// How long a retained value waits for the first answer about its version: two round trips on a bad mobile
@@ -50,8 +49,8 @@ pub(crate) const INQUIRY_PATIENCE: Duration = Duration::from_secs(3);
 /// How long the value waits for the other answers after the first one.
 pub(crate) const INQUIRY_GRACE: Duration = Duration::from_millis(500);
 
-/// How long the answers also apply to further values of the subject, so that a pipe does not wait at each
-/// line.
+/// How long the answers also apply to further values of the subject, so that values which are piped in line
+/// by line do not each wait for answers.
 pub(crate) const INQUIRY_VALID: Duration = INQUIRY_PATIENCE.saturating_add(INQUIRY_GRACE);
 
 /// How long a neighbour that gave no answer is not asked again, so that it does not delay each value.
@@ -81,7 +80,7 @@ pub const HISTORY_RANGE_BYTES: u64 = 32 * 1024;
 /// Maximum number of messages that one step asks for, at 32 bytes each.
 pub const HISTORY_WANTED: usize = 1024;
 
-/// Maximum bytes of the messages in one step: most of a window of yamux.
+/// Maximum bytes of the messages in one step: most of yamux's receive window.
 pub const HISTORY_STEP_BYTES: usize = 192 * 1024;
 
 /// Maximum bytes of a whole step, with a length of 2 bytes before each message.
@@ -103,17 +102,17 @@ pub const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
 /// Bytes of waiting messages beyond which they are written at once.
 pub const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 
-/// The number of files of 0.2 at which they are compacted. For a large history it is four times as many files
-/// as the history would fill.
+/// The number of history files in the format of 0.2 at which they are compacted. For a large history, the
+/// limit is instead four times the number of files that the history would fill.
 pub const HISTORY_FILES: usize = 32;
 
-/// Maximum number of lines by which a page may exceed its limit in order to complete a millisecond. An author
-/// chooses its timestamps, and could otherwise have a whole history unpacked at once. So many lines take some
-/// 8 MB, beside their texts.
+/// Maximum number of *lines* (messages) by which a *page*, one part of the answer to a query, may exceed its
+/// limit in order to include all lines of its last millisecond. An author chooses its timestamps, and could
+/// otherwise have a whole history unpacked at once. This many lines take some 8 MB, beside their texts.
 pub(crate) const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
 
-/// A page may exceed its limit by one line for so many bytes of `--keep-bytes`, if that is more than
-/// [`HISTORY_PAGE_SURPLUS`].
+/// Raises [`HISTORY_PAGE_SURPLUS`] for a large history: the surplus is
+/// `max(HISTORY_PAGE_SURPLUS, keep_bytes / HISTORY_PAGE_LINE_BYTES)` lines, with the value of `--keep-bytes`.
 pub(crate) const HISTORY_PAGE_LINE_BYTES: usize = 256;
 
 /// Maximum number of concurrent exchanges that this node begins. Each has a stream and a task, and takes up
@@ -140,11 +139,11 @@ pub const HISTORY_TIMEOUT: Duration = Duration::from_secs(64);
 /// How long a peer may take for one step. If it takes longer, the next exchange is tried with another peer.
 pub const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
 
-/// How often the window is halved after a slow exchange. It then has 32 kB, and twice that passes in time at
-/// 64 kbit/s.
+/// How many times a window's size in bytes, normally about 1 MB, is halved after a slow exchange. It then has
+/// 32 kB, and twice that passes in time at 64 kbit/s.
 pub(crate) const HISTORY_HALVINGS: u8 = 5;
 
-/// How often the window is halved while memory is short. It then has 128 kB.
+/// How many times a window's size in bytes is halved while memory is short. It then has 128 kB.
 pub(crate) const LOW_MEMORY_HALVINGS: u8 = 3;
 
 const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALVINGS > ENVELOPE_BYTES);
@@ -156,8 +155,8 @@ pub const HISTORY_FIRST: Duration = Duration::from_secs(10);
 /// Maximum random delay before histories are compared with a new neighbour.
 pub const HISTORY_DELAY: Duration = Duration::from_secs(1);
 
-/// How long the second of two new neighbours waits for the first to begin an exchange, before it begins one
-/// itself. The first may be flooded with requests.
+/// Of two new neighbours, the one with the greater peer ID begins the exchange. The other one waits this long
+/// and then begins one itself, since the first may be flooded with requests.
 pub const HISTORY_SECOND: Duration = Duration::from_secs(5);
 
 /// The additional delay of a node with more than `ROOM_LINKS` neighbours. By then most such connections are
@@ -220,7 +219,8 @@ pub(crate) const QUERY_ENTRIES: usize = 256;
 /// Maximum bytes of envelopes in a page: enough to fill a reader's queue.
 pub(crate) const QUERY_BYTES: usize = 128 * 1024;
 
-/// Maximum number of runs in a page, and so in one exchange, at some 50 bytes each.
+/// Maximum number of runs in a page, and so in one exchange, at some 50 bytes each. A *run* is the series of
+/// messages that an author numbers from 0 after a start.
 pub(crate) const QUERY_RUNS: usize = 256;
 
 /// The number of runs of a room that stay in memory even if none of their messages does, at [`RUN_BYTES`]

@@ -1,13 +1,9 @@
 //! The data that passes between the node's loop and the history on disk: the changes to store, and what the
-//! database returns when it is opened. The archive passes these types between the two threads.
+//! database returns when it is opened. The archive passes these types between the loop's thread and the
+//! database's thread.
 //!
-//! An *entry* is a stored message, and its *envelope* is its signed data. A *run* is the series of messages
-//! (*lines*) that an author numbers from 0 after a start. A room's *ledger* records which of each author's
-//! numbered messages have arrived. An *offset* is a position in a room's *log*, which has the room's messages
-//! in the order of their delivery. A *retained value* is the message that members keep as the current one of
-//! its *subject*, a label such as `kitchen/temp`. A *floor* summarises the runs that the history has
-//! forgotten, so that their lines are not accepted twice. The *steady time* is this node's count of the
-//! milliseconds for which it has been running. Numbers such as 0.2 are releases of warren.
+//! An *entry* is a stored message (also called a *line*), and its *envelope* is its signed data. An *offset*
+//! is a position in a room's *log*, which has the room's messages in the order of their delivery.
 
 use std::time::Duration;
 
@@ -28,13 +24,17 @@ pub(crate) enum Write {
     /// Sets the offset of a stored message that has waited for earlier ones, and has been appended to the
     /// log.
     Offset(Timestamp, MessageId, (u64, Origin)),
-    /// Stores the retained value of a subject. It stays until it is replaced or released.
+    /// Stores a *retained value*: the message that members keep as the current one of its *subject*, a label
+    /// such as `kitchen/temp`. It stays until it is replaced or released.
     Retain(Entry),
-    /// Removes the retained value of a subject, which the history in memory has dropped.
+    /// Removes the retained value of the subject with this hash, because the history in memory has dropped
+    /// it.
     Release(u64),
-    /// Stores the record of a run, [merged](Run::merge) with the one that the room has already.
+    /// Stores the record of a run, [merged](Run::merge) with the one that the room has already. A *run* is
+    /// the series of messages that an author numbers from 0 after a start.
     Run(Box<Run>),
-    /// Stores the counts and the encoded state of the room's ledger: see [`StoredRoom`].
+    /// Stores the counts and the encoded state of the room's *ledger*, which records which of each author's
+    /// numbered messages have arrived. See [`StoredRoom`] for the fields.
     Counts { length: u64, changes: u64, state: Vec<u8> },
     /// Records whether the room has lines of this node that no other member has yet.
     HasQueue(bool),
@@ -46,7 +46,7 @@ pub(crate) enum Write {
     Forget,
 }
 
-/// The node's decision about a message in a file of 0.2 or 0.3.
+/// The node's decision about a message in a history file of warren 0.2 or 0.3.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly all are messages, and none is kept")]
 pub(crate) enum Import {
@@ -64,7 +64,8 @@ pub(crate) type Identify<'a> = &'a dyn Fn(&[u8]) -> Option<(Room, PeerId)>;
 /// The contents of a database that has just been opened, as earlier starts have left them.
 #[derive(Debug, Default)]
 pub(crate) struct Opened {
-    /// The steady time just after the latest commit. The node's steady clock continues from here.
+    /// The *steady time* just after the latest commit. That is this node's count of the milliseconds for
+    /// which it has been running, and it continues from here.
     pub(crate) steady: Steady,
     /// The age limit in force: that of `--keep`, or else that of an earlier start.
     pub(crate) age: Duration,
@@ -90,6 +91,8 @@ pub(crate) struct StoredRoom {
     pub(crate) extent: Extent,
     /// The most recently changed runs, [`RUNS`](super::limits::RUNS) at most.
     pub(crate) runs: Vec<Run>,
+    /// The *floors*, which summarise the runs that the history has forgotten, so that their lines are not
+    /// accepted twice.
     pub(crate) floors: Floors,
     pub(crate) retained: Vec<Entry>,
     /// The messages that have no offset yet, sorted by timestamp.

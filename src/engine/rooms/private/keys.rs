@@ -1,9 +1,8 @@
 //! Cryptographic building blocks of private rooms: key derivation with HKDF-SHA256, ChaCha20-Poly1305 with
-//! single-use keys, and the key pairs of members, invitations and recovery codes. Ed25519 keys sign, and
-//! others *seal* (encrypt) to X25519 keys.
+//! single-use keys, and the key pairs of members, invitations and recovery codes. Each of these has an
+//! Ed25519 key with which it signs, and an X25519 key to which others *seal* (encrypt).
 //!
-//! A *recovery code* is a secret that makes any node an owner of a room. A *notice* is the room's signed
-//! state, whose secrets are sealed to each reader. A *keeper* stores a room's messages but cannot read them.
+//! A *notice* is the room's signed state, whose secrets are sealed to each reader.
 
 use hkdf::Hkdf;
 use libp2p::{PeerId, identity::Keypair};
@@ -36,7 +35,7 @@ impl Derivation {
         Derivation(Hkdf::new(Some(purpose), secret))
     }
 
-    /// Derives a secret. `label` names its use, and `context` is further context.
+    /// Derives a secret. `label` names its use. HKDF's `info` is `label` followed by `context`.
     pub(crate) fn secret(&self, label: &[u8], context: &[u8]) -> Result<Zeroizing<KeyBytes>, FrameError> {
         self.bytes(&[label, context])
     }
@@ -116,7 +115,8 @@ pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<K
     shared.was_contributory().then(|| shared.to_bytes().into())
 }
 
-/// The keys of an invitation, a keeper, or a member: one to sign, and one to which others encrypt.
+/// The keys of an invitation, a member, or a *keeper* (which stores a room's messages but cannot read them):
+/// one to sign, and one to which others encrypt.
 pub(super) struct PartyKeys {
     pub(super) signer: Keypair,
     /// The X25519 secret key.
@@ -141,7 +141,7 @@ impl PartyKeys {
     }
 }
 
-/// The keys of a recovery code.
+/// The keys of a *recovery code*, a secret that makes any node an owner of a room.
 pub(super) struct CodeKeys {
     pub(super) signer: Keypair,
     /// The public half of `signer`.
@@ -154,7 +154,8 @@ pub(super) struct CodeKeys {
 }
 
 impl CodeKeys {
-    /// Derives the keys as warren 0.4 does, without binding them to the room's first key.
+    /// Derives the keys as warren 0.4 does: they depend only on the code. [`Self::bind`] makes them depend on
+    /// the room's first key, too.
     pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
         let signer = keys.signer()?;
@@ -162,7 +163,8 @@ impl CodeKeys {
         Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: PartyKeys::new(&reader)?.seal_key() })
     }
 
-    /// Binds `reader` to a room whose first owners' key is `root`. The signing key stays the same.
+    /// Makes `reader` and `seal` depend on `root`, the room's *first key*: the first key that its owners had.
+    /// The signing key stays the same.
     pub(super) fn bind(self, root: &[u8]) -> Result<Self, FrameError> {
         let reader = bound_reader(&self.reader, root)?;
         Ok(CodeKeys { reader, seal: PartyKeys::new(&reader)?.seal_key(), ..self })

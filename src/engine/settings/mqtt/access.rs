@@ -122,7 +122,8 @@ impl MqttFiles {
         *self.obstacle.lock() = None;
     }
 
-    /// Passes the files of a reload to the server, and adds the options of those that differ to `changed`.
+    /// Passes the content of `new`, which a reload has read, to the server. For each file that has changed,
+    /// adds the name of its option, such as `mqtt-acl`, to `changed`.
     pub(crate) fn follow(&mut self, new: &MqttFiles, changed: &mut Vec<String>) {
         for file @ (option, _) in &new.hashes {
             if !self.hashes.contains(file) && !changed.iter().any(|other| other == option) {
@@ -217,6 +218,7 @@ fn parse_acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
     for (number, line) in entries(text) {
         let (word, rest) = first_word(line);
         match word.to_ascii_lowercase().as_str() {
+            // A known user's name is taken whole, even if a part of it looks like a comment.
             "user" if access.users.iter().any(|user| user.name == rest) => user = rest,
             "user" if !rest.is_empty() => user = without_comment(rest),
             word => lines.push(parse_acl_line(word, rest, user).ok_or_else(|| {
@@ -234,6 +236,7 @@ fn parse_acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
 fn parse_acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
     let (first, filter) = first_word(rest);
     let (rights, filter) = match first.to_ascii_lowercase().as_str() {
+        // A single word is the filter. Without a permission, it may be read and written.
         _ if filter.is_empty() => (AclLine::READ | AclLine::WRITE, first),
         "readwrite" => (AclLine::READ | AclLine::WRITE, filter),
         "read" => (AclLine::READ, filter),

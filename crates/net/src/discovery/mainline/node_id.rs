@@ -30,8 +30,9 @@ pub(super) fn shared_bits(&[a, b, c, d, ..]: &Id) -> u32 {
 /// preceding ones.
 ///
 /// Marked nodes are not queried. libtorrent tells other nodes about a client that has put a value, even
-/// though the client is read-only. A warren node in one home would then query the one in another home. A
-/// plain Linux gateway gives its port away to such a packet if it arrives before the hole punch.
+/// though the client is read-only. A warren node in one home would then query the one in another home. If
+/// that query arrives before the hole punch, a plain Linux gateway reserves the port for it, and maps its own
+/// node's punch to another port.
 pub(super) fn marked(mut id: Id) -> Id {
     let mark = hash(&id[3..15], b"warren");
     id[15..19].copy_from_slice(&mark[..4]);
@@ -43,6 +44,8 @@ pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
     if !scope::is_public(ip) {
         return id;
     }
+    // As BEP 42 prescribes: mask the address, put the lowest 3 bits of the ID's last byte into its top 3
+    // bits, and take the first 21 bits of the CRC-32C of the result.
     let (mut masked, len) = match ip {
         IpAddr::V4(ip) => (u64::from(ip.to_bits() & 0x030f_3fff) << 32, 4),
         IpAddr::V6(ip) => ((ip.to_bits() >> 64) as u64 & 0x0103_070f_1f3f_7fff, 8),

@@ -137,6 +137,7 @@ impl Resolver {
         for full in conf.names(name) {
             let ask = |kind| self.ask_servers(conf, &full, kind, until);
             let found = if with_v6 { race(ask(RecordType::Aaaa), ask(kind)).await } else { ask(kind).await };
+            // If no name has records, report the first error other than `NoSuchName`, if there is one.
             match (found, &failure) {
                 (Ok(records), _) => return Ok(records),
                 (Err(LookupError::NoSuchName { .. }), _) => {}
@@ -188,6 +189,7 @@ impl Resolver {
                         timeout(left(end), poll_fn(|cx| Exchange::poll_any(&mut exchanges, &query, cx))).await
                     }
                 };
+                // `reply` is `None` after a timeout. A truncated answer is fetched again over TCP.
                 let (from, reply) = match received {
                     None if turn == turns => break,
                     None => (asked, None),
@@ -280,6 +282,7 @@ impl Exchange {
     }
 
     fn poll(&mut self, query: &Query, cx: &mut Context<'_>) -> Poll<io::Result<ParsedResponse>> {
+        // The extra byte reveals a datagram that exceeds the limit.
         let mut buf = [0; limits::DNS_UDP_BYTES + 1];
         while self.strays < limits::DNS_STRAYS {
             let length = ready!(self.socket.poll_read(cx, |socket| socket.recv(&mut buf)))?;
@@ -352,11 +355,14 @@ fn keep_family(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAdd
 async fn race<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record> {
     let v6 = pin!(v6);
     let v4 = pin!(v4);
+    // `first` is the result that came first, `is_v6` is whether it is that of IPv6, and `wait` is the time
+    // that the other lookup then gets.
     let (first, other, is_v6, wait) = match select(v6, v4).await {
         // A route for IPv6 often leads nowhere, so IPv4 is worth a longer wait.
         Either::Left((first, other)) => (first, other, true, limits::DNS_TRY_TIMEOUT),
         Either::Right((first, other)) => (first, other, false, limits::DNS_OTHER_FAMILY),
     };
+    // Connecting a UDP socket sends nothing, and fails if there is no route. The port is arbitrary.
     let has_route =
         |record: &Record| matches!(record, Record::Ip(ip) if connect_udp((*ip, 1).into()).is_ok());
     let wait = if first.iter().flatten().any(has_route) { wait } else { limits::DNS_LOOKUP_TIMEOUT };

@@ -25,6 +25,8 @@ pub(super) struct Message<'a> {
 /// Iterates over the complete messages in a buffer. Each is aligned to 4 bytes.
 pub(super) fn messages(mut rest: &[u8]) -> impl Iterator<Item = Message<'_>> {
     std::iter::from_fn(move || {
+        // `struct nlmsghdr` has 16 bytes: total length (4), kind (2), flags (2), sequence number (4), port
+        // (4).
         let len = u32_at(rest, 0)? as usize;
         let kind = u16_at(rest, 4)?;
         let flags = u16_at(rest, 6)?;
@@ -38,6 +40,7 @@ pub(super) fn messages(mut rest: &[u8]) -> impl Iterator<Item = Message<'_>> {
 /// data, aligned to 4 bytes.
 pub(super) fn attribute(mut rest: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
+        // `struct rtattr` has 4 bytes: total length (2) and kind (2).
         let len = usize::from(u16_at(rest, 0)?);
         let kind = u16_at(rest, 2)?;
         let data = rest.get(4..len)?;

@@ -61,8 +61,8 @@ pub(super) async fn dial(
 }
 
 /// Waits for an inbound connection from `target`, and opens our NAT for it in the meantime: libp2p's DCUtR
-/// specification, section "The Protocol", requires random datagrams at random intervals, from the port that the other
-/// peer dials.
+/// specification, section "The Protocol", requires random datagrams at random intervals, from the port that
+/// the other peer dials.
 ///
 /// The datagrams resemble no protocol, so that no middlebox filters them.
 pub(super) async fn punch(

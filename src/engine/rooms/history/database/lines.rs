@@ -1,9 +1,8 @@
-//! Answers `Query::Lines`: finds the messages that a member has asked for by run and number. Each wanted
-//! range is a stretch of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
+//! Answers `Query::Lines`: finds the messages that a member has asked for by run and number.
 //!
 //! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. One stored
-//! message can carry several lines. A *want* is a range of numbers in one run. A *share* is the messages of
-//! one class (chat, data or deletions) of one author. A *stretch* is a range of an index.
+//! message can carry several lines. A *want* is a range of numbers in one run. It corresponds to *stretches*,
+//! or ranges, of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
 
 use super::{
     View,
@@ -35,7 +34,8 @@ impl View<'_, '_> {
         let mut stretches = Vec::new();
         let mut starts = Vec::new();
         for want in wants.iter().filter(|want| !want.numbers.is_empty()) {
-            // The first of an author's shares is that of chat.
+            // A *share* is the messages of one class (chat, data or deletions) of one author, and has a
+            // stretch of its own. `run.0` is the author, whose first share is that of chat.
             for share in shares_of(want.run.0).into_iter().take(if want.is_chat { 1 } else { usize::MAX }) {
                 if !self.books.tally(room).is_denied(share)
                     && let Some(first) = self.first_wanted(room, share, want, after)?
@@ -49,6 +49,7 @@ impl View<'_, '_> {
                 }
             }
         }
+        // Returns the message that follows `key` in its stretch. The column `said` is the time of writing.
         let step = |key: &IndexKey| {
             let (share, want) = stretches[key.stretch as usize];
             let text = "SELECT 0, time, seq, size, number, id FROM messages INDEXED BY by_number \
@@ -77,6 +78,7 @@ impl View<'_, '_> {
                 found.next = Some(time_of(key.time));
                 return Ok(false);
             }
+            // `true` reads the message's envelope, too.
             found.entries.extend(self.message(room, key.seq, true)?);
             Ok(true)
         })?;
@@ -98,6 +100,7 @@ impl View<'_, '_> {
         let run = want.run.1 as i64;
         let mut low = i64::from(want.numbers.start);
         let mut high = i64::from(want.numbers.end);
+        // A message that begins before the wanted range may have lines in it.
         if let Some([number @ 0..=i64::MAX, lines]) =
             self.sql.first(BEFORE, &[&room, &share, &run, &low], numbers_of)?
             && number.saturating_add(lines) > low

@@ -1,11 +1,11 @@
-//! The subject prefixes (first levels) under which the members of a room have published. A hub does not admit
-//! a leaf with such a name automatically. The ledger stores the prefixes, so that a large history is searched
-//! only once.
+//! The subject prefixes under which the members of a room have published. A *subject* is a label such as
+//! `kitchen/temp`, whose prefix is `kitchen`.
 //!
-//! A *subject* is a label such as `kitchen/temp`, whose prefix is `kitchen`. A *leaf* is a device that
-//! reaches a room only through one member, its *hub*. A leaf publishes under its name, so that name must not
-//! be in use as a prefix. An *offset* is a position in a room's *log*, which has the room's messages in the
-//! order of their delivery. The *ledger* is the room's record of which messages have arrived.
+//! A *leaf* is a device that reaches a room only through one member, its *hub*. A leaf publishes under its
+//! name, so a hub does not automatically admit a leaf whose name is in use as a prefix.
+//!
+//! The prefixes are stored with the *ledger*, the room's record of which messages have arrived, so that a
+//! large history is searched only once.
 
 use std::ops::Range;
 
@@ -16,11 +16,12 @@ const MAX_PREFIXES: usize = 4096;
 /// The known prefixes of a room, and the progress of the search for more.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct UsedPrefixes {
-    /// The lower halves of the [keys](crate::base::model::leaf::name_key), with the most recently used one
-    /// last. A collision only makes a leaf wait for approval.
+    /// The lower 32 bits of each prefix's [hash](crate::base::model::leaf::name_key), with the most recently
+    /// used one last. A collision only makes a leaf wait for approval.
     #[prost(fixed32, repeated, tag = "1")]
     keys: Vec<u32>,
-    /// The offsets of the log that have yet to be searched.
+    /// `search_from..search_end` are the offsets that have yet to be searched. An *offset* is a position in
+    /// the room's *log*, which has its messages in the order of their delivery.
     #[prost(uint64, tag = "2")]
     search_from: u64,
     #[prost(uint64, tag = "3")]

@@ -30,14 +30,15 @@ use crate::{
 use libp2p::PeerId;
 
 impl PrivateRooms {
-    /// Creates an invitation for anybody, with the default terms.
+    /// Creates an invitation that gives its holders no name, with the default terms.
     pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
         self.invite_with_terms(name, role, None, Terms::default(), time)
     }
 
-    /// Makes an invitation. `guest` is the `person` or `person/device` name that its holders get. If this
-    /// node has no such name yet, and its nickname is the person of `guest`, it also names itself as a device
-    /// of that person.
+    /// Makes an invitation. `guest` is the `person` or `person/device` name that its holders get.
+    ///
+    /// If a node with the nickname `ada` invites `ada/phone`, and has no name in the room yet, it also names
+    /// itself `ada`, so that both count as devices of one person.
     pub(crate) fn invite_with_terms(
         &mut self,
         name: &Room,
@@ -60,7 +61,8 @@ impl PrivateRooms {
         let own_name = guest.filter(is_own_person).and_then(|guest| guest.person().as_str().parse().ok());
         self.edit(name, time, &mut |amendment| {
             if features::MAINLINE.is_built {
-                // A derived seed can be computed again later, to find the invitation's holders in the DHT.
+                // Replace the seed with one that this node can derive again later, when it looks for the
+                // invitation's holders in the mainline DHT.
                 secret.seed = amendment.invitation_seed().unwrap_or(secret.seed);
             }
             if let Some(name) = &own_name {
@@ -114,8 +116,8 @@ impl PrivateRooms {
         revived_rooms
     }
 
-    /// Returns the other owners that this node has not seen with a release that honours the terms of
-    /// invitations.
+    /// Returns the other owners that may ignore the terms of invitations, because this node has not seen them
+    /// run a release of warren that knows terms.
     pub(crate) fn owners_without_terms(&self, name: &Room) -> Vec<Device> {
         let (Some(known), Some(mut roster)) = (self.known(name), self.roster(name)) else {
             return Vec::new();
@@ -129,8 +131,8 @@ impl PrivateRooms {
         roster.devices
     }
 
-    /// Shortens the invitations that an owner has made under a fast clock, which could otherwise stay open
-    /// for years. `time` must come from a clock that NTP or a neighbour has confirmed.
+    /// Shortens the invitations that an owner has made while its clock was ahead, which could otherwise stay
+    /// open for years. `time` must come from a clock that NTP or a neighbour has confirmed.
     pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
         for name in self.rooms.names_of(&|known| known.is_joined && known.is_confirmed) {
             if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))
@@ -142,8 +144,8 @@ impl PrivateRooms {
         }
     }
 
-    /// Keeps an invitation open until it is used, or until [`Self::shorten_invitations`] gives it a proper
-    /// end.
+    /// Gives an open invitation the latest possible expiry, for use while this node's clock is wrong. Once
+    /// the clock is known to be right, [`Self::shorten_invitations`] gives it a proper one.
     pub(crate) fn prolong_invitation(&mut self, name: &Room, id: InvitationId, time: Timestamp) {
         if let Some(notice) = self.get(name).and_then(|access| access.prolong_invitation(id, time))
             && let Some(event) =
@@ -154,8 +156,10 @@ impl PrivateRooms {
     }
 
     /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few
-    /// seconds, so this does not wait for [`Self::tidy`]. A sole owner has the latest notice, so it does not
-    /// wait for a member to confirm its key either.
+    /// seconds, so this does not wait for [`Self::tidy`].
+    ///
+    /// This node first waits until a peer has confirmed that its room key is current. A sole owner need not
+    /// wait, since nobody else can have issued a later notice.
     pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
         let last_poll_seconds = self.seconds;
         let now_seconds = seconds(time);

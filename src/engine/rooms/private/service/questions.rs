@@ -63,7 +63,7 @@ pub(super) struct Questions {
 #[derive(Clone, Copy)]
 pub(super) enum Outcome {
     Answered,
-    /// The peer has closed the stream, and its answer would matter.
+    /// The peer has closed the stream without an answer, and the question is worth repeating.
     ClosedByPeer,
     /// The peer was silent, or the stream broke.
     Failed,
@@ -71,18 +71,20 @@ pub(super) enum Outcome {
     Abandoned,
 }
 
-/// The questions to one peer. No list but `running` has a room twice.
+/// The questions to one peer, each stored as the room that it is about. Only `running` may have a room twice.
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Room>,
     /// Number of rooms at the front of `waiting` that take priority over the questions to other peers.
     urgent_count: usize,
     running: Vec<Room>,
-    /// The rooms without an answer since the queue was last empty.
+    /// The rooms without an answer since the queue was last empty, whether the peer closed the stream or the
+    /// question failed. They are repeated once the queue is empty, if `has_answered` is set.
     unanswered: Vec<Room>,
     /// Whether the peer has answered any question since the queue was last empty.
     has_answered: bool,
-    /// The rooms whose questions have failed, for [`Questions::repeat_failed`].
+    /// The rooms whose questions have ended with `Outcome::Failed`. They stay here when the queue becomes
+    /// empty, for [`Questions::repeat_failed`].
     failed: Vec<Room>,
     /// The token bucket for `QUESTION_RATE`.
     bucket: Option<Bucket>,
@@ -150,6 +152,8 @@ impl Questions {
     /// `None` if no peer has proved the key.
     pub(super) fn confirmation_time(&self, room: &Room, known: &KnownRoom) -> Option<Instant> {
         let proven = known.proven.as_ref()?;
+        // The wait is the longest that any peer deserves. A peer that is online and probably has the notice
+        // gets `NOTICE_TIMEOUT`, and the others only the short `NOTICE_SETTLE`.
         let mut max_wait = Duration::ZERO;
         for (peer, queue) in self.queues.iter() {
             if queue.awaits_answer(room) && !proven.answered.contains(peer) {
@@ -158,6 +162,8 @@ impl Questions {
             }
         }
         for pending in self.pending_peers.iter().filter(|pending| known.may_have_notice(&pending.peer)) {
+            // `hurried` is when a dial began whose back-off was cut short for the sake of a key. If that was
+            // after the proof, the short wait counts from then.
             let delay = pending.hurried.map_or(Duration::ZERO, |at| at.saturating_duration_since(proven.at));
             max_wait = max_wait.max(if pending.is_online { NOTICE_TIMEOUT } else { delay + NOTICE_SETTLE });
         }

@@ -1,12 +1,9 @@
-//! Reads from the log the *lines* (messages) that a hub sends to a leaf, or a leaf to its hub, for `Bridge`.
-//! A *leaf* is a device that reaches a room only through one member, its *hub*. The other end of the link is
-//! the *far end*, and a line for leaves is a *command*. `Rooms` passes each appended *post* (a validated
-//! envelope) here, so that an index knows at which *offsets*, or positions in the log, each leaf has
-//! commands.
+//! Reads from a room's log the *lines* (messages) that a hub sends to a leaf, or a leaf to its hub, for
+//! `Bridge`. A *leaf* is a device that reaches a room only through one member, its *hub*. The other end of
+//! the link is the *far end*, and a line for leaves is a *command*.
 //!
-//! An *entry* is an envelope as the history stores it, and a *gap* reports lost lines. The room's *ledger*
-//! has the ID and the length of the log, and the *crossings*, which are this node's positions towards each
-//! far end.
+//! `Rooms` passes each message that it appends to the log here, so that an index knows at which *offsets*, or
+//! positions in the log, each leaf has commands.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -44,9 +41,10 @@ pub(crate) struct Outbound {
     pub(crate) prefixes: PrefixTracker,
 }
 
-/// All entries that a log has at some offsets.
+/// All *entries* (stored envelopes) that a log has at some offsets.
 pub(crate) struct BridgePage {
-    /// The ID of the ledger whose offsets these are.
+    /// The ID of the log whose offsets these are. It is kept in the room's *ledger*, with the log's length
+    /// and the *crossings*, which are this node's positions towards each far end.
     log: u64,
     offsets: Range<u64>,
     entries: Vec<Entry>,
@@ -85,8 +83,8 @@ impl Outbound {
         self.indexes.remove(room);
     }
 
-    /// Records which leaves a new post is for, so that the commit of the post stores that, too. `end` is the
-    /// offset just after the post.
+    /// Records which leaves a new *post* (a validated envelope) is for. This is done at once, so that the
+    /// record is written to disk together with the post. `end` is the offset just after the post.
     pub(crate) fn on_appended(&mut self, room: &Room, appended: &Appended, end: u64, shared: &mut Shared) {
         let post = &appended.post;
         let lost = appended.lost_offsets();
@@ -100,13 +98,15 @@ impl Outbound {
         if ledger.is_ending || ledger.crossings.get(LinkProgress::HUB).is_some() {
             return;
         }
+        // A subject's *scope* is the part that selects the leaves: `all` or `to/NAME`. `is_counted` is
+        // whether the command adds to a leaf's count of unacknowledged commands.
         let mut add_command = |subject: &str, offset: u64, lines: u32, is_counted: bool| {
             let scope = scope_hash(subject);
             index.add_command(scope, offset, lines);
             let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
             ledger.crossings.on_command(offset, leaf_scope, is_counted);
-            // An old retained value has taken no offset, and a leaf could not report that it has passed the
-            // value.
+            // An old retained value takes no offset of its own. Make the log reach beyond `offset` anyway, or
+            // a leaf could not report that it has passed the value.
             ledger.counts.length = ledger.counts.length.max(offset + 1);
         };
         if lost > 0 {
@@ -168,9 +168,10 @@ impl Outbound {
             let mut found = lines_of(far, entry, shared);
             found.retain(|line| line.end > offset);
             if let Some(end) = self.end_of_late_commands(far, entry, offsets.end, shared) {
-                // Late commands are not sent, and the leaf gets a gap instead. The hub's own late commands
-                // need no gap: either they were never acknowledged, or the gap for the hub's crash or restore
-                // stands for them.
+                // Late commands, which arrived after later messages of their author, are not sent. The leaf
+                // gets a *gap* instead, a report of lost lines. The hub's own late commands need no gap:
+                // either they were never acknowledged, or the gap for the hub's crash or restore stands for
+                // them.
                 let is_own = entry.author() == author_of(&shared.membership.local());
                 if !is_own && found.iter().any(BridgedLine::is_queued_command) {
                     lines.push_back(BridgedLine::gap(0, end));
@@ -180,13 +181,16 @@ impl Outbound {
             }
             for mut line in found {
                 line.age_ms += delay_ms;
-                // After a restart, nothing proves for how long the node was off.
+                // A hub drops a command with QoS 0 whose age is not exact. That is so after a restart, since
+                // nothing proves for how long the node was off.
                 if far.is_hub() || entry.said.is_exact || !line.is_perishable() {
                     lines.push_back(line);
                 }
             }
             return Read::ContinueAt(entry.offsets().end);
         }
+        // The page has no entry at `offset`. Send the retained values that remain in this hole, and gaps for
+        // the rest.
         let hole = offset..next.map_or(page.offsets.end, |entry| entry.offsets().start).min(offsets.end);
         // A disk that is out of reach may still have the lines.
         if shared.log.is_disk_away() && Some(offset) < shared.log.stored_length(&far.room) {
@@ -348,8 +352,9 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
         .and_then(|post| post.message)
         .filter(|message| !message.content.is_chat());
     let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return lines };
-    // The far end's final value has to be the value that has won. A large value that was replaced may no
-    // longer have its body.
+    // `winner` is the offset of the subject's current value, if that is another one. Skip this value if it
+    // comes after the winner, since the far end must end up with the winner. Skip a large one in any case,
+    // since its body (its separately stored payload) may be gone.
     if data.is_retained
         && let Some(winner) = shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
         && (winner <= first || data.is_large())

@@ -53,6 +53,8 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
         bytes += envelope.as_ref().map_or(0, |envelope| envelope.message.content.size());
         page.envelopes.extend(envelope);
     }
+    // If the log has nothing more in the wanted range, the rest of the range is a hole. The same goes for a
+    // page that would cover nothing, so that the server always advances.
     if (!has_more || page.offsets.is_empty()) && page.offsets.end < wanted.end {
         page.offsets.end = wanted.end;
         page.has_hole = true;

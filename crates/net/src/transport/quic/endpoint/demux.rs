@@ -135,6 +135,7 @@ impl Datagrams {
         self.sockets.carriers.clone()
     }
 
+    /// Returns the handle through which connections report that their path delivers poorly.
     pub(crate) fn strains(&self) -> PathReports {
         self.sockets.strains.clone()
     }
@@ -160,7 +161,7 @@ impl fmt::Debug for Datagrams {
 #[derive(Default)]
 pub(crate) struct Sockets {
     table: Mutex<Table>,
-    /// The registry through which forwarded UDP flows send and receive QUIC datagrams.
+    /// The registry through which forwarded UDP ports send and receive their packets as QUIC datagrams.
     pub(super) carriers: Arc<crate::transport::quic::Carriers>,
     /// Where connections report that their path delivers poorly.
     pub(super) strains: PathReports,
@@ -216,8 +217,9 @@ impl Sockets {
     /// Queues a datagram and returns `true` if it is a message of the mainline DHT and there is a receiver
     /// for those.
     ///
-    /// Its first byte is also valid for a QUIC packet. So it is recognised as a bencoded dictionary with the
-    /// key `y`, which a QUIC packet resembles with a probability of less than 1 in 2^50.
+    /// Such a message begins with `d`, which is also a valid first byte of a QUIC packet. So it is recognised
+    /// as a whole bencoded dictionary (`d` to `e`) with the key `y` and a value of one byte (`1:y1:`). A QUIC
+    /// packet resembles that with a probability of less than 1 in 2^50.
     pub(crate) fn deliver_krpc(&self, meta: Meta, to: SocketAddr, bytes: &[u8]) -> bool {
         if !matches!(bytes, [b'd', _, b':', .., b'e']) || !bytes.windows(5).any(|part| part == b"1:y1:") {
             return false;
