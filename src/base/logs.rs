@@ -115,7 +115,8 @@ pub fn set(config: LogConfig) {
         _ => LevelFilter::Trace,
     };
     let filter = env::var("RUST_LOG").unwrap_or_default();
-    // `translate` adds rules, so that the filter can also name modules by their actual paths.
+    // A module that has moved still logs under its former name. `translate` adds rules, so that the filter
+    // can also name it by its current path.
     let logger = Builder::new().filter_level(level).parse_filters(&targets::translate(&filter)).build();
     log::set_max_level(logger.filter());
     *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));

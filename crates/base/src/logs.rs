@@ -1,5 +1,5 @@
-//! The logging macros that all of warren uses. They work like those of the crate `log`, but give each line
-//! the target that its module had in earlier releases.
+//! The logging macros that all of warren uses. They work like those of the crate `log`, but a module that has
+//! moved keeps its former log target, because users' filters and scripts name the targets.
 
 pub mod targets;
 

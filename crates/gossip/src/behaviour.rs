@@ -148,6 +148,7 @@ impl NetworkBehaviour for Behaviour {
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         let now = Instant::now();
+        // Charge the allocations from here on to gossip in the memory metrics.
         let _entered = Account::Mesh.enter();
         match event {
             FromSwarm::ConnectionEstablished(ConnectionEstablished {
@@ -158,7 +159,8 @@ impl NetworkBehaviour for Behaviour {
                 ..
             }) => {
                 self.router.on_connected(peer_id, connection_id, endpoint.is_dialer(), now);
-                // An additional connection may have no gossipsub, so messages wait until its stream is open.
+                // An additional connection may have no gossipsub, so it is *on trial*: messages wait until
+                // its stream is open.
                 self.router.set_on_trial(&peer_id, connection_id, other_established > 0);
                 if let Some(ip) = next_hop(endpoint.get_remote_address()) {
                     self.router.on_address(&peer_id, ip);
@@ -195,6 +197,7 @@ impl NetworkBehaviour for Behaviour {
             HandlerEvent::Lost => self.router.on_stream_lost(&peer, connection, false),
             HandlerEvent::Unsupported => {
                 logs::debug!("{peer} does not support gossipsub on connection {connection}");
+                // `true`: the router stops using this connection. After `Lost`, it tries a new stream.
                 self.router.on_stream_lost(&peer, connection, true);
             }
             HandlerEvent::Unreadable => {

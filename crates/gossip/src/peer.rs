@@ -1,15 +1,10 @@
 //! The router's state for one peer: connections, subscriptions, budgets, and the bytes that wait to be sent.
 //!
 //! Messages wait in a [`Queue`], and subscriptions and control messages in an [`Outbox`]. The submodules of
-//! `router` add further methods to [`Peer`]. This file uses the following terms:
+//! `router` add further methods to [`Peer`].
 //!
-//! - To *greet* a peer is to send it all subscriptions and GRAFTs again.
-//! - A *receipt* tells a peer that its data is being read. A peer that reads too little has *stalled*, and
-//!   loses its queue. See `router/pace.rs`.
-//! - A node gets each author's messages from one peer, its *parent*, and *chokes* the others, which then only
-//!   announce the messages. *Notes* are the control messages for that. See `router/tree.rs`.
-//! - A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic.
-//! - A *sender* subscribes to a topic only to publish. All other subscribers are *receivers*.
+//! A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic. A peer
+//! that reads too little has *stalled*, and loses its queue. See `router/pace.rs`.
 
 use std::time::Instant;
 
@@ -39,7 +34,9 @@ pub(super) struct Peer {
     pub(super) is_outbound: bool,
     /// The IP network of the newest connection, if known. For a relayed connection, it is the relay's.
     pub(super) network: Option<Prefix>,
-    /// The peer's chokes and announcements, and the notes that wait for it.
+    /// The peer's chokes and announcements, and the notes that wait for it. A node gets each author's
+    /// messages from one peer, its *parent*, and *chokes* the others, which then only announce the messages.
+    /// *Notes* are the control messages for that. See `router/tree.rs`.
     pub(super) branch: Branch,
     /// Whether the peer speaks gossipsub 1.2, and so understands IDONTWANT.
     pub(super) knows_idontwant: bool,
@@ -51,10 +48,10 @@ pub(super) struct Peer {
     pub(super) subscribed_before_restart: TopicSet,
     /// Hashes of the names of the peer's other topics, in case this node joins one of them.
     pub(super) other_topics: RecentIds,
-    /// Hashes of the names of the topics in which the peer only sends, whether this node has joined them or
-    /// not.
+    /// Hashes of the names of the topics in which the peer is a sender, whether this node has joined them or
+    /// not. A *sender* subscribes to a topic only to publish. All other subscribers are *receivers*.
     pub(super) sends_only: Vec<u64>,
-    /// Whether the peer acknowledges the messages of a neighbour that only sends.
+    /// Whether the peer has declared that, as a receiver, it acknowledges the messages of connected senders.
     pub(super) acknowledges: bool,
     /// The topics whose mesh includes the peer.
     pub(super) mesh: TopicSet,
@@ -67,7 +64,8 @@ pub(super) struct Peer {
     pub(super) budget: HeartbeatBudget,
     pub(super) queue: Queue,
     pub(super) outbox: Outbox,
-    /// Whether the peer is up to date on subscriptions and meshes. If not, the next write greets it.
+    /// Whether the peer is up to date on subscriptions and meshes. If not, the next write *greets* it, which
+    /// means that it sends all subscriptions and GRAFTs again.
     pub(super) is_greeted: bool,
     /// Number of periodic rounds of greetings that will skip the peer.
     pub(super) greetings_to_skip: u8,
@@ -96,16 +94,18 @@ pub(super) struct Peer {
     /// Bytes that the stream has accepted towards the next update of `last_progress`, which takes
     /// [`limits::STALLED_BYTES`].
     pub(super) sent_since_progress: usize,
-    /// Bytes by which the peer is ahead of [`limits::MIN_RATE`]. At 0, it has stalled.
+    /// How many bytes the peer has read beyond what [`limits::MIN_RATE`] demands. At 0, it has stalled.
     pub(super) credit: usize,
     /// Bytes that the stream has accepted since the last heartbeat.
     pub(super) sent_since_heartbeat: usize,
-    /// Number of heartbeats since `lags_since` at which the peer was alive. Enough of them make it slow.
+    /// Number of heartbeats since `lags_since` at which the peer had just shown progress. From
+    /// `SLOW_HEARTBEATS` on, it counts as *slow*: the router waits for it instead of dropping its queue.
     pub(super) slow_heartbeats: u8,
-    /// The first of the consecutive heartbeats at which the stream was full and had accepted less than a
-    /// window.
+    /// The first of the consecutive heartbeats at which the stream was full, and had accepted less than
+    /// `limits::TRANSPORT_WINDOW` bytes since the heartbeat before.
     pub(super) lags_since: Option<Instant>,
-    /// Number of coming heartbeats at which the peer gets a receipt.
+    /// Number of coming heartbeats at which the peer gets a *receipt*, which tells it that its data is being
+    /// read.
     pub(super) receipts: u8,
     /// Number of heartbeats at which the stream was full, since this node last queued a message of its own.
     pub(super) blocked_heartbeats: u8,
@@ -257,8 +257,8 @@ impl Peer {
         is_new
     }
 
-    /// Queues a message that the peer has requested, unless `max_bytes` of answers wait. Returns whether it
-    /// was queued.
+    /// Queues a message that the peer has requested, unless `max_bytes` of requested messages are queued
+    /// already. Returns whether it was queued.
     ///
     /// A message that was already sent is not sent again: a request costs the peer little, and this node
     /// much.
@@ -266,19 +266,20 @@ impl Peer {
         let is_answered =
             self.queue.bytes(Origin::Answer) < max_bytes && self.lacks(entry.topic, &entry.message);
         if is_answered {
+            // Author 0 means that the message need not keep its order among its author's messages.
             self.queue.push(Origin::Answer, 0, entry.topic, entry.message.clone());
         }
         is_answered
     }
 
-    /// Whether the peer is a candidate for IHAVE at a heartbeat. A peer that supports notes gets
-    /// announcements instead.
+    /// Whether the peer is a candidate for IHAVE at a heartbeat. A peer that supports notes (see the field
+    /// `branch`) gets announcements instead.
     pub(super) fn is_offered(&self, topic: TopicId) -> bool {
         self.subscribed.contains(topic) && !self.is_in_mesh(topic) && !self.branch.supports_notes
     }
 
-    /// Removes the peer from a mesh, and drops all its chokes: if it returns, it may have lost its parents
-    /// meanwhile.
+    /// Removes the peer from a mesh, and forgets which authors it has choked, in all topics. If it returns,
+    /// it may have lost its parents meanwhile, and then needs their messages from this node.
     pub(super) fn leave_mesh(&mut self, topic: TopicId) {
         if self.mesh.remove(topic) {
             self.branch.choked = RecentIds::default();
@@ -400,7 +401,7 @@ impl Outbox {
     }
 
     /// Adds a receipt, unless a subscription or receipt is waiting already, which also shows that this node
-    /// is alive.
+    /// is alive. `count` limits how far the receipt is passed on. See `router/pace.rs`.
     pub(super) fn receipt(&mut self, count: u8) {
         if self.subscriptions.is_empty() {
             wire::write_receipt(&mut self.subscriptions, count);

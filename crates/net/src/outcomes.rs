@@ -51,7 +51,7 @@ pub enum PunchMethod {
     Guessing,
     /// Both NATs assign ports in sequence, and both peers send to a run of consecutive ports.
     Walk,
-    /// The peers did not agree on a plan, that is, on one of the last three techniques.
+    /// The peers did not agree on a *plan*, which is a choice of `Prediction`, `Guessing` or `Walk`.
     Unplanned,
 }
 
@@ -78,8 +78,8 @@ impl PunchCounter for Uncounted {
     fn punched(&mut self, _: PunchMethod, _: PunchOutcome) {}
 }
 
-/// Earlier releases had methods that took `&mut impl PunchCounter`, so their callers may pass a box or a
-/// guard.
+/// Lets a pointer to a counter, such as a box or a lock guard, serve as a counter. Earlier releases had
+/// methods that took `&mut impl PunchCounter`, so existing callers may pass such a pointer.
 impl<T: DerefMut<Target: PunchCounter>> PunchCounter for T {
     fn punched(&mut self, method: PunchMethod, outcome: PunchOutcome) {
         (**self).punched(method, outcome);

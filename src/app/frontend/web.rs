@@ -1,11 +1,11 @@
 //! The server behind `--web`: a web page that shows and controls a node.
 //!
-//! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries the JSON
-//! lines of the other frontends, one object per text frame. `Command::is_allowed_remotely` in `engine/api/command.rs` lists what a
-//! client may do. That is most of what the node's user can, so the handshake requires a secret *token*, which
-//! is part of the page's URL. A browser must also send the page's own `Origin` and no foreign `Host` (DNS
-//! rebinding). A program that sends the token as `Authorization`, which no page can, is exempt from these two
-//! checks.
+//! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries
+//! the JSON lines of the other frontends, one object per text frame. `Command::is_allowed_remotely` in
+//! `engine/api/command.rs` lists what a client may do. That is most of what the node's user can, so the
+//! handshake requires a secret *token*, which is part of the page's URL. A browser must also send the page's
+//! own `Origin`, and no foreign `Host`, which guards against DNS rebinding. A client that sends the token as
+//! `Authorization`, which a page of another site cannot do, counts as a *program* and skips these two checks.
 //!
 //! The server also serves the member page at `/peer`, with which a browser joins rooms as a peer of its own.
 //! Under a name from `--web-host`, that page connects through a WebSocket at `/`, so a reverse proxy has to
@@ -90,8 +90,8 @@ const FILES: &[(&str, &str, &[u8])] = with_scripts!(
     "photo" "privacy" "readings" "revise" "rooms" "search" "state" "worker"
 );
 
-/// The subprotocol of the page's WebSocket. The token follows it as `token.HEX`, because a page can add nothing else to
-/// the handshake.
+/// The subprotocol of the page's WebSocket. The page offers the token as a second subprotocol, `token.HEX`,
+/// because a browser lets it add no other header to the handshake.
 const PROTOCOL: &str = "warren";
 
 /// The content security policy of an error response.
@@ -145,7 +145,7 @@ impl WebServer {
         let addr = server.local_addr()?;
         let token = Token::load(token, faults)?;
         for addr in external_addrs(addr) {
-            // A browser does not send the part after '#'. Nothing follows the URL, so that it can be copied to the end.
+            // A browser does not send the part after '#'. The URL ends the log line, so it is easy to copy.
             logs::warn!(
                 "whoever has this URL controls the node; the page is at http://{addr}/#token={token}"
             );
@@ -176,6 +176,7 @@ impl WebServer {
     ) {
         let Self { server, site, .. } = self;
         let site = Site { sites: Sites::new(&hosts, site.addr), peers, ..site };
+        // Tell the rest of the node where the pages are served: the address, and the first `--web-host`.
         handle.pages.get_or_init(|| (site.addr, site.sites.origins().next().map(Into::into)));
         for origin in site.sites.origins() {
             logs::warn!(
@@ -204,7 +205,7 @@ impl WebServer {
             }
         };
         smol::future::or(node.ended(), server.run(executor, handler)).await;
-        // Nothing is ever sent: the channel closes with the last slot.
+        // Wait until all WebSockets have ended. The channel closes when the last clone of `slots` is dropped.
         let _: Result<Infallible, _> = closed.recv().await;
     }
 }
@@ -289,7 +290,8 @@ impl Site {
     fn file(&self, path: &str, host: Option<&str>, is_program: bool) -> Outcome {
         let mut list = String::new();
         let response = match path {
-            // The page needs these for its links for phones, even if it was opened as localhost.
+            // The page builds its links for phones from these addresses, even if it was opened as localhost.
+            // It can fetch them, since a page may send `Authorization` to its own origin.
             "/hosts" if is_program => {
                 for addr in external_addrs(self.addr) {
                     list += &format!("{addr} ");
@@ -316,6 +318,7 @@ impl Site {
         // Older browsers do not count WebSockets as 'self'.
         let mut sockets = host.map_or_else(String::new, |host| format!(" ws://{host}"));
         for origin in self.sites.origins() {
+            // This turns `http://NAME` into `ws://NAME`, and `https://NAME` into `wss://NAME`.
             sockets = sockets + " ws" + origin.strip_prefix("http").unwrap_or_default();
         }
         format!(
@@ -337,8 +340,8 @@ impl Site {
             // If either call fails, the client is gone.
             if let (Ok(from), Ok(socket)) = (stream.get_ref().peer_addr(), stream.into_inner()) {
                 let ip = from.ip().to_canonical();
-                // All browsers behind a proxy get one reserved address, which lacks the exemptions of
-                // loopback.
+                // All browsers behind a proxy get one reserved address. With the proxy's loopback address,
+                // they would be exempt from the connection limits like a local peer.
                 let ip = if is_proxied || ip.is_loopback() { BEHIND_PROXY.into() } else { ip };
                 peers.hand_over(socket, SocketAddr::new(ip, from.port()));
             }
@@ -378,7 +381,8 @@ fn peer_page(me: Option<WhoAmI>, sites: &Sites) -> Outcome {
 }
 
 /// Returns the response that completes a WebSocket handshake (RFC 6455, section 4.2), or the status and
-/// reason of a refusal. Browsers hide that reason, so the page repeats a refused request without an upgrade.
+/// reason of a refusal. Browsers hide why a WebSocket was refused, so the page learns the reason by repeating
+/// the request without an upgrade.
 fn accept(request: &Request) -> Result<Response, (u16, &'static str)> {
     let has_word = |name, word: &str| elements(request, name).any(|other| other.eq_ignore_ascii_case(word));
     let key = request.header("sec-websocket-key").and_then(base64::decode);

@@ -15,8 +15,8 @@ pub(crate) const ALL: &str = "all";
 /// The first level of the subjects that go down to the leaf whose name is the second level.
 pub(crate) const TO: &str = "to";
 
-/// The last level of the subject of a loss report. The payload is the number of lost messages, or 0 if
-/// unknown.
+/// The last level of the subject of a *loss report*, which says that messages were lost between a leaf and
+/// its hub. The payload is the number of lost messages, or 0 if unknown.
 pub(crate) const GAP: &str = "$gap";
 
 /// The name under which a leaf has its hub among its contacts, the peers that it knows by a name.
@@ -26,8 +26,8 @@ pub(crate) const HUB: &str = "hub";
 /// if the invitation was given no name.
 pub(crate) const GROUP: &str = "leaf";
 
-/// The age at which an unretained message with QoS 0 is dropped on its way to a leaf. The MQTT brokers of
-/// members allow the same time, which is long enough to replace a connection.
+/// The age at which an unretained message with QoS 0 is dropped on its way to a leaf. The MQTT servers in the
+/// room's members use the same limit. It is long enough to replace a broken connection.
 pub(crate) const COMMAND_LIFETIME: Duration = Duration::from_secs(15);
 
 /// Returns the leading levels of a subject that determine which leaves it concerns: `all`, `to/NAME` or
@@ -69,7 +69,8 @@ pub(crate) fn is_easy_to_type(name: &str) -> bool {
     !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-/// Hashes a name or a subject prefix, so that names which look alike get one key. The keys are stored.
+/// Hashes a name or a subject prefix, so that names which look alike get one key. The keys are stored, so the
+/// hash must not change.
 pub(crate) fn name_key(name: &str) -> u64 {
     sha256(roster_name::canonical(name)).first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }

@@ -64,6 +64,7 @@ impl EventReader {
         let queue = &mut self.0.lock().queue;
         queue.is_listening = true;
         queue.wants_own = true;
+        // A *live* reader would skip the messages that were written before this node joined, or long ago.
         queue.is_live = false;
         queue.room = Some(room);
         queue.is_broker = true;
@@ -79,7 +80,8 @@ impl EventReader {
         *shutdown_wait == ShutdownWait::Waiting
     }
 
-    /// Whether the room's retained messages may have changed without an event since the previous call.
+    /// Whether the room's log has gained an *earlier* message (an old one, from a history) since the previous
+    /// call. The room's retained messages may then have changed without an event.
     pub(crate) fn take_earlier(&self) -> bool {
         std::mem::take(&mut self.0.lock().queue.has_earlier)
     }

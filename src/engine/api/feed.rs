@@ -10,10 +10,8 @@
 //! position, and is notified of gaps.
 //!
 //! A *cursor* records how far a reader has read. It has a *position* (the number of the next line) for each
-//! run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost lines. A *head* is a
-//! post without lines, which only says how far its author has counted. A line is *late* if it arrives after
-//! later lines of its author. A *retained* message is the current value of its subject, and a *walk* is an
-//! iteration over those messages. The *broker* is the node's MQTT server.
+//! run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost lines. In the code,
+//! `post.place` is the run and number of a post's first line, and run 0 means that lines are unnumbered.
 
 use std::{sync::Arc, time::Duration};
 
@@ -47,7 +45,8 @@ pub(crate) struct Feed {
     /// Whether the reader is waiting for a page of the history from the disk.
     pub(crate) is_waiting: bool,
     /// A bookmark and a length of the log. They record that a search for late lines, made at that bookmark
-    /// and up to that length, has given the reader nothing, so that the search is not repeated.
+    /// and up to that length, has given the reader nothing, so that the search is not repeated. A line is
+    /// *late* if it arrives after later lines of its author.
     pub(crate) fruitless_search: Option<(u64, u64)>,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) token: Arc<()>,
@@ -68,7 +67,8 @@ struct Follower {
     is_current: bool,
     /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
     unreported_offsets: u32,
-    /// The progress through the retained messages, if the follower wants them regardless of their age.
+    /// The follower's *walk*: its progress through the retained messages, if it wants them regardless of
+    /// their age. A *retained* message is the current value of its subject.
     walk: Option<Walk>,
     /// Whether another pass of `walk` may find retained messages for the follower.
     is_owed_retained: bool,
@@ -95,6 +95,8 @@ impl Delivery<'_> {
     /// behind. If `is_ending`, the node is leaving, and followers receive the post when they resume.
     pub(crate) fn offer_to(&mut self, feeds: &mut Vec<Feed>, queue: &mut Queue, is_ending: bool) {
         let post = &self.appended.post;
+        // The *broker* is the node's MQTT server. A post is *earlier* if it comes from a history, and was
+        // written before this node joined, or long ago.
         if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(self.room) {
             queue.has_earlier = true;
             queue.wake();
@@ -194,6 +196,7 @@ impl Feed {
     /// Stores the walk's progress, and queues [`Event::RetainedEnd`] when the first pass is complete.
     pub(crate) fn on_walked(&mut self, walk: Walk, queue: &mut Queue) {
         let before = self.follower.as_mut().and_then(|follower| follower.walk.replace(walk));
+        // `from` is `None` until the first pass has ended.
         if before.is_some_and(|before| before.from.is_none()) && walk.from.is_some() {
             queue.push_at(Event::RetainedEnd(self.room.clone()), None);
         }
@@ -237,6 +240,8 @@ impl Feed {
 
     /// Whether the reader has yet to receive a line.
     pub(crate) fn wants(&self, line: &LineInfo) -> bool {
+        // The cursor has passed this line without reading it. The reader wants it if a gap has reported it as
+        // lost, or if it does not precede the follower's beginning.
         if let Some(range) = self.cursor.skipped.find(line.end) {
             return range.is_gap
                 || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(line));
@@ -268,7 +273,8 @@ impl Feed {
         }
     }
 
-    /// Whether the cursor has no position in the run of a line, and cannot have lost one.
+    /// Whether the cursor has no position in the run of a line, and cannot have lost one. An author's
+    /// `horizon` is set if the reader may have read earlier runs of that author which have no position.
     fn has_read_nothing_of(&self, line: Position) -> bool {
         self.next_number_in(line).is_none()
             && !self.cursor.has_forgotten
@@ -297,6 +303,7 @@ impl Feed {
         if let Some(start) = previous
             && let Some(follower) = &mut self.follower
         {
+            // `is_native` means that the cursor comes from this node, so its offsets refer to this log.
             let unknown = if follower.start_point.is_native {
                 end.min(forgotten_before).saturating_sub(start)
             } else {
@@ -308,8 +315,8 @@ impl Feed {
         }
     }
 
-    /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was written at
-    /// the time `written_by`.
+    /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was written
+    /// at the time `written_by`. A *head* is a post without lines, which says how far its author has counted.
     pub(crate) fn was_present_for(&self, head: &Post, offset: u64, written_by: Steady) -> bool {
         let line = LineInfo { end: LineInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }
             .redated_to(written_by);
@@ -354,7 +361,8 @@ impl Feed {
             Position { mark: Mark { log, offset }, next: first.place, ..LineInfo::first_of(first).end };
         self.enter_run(start);
         self.cursor.advance(start, now);
-        // If a crash cut the run short, the gap for that crash follows, and covers these lines too.
+        // If a crash cut the run short, the gap for that crash follows, and covers these lines too. A post
+        // has no nickname if its author is muted, and then gets no gap either.
         if first.nick.is_some() && !first.is_cut {
             queue.push_at(self.gap_before(first, 0), Some(self.cursor.step_to(start, false)));
         }
@@ -379,13 +387,14 @@ impl Feed {
 
     /// Returns how many lines of its run the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
+        // `is_skipped`: so many offsets were just skipped that all previous lines of the run fit into them.
         let is_skipped = self
             .follower
             .as_ref()
             .is_some_and(|follower| u64::from(post.place.number) <= follower.skipped_offsets);
         let first = first_line_at(post, if is_skipped { self.bookmark } else { None });
-        // If the cursor has no position in a run, the reader may still have read the run, and the cursor has
-        // forgotten it.
+        // Without a position in the run, the start point decides where the reader begins. But a cursor that
+        // has forgotten positions may have read the run, so then nothing is missing, unless `is_skipped`.
         let mut next = self.next_number_in(first.end);
         if next.is_none()
             && (is_skipped || !self.cursor.has_forgotten)
@@ -415,6 +424,8 @@ impl Feed {
         };
         let wants_post_or_gap =
             if *gap > 0 { self.wants(&line.redated_to(*written_by)) } else { is_wanted && post.lines > 0 };
+        // Give the cursor a position in a run that is new to the reader, at the first line that it is due.
+        // Lines that it then fails to receive count as missing, even if it falls behind now.
         if is_current && wants_post_or_gap && is_new_run() {
             let number = match self.start_point() {
                 Some(_) if *is_continued || *gap > 0 => Some(post.place.before(*gap).number),
@@ -452,6 +463,7 @@ impl Feed {
             self.owed_count = self.owed_count.saturating_sub(self.owed_lines(post, queue));
         }
         if missing > 0 || delivery.appended.offset >= Some(delivery.mark) {
+            // Keep the position in this run from being evicted until the reader has caught up.
             self.cursor.pin((author_of(&post.author), post.place.run));
         }
         self.queue_post(delivery, queue);
@@ -568,7 +580,7 @@ impl Feed {
         }
     }
 
-    /// Queues the events of a post, and moves the cursor. For `sub`, the queue is read by `write` in
+    /// Queues the events of a post, and moves the cursor. For `warren sub`, the queue is read by `write` in
     /// `app/frontend/json_lines.rs`.
     fn queue_post(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let post = &delivery.appended.post;

@@ -1,6 +1,7 @@
-//! Records where a node's key and history are if they are outside its state directory.
+//! The file `places`, which records where a node's key and history are if they are outside its state
+//! directory.
 //!
-//! The node writes this file at its start, so that `warren backup` works without the node's options. A
+//! The node writes the file at its start, so that `warren backup` works without the node's options. A
 //! [`Kept`] holds the paths of the node's state files.
 //!
 //! ```text
@@ -37,8 +38,8 @@ pub(super) struct ExternalPaths {
     pub(super) history: Option<PathBuf>,
 }
 
-/// Updates the file `places`, and returns it if it had to change. A failed write is retried until the result
-/// is dropped.
+/// Updates the file `places`, and returns its handle if the content had to change. A failed write is retried
+/// until that handle is dropped.
 ///
 /// A start without a history, such as that of a single command, keeps the recorded path of the history.
 pub(crate) fn note(
@@ -50,6 +51,8 @@ pub(crate) fn note(
     let (IdentitySource::File(key) | IdentitySource::State(key)) = identity else { return None };
     let outside =
         |path: &Path| path::absolute(path).ok().filter(|path| !is_history_among_state_files(kept, path));
+    // The key is in its usual place if it is one of the state files, or if those are named after it, as
+    // `KEY.peers` is.
     let has_usual_key = *key == kept.named(names::KEY) || store::with_suffix(key, ".peers") == kept.peers;
     let old = ExternalPaths::read(kept);
     let new = ExternalPaths {

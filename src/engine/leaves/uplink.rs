@@ -6,7 +6,7 @@
 //! invitation warren:plant?p&a=...
 //! name cellar          once the hub has accepted the name
 //! history on           the leaf has run with a history on disk
-//! former 3fa2c01b      an invitation from before a move
+//! former 3fa2c01b      the ID of an invitation that the leaf has replaced
 //! address /ip4/...     an address that the hub has announced, the latest first
 //! ```
 
@@ -36,6 +36,7 @@ const UPLINK_BYTES: u64 = 8 * 1024;
 
 const HEADER: &str = "warren hub 1";
 
+/// A leaf's record of its hub, and the file that stores it.
 #[derive(Default)]
 pub(crate) struct Uplink {
     pub(super) file: StateFile,

@@ -1,7 +1,8 @@
 //! The file `paired-rooms`, which lists the private rooms that this node has entered by a pairing or a
 //! command.
 //!
-//! A service joins these rooms again after a restart, since no user is there to do that.
+//! A node that runs as a system service joins these rooms again after a restart, since no user is there to do
+//! that.
 //!
 //! ```text
 //! warren paired rooms 1
@@ -126,7 +127,7 @@ impl PairedRooms {
             }
             reply(&client, receiver.recv_blocking().unwrap_or(Err(Refusal::Ended)));
         };
-        // Without a thread, the client gets its answer at once.
+        // If the thread cannot be spawned, return the client's own channel, so the answer does not wait.
         on_thread::detach(wait).map_or(direct, |()| sender)
     }
 

@@ -96,6 +96,8 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
         );
     };
     if let Some(path) = notes.in_home.as_ref().filter(|path| !names.is_empty() || store::exists(path)) {
+        // `link_target` is set if the state is in the temporary directory. The note is then a link to the
+        // node's own file of names, so that it expires with the state.
         let result = match &notes.link_target {
             _ if names.is_empty() => fs::remove_file(path),
             Some(target) => link(target, path),
@@ -108,7 +110,8 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
     if features::CONTROL.is_built
         && let Some(path) = &notes.beside_socket
     {
-        // A reader treats a note with an unknown line as incomplete.
+        // `incomplete` is deliberately no valid line: a reader treats a note with such a line as damaged,
+        // and so does not conclude that an unlisted room is public.
         let text = format_note(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
         let result =
             write(path, &text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));

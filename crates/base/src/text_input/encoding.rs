@@ -26,6 +26,7 @@ pub fn continuation(file: &[u8], lines: &str) -> Vec<u8> {
     let is_open = to_utf8(file).last().is_some_and(|last| *last != b'\n');
     let text = [if is_open { "\n" } else { "" }, lines].concat();
     match order(file, true) {
+        // `order` swaps the two bytes for big endian, and otherwise keeps them, so it also serves to encode.
         Some(order) => text.encode_utf16().flat_map(|unit| order(unit.to_le_bytes()).to_le_bytes()).collect(),
         None => text.into(),
     }
@@ -46,6 +47,8 @@ pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
             _ if !may_guess || !start.contains(&0) => return false,
             _ => {}
         }
+        // The guess fails at a NUL character, or at a newline byte inside another character, which suggests
+        // UTF-8. It needs two ASCII characters, and either a line end or mostly ASCII.
         for unit in units {
             match order(*unit) {
                 0 => return false,
@@ -77,6 +80,7 @@ fn is_appended(before: char, last: char) -> bool {
 /// invalid UTF-8.
 pub(super) fn convert(bytes: &[u8], order: Order, is_last: bool, text: &mut Vec<u8>) -> usize {
     let mut units = bytes.as_chunks().0;
+    // Hold back a final high surrogate (0xd800 to 0xdbff), which is only the first half of a character.
     if let [whole @ .., last] = units
         && order(*last) & 0xfc00 == 0xd800
     {

@@ -33,14 +33,15 @@ use crate::{
     shares::Origin,
 };
 
-/// Maximum number of peers that are remembered as accepting rare keep-alives. The dial that needs an entry
-/// follows within seconds.
+/// Maximum number of *patient* peers, which are remembered as accepting keep-alives at long intervals (*rare*
+/// keep-alives). A few suffice, since the dial that needs an entry follows within seconds.
 const PATIENT_PEERS: usize = 16;
 
 /// The rate limit for the inbound handshakes of all networks together.
 const TOTAL_RATE: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
 
-/// The rate limit for one network, which applies once [`TOTAL_RATE`] is exceeded.
+/// The rate limit for one network, which applies once [`TOTAL_RATE`] is exceeded. In the names of limits and
+/// in `Prefix::of_owner`, such a network is called an *owner*.
 const RATE_PER_NETWORK: Rate =
     Rate { burst: limits::HANDSHAKE_BURST_PER_OWNER, interval: limits::HANDSHAKE_PACE_PER_OWNER };
 

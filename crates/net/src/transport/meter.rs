@@ -20,8 +20,8 @@ pub(super) const TCP: usize = 32;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
-/// The bytes received and sent, indexed by [`Direction`]. They wrap, but a node reads them more often than
-/// that.
+/// The bytes received and sent, indexed by [`Direction`]. The counters wrap around. That loses nothing, since
+/// `Today` adds up differences, and a node updates it before a counter can go round once.
 static TOTALS: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
 
 #[derive(Clone, Copy)]
@@ -34,6 +34,7 @@ pub(super) enum Direction {
 /// to carry up to `each` bytes, behind an IP header and a transport header of `header` bytes.
 pub(super) fn count(direction: Direction, peer: IpAddr, header: usize, bytes: usize, each: usize) {
     if scope::is_public(peer) {
+        // An IPv4 header has 20 bytes, and an IPv6 header 40.
         let headers = header + if peer.is_ipv4() { 20 } else { 40 };
         TOTALS[direction as usize].fetch_add(bytes + headers * bytes.div_ceil(each.max(1)), Relaxed);
     }

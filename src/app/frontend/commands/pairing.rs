@@ -38,6 +38,7 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
     for word in
         fields.optional("allow")?.unwrap_or_default().split([',', ' ']).filter(|word| !word.is_empty())
     {
+        // `quote` only truncates a very long word, so that an error which repeats it stays short.
         rights.push(quote(word).parse().map_err(bad)?);
     }
     if rights.len() > PAIRING_RIGHTS {
@@ -82,6 +83,7 @@ pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
 
 /// Converts the arguments of `warren pair` to JSON. Also returns the command that a node builds from that JSON.
 pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), BadLine> {
+    // 1000 is the unit of a bare number in milliseconds, so `--wait 30` means 30 seconds.
     let seconds = |word| spelling::time(word, 1000).and_then(|time| u32::try_from(time.as_secs()).ok());
     let wait = args.wait.as_deref().map(|word| seconds(word).ok_or_else(|| bad_wait(word))).transpose()?;
     let code = if args.code.is_empty() { None } else { Some(args.code.join(" ")) };

@@ -95,6 +95,8 @@ pub(super) const fn switch(name: &'static str, help: &'static str) -> Spec {
     described(cli::switch(), name, help)
 }
 
+/// Gives an argument its name and help. Only shell commands show that help, and they need the control socket,
+/// so a build without `CONTROL` drops it. The same holds for the other texts that depend on `CONTROL` below.
 const fn described(spec: Spec, name: &'static str, help: &'static str) -> Spec {
     spec.described("", name, if CONTROL.is_built { help } else { "" })
 }
@@ -151,8 +153,8 @@ impl Row {
         Row { shell, about, group, chat, arguments, missing: Some(feature.noun), ..bare }
     }
 
-    /// Removes the command from a build without the feature. Clients detect what a node cannot do by the
-    /// error for an unknown command.
+    /// Removes the command from a build without the feature, by returning a row without any name. Unlike with
+    /// `needs`, the node then reports an unknown command, by which clients detect what it cannot do.
     pub(super) const fn only_with(self, feature: Feature) -> Self {
         if feature.is_built { self } else { variant_of("", |_| Ok(Command::WhoAmI)) }
     }

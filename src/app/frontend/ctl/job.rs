@@ -1,4 +1,4 @@
-//! A parsed command line of `warren ctl`, which `orders` passes to the implementation of the command.
+//! A parsed command line of `warren ctl`. The module `orders` passes it to the command's implementation.
 
 use super::{CtlError, client::ReceivedLine, fleet::Addressee, is_terminal, print, print_json, print_notes};
 use crate::{

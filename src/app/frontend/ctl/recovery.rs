@@ -74,7 +74,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     for option in ["remove", "keep"] {
         let mut names = String::new();
         for word in job.words(option) {
-            // Spaces separate the names, and are insignificant within a name.
+            // Spaces separate the names in the list. Within a name they do not matter, so they are removed.
             names = names + &word.parse::<PeerName>()?.to_string().replace(' ', "") + " ";
         }
         preview = preview.text(option, &names);
@@ -83,7 +83,8 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
         Ok(plan) => plan,
         refused => return job.show(&asked, refused),
     };
-    // Use the devices of the preview, since a name may come to mean another device than the user has seen.
+    // Send the devices that the preview has found instead of their names. A name might pass to another device
+    // between the preview and the user's confirmation.
     for option in ["remove", "keep"] {
         call = call.text(option, &plan.value.texts(option).join(" "));
     }
@@ -100,6 +101,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
             write_unredacted("give --new-code to get a new code that can prove it\n")?;
         }
     }
+    // `mainline::answer` only parses a yes or no, and is borrowed from the prompt about the mainline DHT.
     if !(job.has("yes")
         || io::stdin().is_terminal()
             && mainline::answer(&ask("Recover the room so? Type yes or no: ")?) == Some(true))

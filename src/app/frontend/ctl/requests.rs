@@ -3,9 +3,6 @@
 //! A channel (a byte stream between two peers) carries one request and one response. Each consists of a line
 //! with the length of the body in decimal, followed by the body. A response can be a line `error TEXT`
 //! instead. So a command never sees half a request, and a caller never sees half a response.
-//!
-//! The *fleet* is the set of nodes that `--all` addresses. A *grantee* is a peer, or the members of a private
-//! room, with the permission to call. A *leaf* is a device that takes part in a room only through this node.
 
 use std::{
     fs::File,
@@ -109,7 +106,8 @@ fn in_json(response: &Result<Vec<u8>, CtlError>) -> String {
     }
 }
 
-/// Sends a request to each other node of the fleet, and prints each response below the node's name.
+/// Sends a request to each other node of the *fleet*, the set of nodes that `--all` addresses, and prints
+/// each response below the node's name.
 fn ask_all(
     control: Option<String>,
     service: Service,
@@ -117,6 +115,7 @@ fn ask_all(
     time: Duration,
     is_json: bool,
 ) -> Result<(), CtlError> {
+    // `false`: if no fleet is configured, do not fall back on the members of all rooms.
     let fleet = connect(control.clone())?.fleet(false)?;
     // The first node of the list is the local one.
     let others = fleet.list("nodes").get(1..).unwrap_or_default();
@@ -167,7 +166,8 @@ fn exchange(
 /// permission.
 #[derive(Default)]
 struct Callers {
-    /// The permitted callers, each with its name as a leaf if it is one.
+    /// The *grantees*: each is a peer, or the members of a private room, with the permission to call. The
+    /// string is the grantee's name if it is a *leaf*, a device that is in a room only through this node.
     grantees: Vec<(Grantee, Option<String>)>,
     /// The names that the callers have in private rooms, each encoded as JSON. Their permissions depend on
     /// these names.
@@ -251,6 +251,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
             let server = server.clone();
             workers.push(on_thread::begin(move || server.work()).map_err(system)?);
         }
+        // Wait for a signal (`true`), or for the first worker to end because the node has gone (`false`).
         let is_stopped = smol::future::block_on(smol::future::or(signals.next().map(|()| true), async {
             (&mut workers[0]).await.is_ok_and(|_| false)
         }));
@@ -330,7 +331,7 @@ impl Server {
                 format!("the command was killed: {e}")
             }
         };
-        // The group may be empty.
+        // Also kill any processes that the command has started. This fails if there are none.
         let _ = process::kill_process_group(child, process::Signal::KILL);
         Err(io::Error::other(why))
     }
@@ -362,6 +363,8 @@ impl Deadline<'_> {
             if let Some((_, status)) = process::waitpid(Some(child), WaitOptions::NOHANG)? {
                 return Ok(status);
             }
+            // The pipe is at its end, so this returns at once. It only checks the deadline and the watched
+            // sockets. The pauses then double, up to `DELIVERY_LOOK`, which is 50 ms.
             self.wait(pipe, PollFlags::IN)?;
             thread::sleep(began.elapsed().min(DELIVERY_LOOK));
         }
@@ -370,6 +373,7 @@ impl Deadline<'_> {
     /// Reads a request or a response, and returns its body. `bytes` holds what was read already.
     fn read_message(&self, socket: BorrowedFd<'_>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         loop {
+            // The first line, a length or an error, has to end within `COMMAND_WORD_BYTES`.
             let head = &bytes[..bytes.len().min(COMMAND_WORD_BYTES)];
             if let Some(end) = head.iter().position(|byte| *byte == b'\n') {
                 let line = String::from_utf8_lossy(&head[..end]);
@@ -405,6 +409,7 @@ impl Deadline<'_> {
         Ok(())
     }
 
+    /// Waits until `file` is ready for `flags`. Fails at the deadline, or if a watched socket's peer closes.
     fn wait(&self, file: BorrowedFd<'_>, flags: PollFlags) -> io::Result<()> {
         while let Some(rest) = self.at.checked_duration_since(Instant::now()) {
             let [node, caller] =

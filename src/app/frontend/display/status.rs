@@ -2,8 +2,7 @@
 //! one-line verdict on the node's health, followed by as many of the most important rows as fit on a screen.
 //!
 //! A *fault* is a current problem that the node reports until its cause is gone. The *advice* is the node's
-//! sentence on what the user should do next. *Leaves* are small devices that take part in a room through this
-//! node.
+//! sentence on what the user should do next.
 
 use std::fmt::Write as _;
 
@@ -38,9 +37,11 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
     let line = |(name, value): (&str, String)| format!("{name:<12}{value}");
     let node = format!("{} ({})", status.text("nick"), status.text("peerId"));
     let mut rows = rows(status);
+    // A build without the control socket leaves out the layout for terminals, and always shows all rows.
     if !features::CONTROL.is_built || !view.is_terminal {
         return [node].into_iter().chain(rows.into_iter().map(line)).collect();
     }
+    // A terminal omits the advice if it only repeats a fault, and loopback addresses if there are others.
     let is_repeated =
         status.list("faults").iter().any(|fault| fault.text("message") == status.text("advice"));
     let is_loopback = |value: &str| value.starts_with("/ip4/127.") || value.starts_with("/ip6/::1/");
@@ -94,7 +95,7 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     for uplink in if may_show(features::STUN) { status.list("uplinks") } else { &[] } {
         row("uplink", format!("{} {} {}", uplink.text("name"), uplink.text("addr"), uplink.text("state")));
     }
-    // This `verdict` is another one than the row of that name: it says whether peers can dial this node.
+    // The function `verdict` says whether peers can dial this node. It is unrelated to the row "verdict".
     row("dialled", verdict(status).sentence().into());
     for host in status.list("named") {
         row(host.text("kind"), named_host(host));
@@ -143,6 +144,7 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     }
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
+    // *Leaves* are small devices that take part in a room through this node.
     for (name, field) in [("waiting", "waitingLeaves"), ("overdue", "overdueLeaves")] {
         if let Some(leaves) = json::value::field(status, field) {
             row(name, label::list(&leaves.texts("names"), super::count(leaves, "count") as usize));

@@ -39,12 +39,12 @@ pub enum Upgrade {
 impl Upgrade {
     /// Parses an upgrade request. Returns `None` if the line is not one.
     pub fn parse(line: &str) -> Option<Result<Self, BadLine>> {
-        // Most commands begin with their name, which saves searching their long text.
+        // Most lines are commands that begin with `cmd`. Testing that first avoids searching their long text.
         if line.starts_with("{\"cmd\":") || !line.contains("\"upgrade\"") {
             return None;
         }
         let object = parse_command(line).ok()?;
-        // An object with `cmd` is a command. Its `upgrade` is then a field that the program has added for its
+        // An object with `cmd` is a command. Its `upgrade` is then a field that the client has added for its
         // own use.
         if !object.has("upgrade") || object.has("cmd") {
             return None;
@@ -72,8 +72,8 @@ impl Upgrade {
     }
 
     /// Whether the client of `open` or `forward` offers to pass its own sockets. If the node's answer accepts
-    /// them, the client sends them with one byte. After `open`, the node then answers twice more: when the
-    /// channel opens, and when it closes.
+    /// them, the client sends one byte with the sockets attached (`SCM_RIGHTS`). After `open`, the node then
+    /// answers twice more: when the channel opens, and when it closes.
     pub(crate) fn offers_sockets(line: &str) -> bool {
         parse_command(line).is_ok_and(|object| object.has("sockets"))
     }

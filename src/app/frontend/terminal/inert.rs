@@ -12,8 +12,8 @@ use crate::{
     engine::api::{EventReader, Handle},
 };
 
-/// Returns the path of the file of typed lines, which is `former`, its path in version 0.2. This build saves
-/// no typed lines, so it does not rename that file as the real function does.
+/// Returns the path of the file of typed lines. `former` is where warren 0.2 kept that file. The real
+/// function renames the file; this build saves no typed lines, so it returns `former` unchanged.
 pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     former
 }

@@ -27,18 +27,19 @@ pub(super) struct Ntp {
 }
 
 impl Ntp {
-    /// Checks the marker files, if a check is due. A file counts only while the system clock is shortly after
-    /// the file's modification time.
+    /// Checks the marker files, if a check is due. A file counts only if the system clock, `wall`, is shortly
+    /// after the file's modification time.
     pub(super) fn poll(&mut self, markers: &[&str], wall: Timestamp, now: Instant) {
         if self.last_poll.is_some_and(|last| now < last + POLL_INTERVAL) || self.confirms(wall, now) {
             return;
         }
         self.last_poll = Some(now);
         for marker in markers {
-            // This bypasses the C library, where a program that fakes the clock would shift this time, too.
+            // rustix bypasses the C library. There, a tool that fakes the clock would shift file times too.
             let Ok(stat) = rustix::fs::stat(*marker) else { continue };
             let modified_at = Timestamp::from_ms((stat.st_mtime as u64).saturating_mul(1000));
-            // After the clock has jumped, only a file from the time of the jump or later confirms it.
+            // A clock that was confirmed before gets here only if it has jumped since. A file from before the
+            // jump proves nothing, so the file then has to be very recent.
             let age = if self.confirmed_at.is_some() { limits::CLOCK_STEP } else { MARKER_AGE };
             if (modified_at..=modified_at.ahead(age)).contains(&wall) {
                 self.confirmed_at = Some((wall, now));

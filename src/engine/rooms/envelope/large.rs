@@ -1,15 +1,16 @@
-//! Moves the [reference](crate::base::model::large) to a large value between the payload, where the rest of
-//! the node expects it, and the envelope's field `large`, where it travels.
+//! Converts large values between their form in the node and their form on the wire.
 //!
-//! On the wire, a large value has an empty payload. At a node that does not know large values, a retained one
-//! therefore deletes the earlier value. A large value that is not retained has its subject in `text`, and
-//! `$batch` in `subject`. Such a node then stores it and counts it in its series, but does not mistake it for
-//! an empty value of the subject.
+//! A *large value* is a payload that is too large for a message, so the message has only a
+//! [reference](crate::base::model::large) by which members fetch it. The rest of the node expects that
+//! reference in the payload. On the wire, it is in the envelope's field `large`, and the payload is empty.
 //!
-//! A *large value* is a payload that is too large for a message, so the message has only a reference by which
-//! members fetch it. A *retained value* is the message that members keep as the current one of its *subject*,
-//! a label such as `kitchen/temp`. A *series* is a sequence of messages that the MQTT server numbers. Numbers
-//! such as 0.2 are releases of warren.
+//! An older node, which does not know large values, sees only the empty payload:
+//!
+//! - If the value is *retained* (kept as the current one of its *subject*, a label such as `kitchen/temp`),
+//!   that node deletes the subject's earlier value.
+//! - Any other value travels with its subject in `text`, and `$batch` in `subject`. That node then stores it
+//!   and counts it in its *series*, the messages that an MQTT server numbers, but does not mistake it for an
+//!   empty value of the subject.
 
 use super::Content;
 use crate::base::features;
@@ -27,7 +28,7 @@ impl Content {
         self
     }
 
-    /// Reverses [`Self::pack_large`]. A malformed reference is ignored, as 0.2 ignores all references.
+    /// Reverses [`Self::pack_large`]. A malformed reference is ignored, as warren 0.2 ignores all references.
     pub(super) fn unpack_large(mut self) -> Self {
         if features::HAS_LARGE
             // Kind 5 is data with a subject.

@@ -21,8 +21,9 @@ pub(crate) struct Sweep {
     /// The neighbour's terms, which say how much history it can keep. `None` until it has answered, and
     /// `Some(None)` if it runs warren 0.2, which has no terms.
     pub(crate) terms: Option<Option<Terms>>,
-    /// Whether this node only fetches from now on, and leaves it to the neighbour to fetch the rest. That is
-    /// so once the neighbour was sent as much as it accepts unasked, or if the link is slow.
+    /// Whether this node is done with *pushing*, that is, with sending messages unasked. It then only
+    /// fetches, and the neighbour has to fetch what it lacks. That is so once the neighbour was sent as much
+    /// as it accepts unasked, or if the link is slow.
     pub(crate) has_pushed: bool,
     /// How often the size of a window is halved for a slow link. See
     /// [`Window::halvings`](super::window::Window::halvings).
@@ -33,8 +34,8 @@ pub(crate) struct Sweep {
     /// An exchange that the neighbour begins after this time makes the sweep unnecessary. `None` stands for
     /// the time at which the sweep is due.
     pub(crate) requested_at: Option<Instant>,
-    /// Whether messages are held back until the sweep ends. An exchange that the neighbour begins then does
-    /// not replace it.
+    /// Whether this node holds back messages until the sweep ends, because earlier ones are missing. Such a
+    /// sweep runs even if the neighbour begins an exchange of its own.
     pub(super) is_awaited: bool,
     /// Whether the latest exchange has brought new messages, or timed out while awaited messages were on
     /// their way.
@@ -60,7 +61,7 @@ impl Sweep {
         }
     }
 
-    /// Creates a sweep for which messages wait that are held back because earlier ones are missing.
+    /// Creates a sweep that looks for missing messages, while the messages after them are held back.
     pub(crate) fn awaited(from: Timestamp, needed: Timestamp) -> Self {
         Sweep { needed, is_awaited: true, ..Sweep::since(from) }
     }

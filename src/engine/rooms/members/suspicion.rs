@@ -42,11 +42,12 @@ pub(super) struct Suspicions {
     last_removal: Option<Instant>,
     /// Whether members may have been removed only because this node itself was cut off.
     was_cut_off: bool,
-    /// The current minimum `--offline-after` for members with a pulse. It grows while the room is overloaded.
+    /// The current minimum `--offline-after` (how soon a failure is to be detected) for members with a pulse.
+    /// It grows while the room is overloaded.
     patience: Option<OfflineAfter>,
     /// Number of suspicions that have proved false since [`Members::take_false_suspicions`].
     false_suspicions: u8,
-    /// The neighbours to ping. Only neighbours with a pulse are ever suspected.
+    /// The neighbours to ping. All have a pulse, since no other neighbour is ever suspected.
     to_ping: Vec<PeerId>,
     /// The author of the latest question about a member that proved alive, unless that was this node.
     last_false_accuser: Option<PeerId>,
@@ -94,7 +95,8 @@ impl Suspicion {
     /// Whether the member has shown no sign of life since the suspicion began. This is checked lazily, so
     /// that it adds no cost to each message.
     fn still_applies(&self, member: &Member) -> bool {
-        // For a member that does not answer questions, any message counts as a sign of life.
+        // For a member that does not answer questions, any message counts as a sign of life. The suspicion
+        // began `MISSING_ANSWER_TIMEOUT` before its deadline, so this tests that none has arrived since.
         let is_silent = member.answers_questions()
             || member.last_message + limits::MISSING_ANSWER_TIMEOUT <= self.deadline;
         member.may_be_suspected() && member.last_announcement == self.last_announcement && is_silent
@@ -136,14 +138,15 @@ impl Members {
             if is_asked {
                 self.suspicions.last_false_accuser = asker;
             }
-            // A newcomer just after a failure is most likely the member that was removed.
+            // This is the first announcement of a member that joined just after a removal. It is most likely
+            // the removed member, so that suspicion was false too.
             let is_back = !member.answers_questions()
                 && self.suspicions.last_removal.is_some_and(|time| member.joined_at < time + DEAD_LINK);
             if is_asked && !is_repeated || is_back {
                 self.suspicions.false_suspicions = self.suspicions.false_suspicions.saturating_add(1);
             }
-            // While late answers keep arriving in an overloaded room, other members' answers may still
-            // follow.
+            // The room is overloaded if its patience exceeds the member's pulse. If one answer arrives then,
+            // others may still be on their way, so all suspicions get more time.
             if is_asked && member.pulse.is_some() && self.suspicions.patience > member.pulse {
                 let deadline = member.last_message + member.answer_timeout(self.suspicions.patience);
                 for suspicion in &mut self.suspicions.all {
@@ -160,7 +163,7 @@ impl Members {
     }
 
     /// Suspects a member whose heartbeat, or whose answer to a ping, has not arrived. If all neighbours are
-    /// then suspected, so are the members behind them.
+    /// then suspected, this node may be cut off, and suspects all other members too.
     pub(crate) fn on_silent(&mut self, silent: &PeerId, now: Instant) {
         if !self.has_pulse(silent) {
             return;
@@ -169,6 +172,7 @@ impl Members {
             peer == silent || self.suspicions.all.iter().any(|suspicion| suspicion.peer == *peer)
         });
         for (peer, member) in self.all.iter().filter(|(peer, _)| is_cut_off || *peer == silent) {
+            // `true`: ask the room about the member.
             self.suspicions.add(peer, member, now, true);
         }
     }
@@ -215,7 +219,7 @@ impl Members {
         }
     }
 
-    /// Returns the neighbours to ping since the last call. These are the neighbours that have asked about
+    /// Returns the neighbours to ping, and clears the list. These are the neighbours that have asked about
     /// this node, and those that the room was asked about, since a ping may clear the suspicion sooner than
     /// gossip.
     pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
@@ -225,8 +229,9 @@ impl Members {
     /// Suspects a neighbour that has [disconnected](Self::disconnected). In a small room, it also suspects
     /// the members that are no neighbours, since they may have been reachable only through the lost one.
     ///
-    /// A connection outside the gossip mesh has most likely been pruned, so it counts only in a small room.
-    /// If its member is dead, the peers in that member's mesh ask about it.
+    /// A connection outside the gossip mesh was most likely closed on purpose, so its loss counts only in a
+    /// small room. If its member is dead, the peers in that member's mesh ask about it. In a room with more
+    /// than `WATCHED_MEMBERS` members, no loss counts.
     pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
         let count = self.all.len();
         let suspicions = &mut self.suspicions;
@@ -243,6 +248,8 @@ impl Members {
             let ask_at = now + member.pulse.map_or(MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
             let is_lost = peer == lost;
             let is_small_room = count <= limits::FEW_MEMBERS;
+            // A member that answers questions is suspected if it is the lost one, or if the room is small.
+            // Any other member has to meet both conditions, and the room is not asked about it.
             if is_lost && is_small_room || member.answers_questions() && (is_lost || is_small_room) {
                 suspicions.add(
                     peer,
@@ -260,6 +267,7 @@ impl Members {
     pub(crate) fn on_asked(&mut self, peer: &PeerId, question: Option<(PeerId, Timestamp)>, now: Instant) {
         let (asker, time) = question.unzip();
         // A neighbour's announcement may never have reached this node, although the asker has received it.
+        // So a member of a newer version that has not announced itself is assumed to have the room's pulse.
         if let Some(member) =
             self.all.get_mut(peer).filter(|member| !member.answers_questions() && !member.is_older_version)
         {
@@ -275,6 +283,7 @@ impl Members {
             suspicion.is_asked = true;
             suspicion.asker = asker;
             suspicion.deadline = now + answer_timeout;
+            // `time` is `None` for this node's own question, which it repeats once, halfway to the deadline.
             suspicion.ask_at = time.is_none().then_some(now + answer_timeout / 2);
             if member.is_neighbour {
                 self.suspicions.to_ping.push(*peer);
@@ -311,6 +320,7 @@ impl Members {
             {
                 suspicion.deadline = now + pulse.answer();
             }
+            // One question names at most as many members as an announcement has addresses.
             if suspicion.ask_at.is_some_and(|ask_at| ask_at <= now) && peers.len() < PRESENCE_ADDRESSES {
                 peers.push(suspicion.peer);
                 suspicion.ask_at = Some(now + MISSING_DELAY);

@@ -18,6 +18,7 @@ pub(super) const BOX_BYTES: usize = TAG_BYTES + 32 + 16;
 
 /// Whether a box can be encrypted to a key, which is impossible for a key of small order.
 pub(super) fn is_recipient(key: &Recipient) -> bool {
+    // Any secret key serves for the test: with a key of small order, every shared secret is zero.
     shared(&[1; 32], key).is_some()
 }
 
@@ -67,7 +68,8 @@ pub(super) fn open(
     })
 }
 
-/// Derives the tag and the key of one box from the shared secret and both public keys.
+/// Derives the tag and the key of one box from the shared secret and both public keys. `own` is the caller's
+/// secret key, and `other` is the other party's public key, which is either `sender` or `recipient`.
 fn derive(
     content: BoxContent,
     own: &KeyBytes,

@@ -11,7 +11,7 @@
 //! a copy: it may be omitted, and a peer need not know this protocol.
 //!
 //! ```text
-//! copy    tunnel: 4    the last four bytes of both sessions, XORed
+//! copy    tunnel: 4    the last four bytes of the two ends' random session IDs, XORed
 //!         channel: 4
 //!         offset: 4    bytes of the channel before these
 //!         length: 4    so many follow, at most 2,048
@@ -26,7 +26,8 @@ const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
 /// Length of the header before each copy.
 const HEADER_BYTES: usize = 16;
 
-/// A channel is sparse while it sends less than one in this many of the tunnel's bytes.
+/// A channel is sparse while its bytes stay below about `tunnel's bytes / SPARSE_DIVISOR`, here a sixteenth.
+/// Bursts may exceed that share by less than `TUNNEL_SPARSE_BYTES`.
 const SPARSE_DIVISOR: usize = 16;
 
 /// A channel's counters for copies. Counts of bytes wrap.
@@ -77,6 +78,7 @@ impl Channel {
             }
             log.copies.extend_from_slice(bytes);
         }
+        // The cap bounds how long a channel takes to become sparse again after it has sent bulk data.
         counters.excess = (counters.excess(log) + bytes.len()).min(4 * TUNNEL_SPARSE_BYTES);
         counters.position = log.position().wrapping_add(bytes.len() as u32);
         counters.sent = counters.sent.wrapping_add(bytes.len() as u32);
@@ -95,6 +97,8 @@ impl<E> Session<E> {
             }
             let Some((data, others)) = body.split_at_checked(length) else { break };
             rest = others;
+            // A copy is used only if it begins exactly at the channel's next byte. Any other is dropped,
+            // since the main stream carries the same bytes.
             if let Some(channel) = find(&mut self.channels, number(&header[4..]))
                 && channel.is_accepted
                 && channel.counters.received == number(&header[8..])

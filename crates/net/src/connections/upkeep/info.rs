@@ -30,6 +30,7 @@ pub(super) fn name(key: &PublicKey, agent: &str) -> Vec<u8> {
     message
 }
 
+/// Appends the `line` extension, which says whether this node's Internet link is metered.
 pub(super) fn add_line(message: &mut Vec<u8>, is_metered: bool) {
     write_bytes(message, LINE, &[is_metered.into()]);
 }
@@ -58,8 +59,8 @@ pub(super) struct Info {
     pub(super) introduction: Introduction,
     /// Where the peer sees this node.
     pub(super) observed: Option<Multiaddr>,
-    /// Whether the peer's link is metered. A peer that sends this field also pushes every change of its
-    /// message, and supports the slower QUIC keep-alives.
+    /// Whether the peer's link is metered. A peer that sends this field also reports every change of its
+    /// information unasked (identify push), and supports QUIC keep-alives at longer intervals.
     pub(super) is_metered: Option<bool>,
 }
 
@@ -71,9 +72,11 @@ impl Info {
         let mut has_news = false;
         for (tag, value) in Fields::read(message)? {
             let Value::Bytes(bytes) = value else { continue };
-            // Peers list transports that libp2p's crates do not know.
+            // An address that does not parse is skipped, since peers list transports that libp2p's crates do
+            // not know.
             let addr = || Multiaddr::try_from(bytes.to_vec()).ok().filter(|addr| !addr.is_empty());
             let text = || String::from_utf8_lossy(bytes).into_owned();
+            // `is_own` rejects an address that ends in the ID of another peer than the sender.
             let is_own =
                 |addr: &Multiaddr| !matches!(addr.iter().last(), Some(Protocol::P2p(id)) if id != *peer);
             match tag {

@@ -28,12 +28,14 @@ pub const DCUTR_RETRY: Duration = Duration::from_secs(2);
 /// Delay of a UDP punch that cannot start yet, for example because this node's NAT is still unknown.
 pub const DCUTR_POSTPONE: Duration = Duration::from_millis(500);
 
-/// How often such a punch is postponed at most. A STUN check of the NAT takes 3 s.
+/// Maximum number of times that such a punch is postponed. That gives 5 s, and a STUN check of the NAT takes
+/// 3 s.
 pub const DCUTR_POSTPONED: u32 = 10;
 
 /// Maximum number of DCUtR exchanges in progress. Each has a stream and a task.
 pub const DCUTR_AT_ONCE: usize = 16;
 
+// The addresses must fit into a message, with 3 bytes of protobuf framing each, and 8 bytes for the rest.
 const _: () = assert!(DCUTR_ADDRESSES * (ADDRESS_BYTES + 3) + 8 < DCUTR_MESSAGE_BYTES);
 
 // ---- UDP hole punching --------------------------------------------------------------------------
@@ -54,12 +56,12 @@ pub const PUNCH_PREDICTIONS: usize = 50;
 /// Number of ports that each peer sweeps, in each of two rounds, if both NATs are sequential.
 pub const PUNCH_SWEEP: usize = 512;
 
-/// Number of datagrams that a sweep sends per offset. The offset is the number of ports that other hosts may
-/// have taken meanwhile.
+/// Number of datagrams that a sweep sends with one offset, before it tries the next. The *offset* is a guess
+/// at how many ports other hosts have taken at the two NATs meanwhile, and is added to the destination port.
 pub const PUNCH_SWEEP_PER_OFFSET: usize = 16;
 
-/// How many ports before the last observed one a sweep's offsets start. That port may not have been the last
-/// one allocated.
+/// A sweep's first offset is minus this number, because the last observed port may not have been the last one
+/// allocated.
 pub const PUNCH_SWEEP_BACK: usize = 4;
 
 /// Number of datagrams sent before each pause of [`PUNCH_PACE`]. This makes a thousand a second, which a
@@ -85,8 +87,11 @@ pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
 /// and expires at the next router.
 pub(crate) const OPENER_HOPS: u8 = 2;
 
+// No method may send more than `PUNCH_PROBES`. A prediction sends 3.5 times `PUNCH_PREDICTIONS`, and a sweep
+// has two rounds.
 const _: () = assert!(PUNCH_PREDICTIONS * 4 <= PUNCH_PROBES && PUNCH_SWEEP * 2 <= PUNCH_PROBES);
 
+// Sending all probes must take less than half of the timeout.
 const _: () = assert!(
     PUNCH_PROBES / PUNCH_BURST * (PUNCH_PACE.as_millis() as usize) * 2 < PUNCH_PATIENCE.as_millis() as usize
 );

@@ -30,7 +30,7 @@ pub(super) struct ProbeTarget {
 /// The inputs and results of one examination. [`Self::run`] fills in the results.
 #[derive(Default)]
 pub(super) struct Examination {
-    /// The configured addresses, which are resolved if no target responds.
+    /// The configured addresses, which may contain host names. They are resolved if no target responds.
     pub(super) named: Vec<Multiaddr>,
     /// The addresses to probe. Results of earlier lookups are kept, since the name server may be behind the
     /// dead uplink.
@@ -59,6 +59,8 @@ impl Examination {
             let _ = solicit_router();
         }
         if self.needs_nat64 {
+            // `true` asks for IPv6 addresses. The name has only IPv4 ones, so any answer was made up for a
+            // NAT64, and contains its prefix (RFC 7050).
             self.nat64 = dns::of_family(nat64::WELL_KNOWN_NAME, true).await.iter().find_map(|ip| match ip {
                 IpAddr::V6(ip) => nat64::Prefix::of_well_known(*ip),
                 IpAddr::V4(_) => None,
@@ -92,7 +94,7 @@ impl Examination {
             return;
         }
         let mut sockets = Vec::new();
-        // Clear the flag, so that the check below sees only packets that arrive from now on.
+        // Clear the record that packets have arrived, so that `take_received` below sees only new ones.
         uplinks.take_received();
         for interface in &self.interfaces {
             for target in &self.targets {
@@ -149,6 +151,8 @@ pub(super) fn connect(interface: NonZeroU32, target: ProbeTarget) -> io::Result<
 /// Sends a QUIC packet with a reserved version. Every QUIC server responds with its own versions, and keeps
 /// no state (RFC 9000, sections 6.1 and 15).
 fn send_quic_probe(socket: &Socket) {
+    // A server ignores a first datagram below 1,200 bytes. The packet begins with the flags of a long header,
+    // the version 0x1a2a3a4a, and 8 as the length of the destination connection ID.
     let mut packet = [0; 1200];
     packet[..6].copy_from_slice(&[0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8]);
     // A packet that cannot be sent counts as lost.
@@ -160,11 +164,14 @@ fn has_answered(socket: &Socket, is_quic: bool) -> bool {
 }
 
 /// Solicits a router advertisement (RFC 4861, section 4.1), because the kernel does not keep the PREF64
-/// option of earlier ones.
+/// option (the NAT64 prefix) of earlier ones.
 fn solicit_router() -> io::Result<()> {
+    // The second entry is the IPv6 gateway.
     let [_, Some(gateway)] = gateways()? else { return Ok(()) };
     let socket =
         Socket::new_raw(Domain::IPV6, Type::RAW.nonblocking().cloexec(), Some(socket2::Protocol::ICMPV6))?;
+    // Routers require the hop limit 255. ff02::2 means all routers on the link, and 133 is the ICMPv6 type of
+    // a solicitation.
     socket.set_multicast_hops_v6(255)?;
     let routers = SocketAddrV6::new(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2), 0, 0, gateway.interface);
     socket.send_to(&[133, 0, 0, 0, 0, 0, 0, 0], &routers.into()).map(drop)

@@ -43,8 +43,8 @@ impl Settings {
 
 /// Returns the paths of `resolv.conf` and of the hosts file, given the value of `$PREFIX`.
 ///
-/// Android has no `/etc/resolv.conf`, so Termux keeps both files under its prefix. Build scripts set that
-/// variable too, but their prefix has no `resolv.conf`.
+/// Android has no `/etc/resolv.conf`, so Termux (a Linux environment for Android) keeps both files under
+/// `$PREFIX/etc`. Build scripts also set `$PREFIX`, so it counts only if it has a `resolv.conf`.
 pub(super) fn files(prefix: &Path) -> [PathBuf; 2] {
     let is_termux = prefix.is_absolute() && prefix.join("etc/resolv.conf").exists();
     ["etc/resolv.conf", "etc/hosts"].map(|name| match prefix.join(name) {

@@ -15,6 +15,7 @@ use super::{BuildError, Side, TransportSet, stack::Stack};
 pub enum Datagrams {}
 
 impl Datagrams {
+    /// The real method returns the handle through which connections report that their path delivers poorly.
     pub(crate) fn strains(&self) -> super::gauge::PathReports {
         match *self {}
     }
@@ -30,6 +31,7 @@ pub enum Carriers {}
 /// Stands for the sender and receiver of the QUIC datagrams of one forwarded UDP flow.
 pub enum Carrier {}
 
+/// Stands for the QUIC connection that a `Carrier` has chosen for sending.
 pub struct Route<'a> {
     pub is_full: bool,
     never: &'a Carrier,
@@ -55,6 +57,7 @@ impl Route<'_> {
     }
 }
 
+/// Stands for a server's certificate, followed by the certificates of its issuers.
 #[derive(Default)]
 pub struct Chain;
 
@@ -89,6 +92,7 @@ pub(super) fn add(
     Ok((Box::pin(ready(())), None))
 }
 
+/// Returns the transport unchanged. The real function gives QUIC a head start over TCP.
 pub(super) fn prefer<T>(transport: T) -> T {
     transport
 }

@@ -1,7 +1,8 @@
 //! Lists the IPv4 default routes of this machine, and watches for events that may change them.
 //!
-//! Those events are changes of addresses, routes and carriers, and router advertisements. `nat::uplinks` uses
-//! this module to choose among several *uplinks*, the interfaces with a default route, and to find a NAT64.
+//! Those events are changes of addresses, routes and carriers (whether an interface has a link), and router
+//! advertisements. `nat::uplinks` uses this module to choose among several *uplinks*, the interfaces with a
+//! default route, and to find a NAT64.
 
 use std::{
     io,
@@ -57,6 +58,7 @@ impl Routes {
     /// Parses a `struct rtmsg` and its attributes, and adds the route. Returns `None` if a needed field is
     /// missing.
     fn add(&mut self, payload: &[u8]) -> Option<()> {
+        // In the header, byte 1 is the prefix length of the destination, and the flags are at offset 8.
         let (header, attributes) = payload.split_first_chunk::<12>()?;
         if default_route(AF_INET, payload).is_some() {
             let interface = u32_at(attribute(attributes, RTA_OIF)?, 0)?;
@@ -106,7 +108,8 @@ fn has_change(
 ) -> bool {
     let mut has_change = false;
     for message in messages(reports) {
-        // One option follows `struct nduseroptmsg`, and attributes follow `struct ifinfomsg`.
+        // One option follows `struct nduseroptmsg`, and attributes follow `struct ifinfomsg`. Both structs
+        // have 16 bytes. The latter has the interface index at offset 4, and `ifi_change` at offset 12.
         let rest = message.payload.get(16..).unwrap_or_default();
         has_change |= match message.kind {
             RTM_NEWNDUSEROPT => on_option(rest),

@@ -39,8 +39,8 @@ use crate::{
     transport::{handshakes::Handshakes, limits},
 };
 
-/// Identifies a connection for as long as the program runs. quinn-proto reuses its handles; a stream that outlives its
-/// connection must not refer to another one.
+/// Identifies a connection, and is never reused. quinn-proto does reuse its handles, so with a handle, a
+/// stream that outlives its connection could refer to another connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Id(u64);
 
@@ -80,7 +80,8 @@ pub(super) struct Core {
     /// The states are boxed, because each has some kilobytes, and a hash table keeps its largest size with up
     /// to half of its slots empty.
     connections: HashMap<Id, Box<ConnectionState>>,
-    /// The connections by quinn-proto's handles, until they are drained.
+    /// The connections by quinn-proto's handles, until they are *drained*: closed, and no longer answering
+    /// late packets.
     handles: HashMap<ConnectionHandle, Id>,
     next_id: u64,
     /// The next deadline of each connection that has one. The earliest is the deadline of the whole endpoint.
@@ -177,8 +178,8 @@ impl Core {
                 let Some(&id) = self.handles.get(&handle) else { return };
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.handle_datagram(now, event, bytes.len());
-                    // Of many datagrams in a row, only the first updates the connection's timer. The
-                    // connection is queued for sending, and the timer is updated again after that.
+                    // A connection that is already queued for sending gets its timer updated in
+                    // `poll_transmit`. So of many datagrams in a row, only the first pays for that here.
                     if connection.is_ready && !connection.is_half_open() {
                         return connection.poll_events();
                     }
@@ -248,7 +249,8 @@ impl Core {
         !self.arrivals.is_empty()
     }
 
-    /// Calls `act` with a connection's state. Returns `None` if the connection no longer exists.
+    /// Calls `act` with a connection's state, and queues the connection if that has produced something to
+    /// send. Returns `None` if the connection no longer exists.
     pub(super) fn with<R>(&mut self, id: Id, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
         let connection = self.connections.get_mut(&id)?;
         let result = act(connection);
@@ -312,7 +314,8 @@ impl Core {
     /// once. After that, a client has to prove that it receives packets at its address (RFC 9000, section
     /// 8.1), and only then the limits for its network apply.
     fn admit(&mut self, now: Instant, incoming: Incoming, mut answer: Vec<u8>) {
-        // Finished handshakes that were not polled yet count as well.
+        // Finished handshakes that were not polled yet count as well. `arrivals` can also hold half-open
+        // ones, so a sum would count those twice.
         let pending = self.half_open.max(self.arrivals.len());
         let needs_retry = pending >= limits::QUIC_RETRY_ABOVE || self.handshakes.is_rate_limit_reached(now);
         if needs_retry && !incoming.remote_address_validated() {

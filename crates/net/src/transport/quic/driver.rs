@@ -26,8 +26,8 @@ use crate::{features, transport::limits};
 /// usual message.
 const QUIC_BUSY_BYTES: usize = 4096;
 
-/// Number of driver turns without a call of [`QUIC_BUSY_BYTES`] after which a transfer counts as over. Some
-/// turns of a transfer handle only an acknowledgement.
+/// A transfer counts as over after this many turns (polls of an `EndpointDriver`) in which no system call has
+/// moved [`QUIC_BUSY_BYTES`]. One is too few, since some turns of a transfer handle only an acknowledgement.
 const QUIC_BUSY_TURNS: u8 = 8;
 
 /// The future that does all I/O of a QUIC transport.
@@ -76,7 +76,7 @@ struct EndpointDriver {
     receiver: Receiver,
     /// The datagrams to send, written by the core.
     sending: Vec<u8>,
-    /// Describes `sending` while the socket is full.
+    /// The destination and size of the datagrams in `sending`, while they wait for room in the socket.
     unsent: Option<Transmit>,
     timer: Delay,
     /// The number of receive errors in a row.
@@ -128,6 +128,8 @@ impl EndpointDriver {
                 Poll::Pending => return false,
                 Poll::Ready(Ok(())) => {
                     self.errors = 0;
+                    // The call did not fill all buffers, so the socket is probably empty. During a transfer,
+                    // do the turn's other work before asking it again.
                     if self.busy_turns > 0 && count < limits::QUIC_RECEIVE_BUFFERS {
                         break;
                     }
@@ -190,6 +192,7 @@ impl Future for EndpointDriver {
         let mut state = endpoint.lock();
         state.park_driver(cx);
         this.busy_turns = this.busy_turns.saturating_sub(1);
+        // During a transfer, send before receiving, which gives the next datagram time to arrive.
         if this.busy_turns > 0 && state.core.wants_transmit() {
             // The result is ignored, since the later call of `send` reports whether there is more.
             this.send(&mut state, Instant::now(), cx);
@@ -206,8 +209,8 @@ impl Future for EndpointDriver {
         // The timer is needed only if the driver is going to wait.
         let again = may_receive_more || may_send_more || this.arm(state.core.poll_timeout(), cx);
         drop(state);
-        // Reset streams if all connections together hold too many unread bytes. This needs the lock to be
-        // free.
+        // Reset streams if all connections together hold too many unread bytes. The endpoint's lock must be
+        // released first.
         endpoint.budget.enforce();
         if again {
             cx.waker().wake_by_ref();

@@ -30,6 +30,8 @@ fn scan(path: &Path) -> Result<bool> {
     let mut trees = trees.query([])?;
     while let Some(tree) = trees.next()? {
         let (name, table, sql): (String, String, String) = tree.try_into()?;
+        // Each `tree` is a table or an index. SQLite uses a partial index only for a query that repeats the
+        // index's `WHERE` clause.
         let condition = sql.find(" WHERE ").map_or("", |at| &sql[at..]);
         let text = if name == table {
             format!("SELECT * FROM {table} NOT INDEXED")

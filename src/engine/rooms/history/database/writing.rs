@@ -2,10 +2,8 @@
 //! `books.rs` are updated with the rows, and `evicting.rs` frees space first where that is needed.
 //!
 //! An *entry* is a stored message, and its *envelope* is its signed data. An *offset* is a position in a
-//! room's *log*, which has the room's messages in the order of their delivery. A *retained value* is the
-//! message that members keep as the current one of its *subject*, a label such as `kitchen/temp`. A *share*
-//! is the messages of one class (chat, data or deletions) of one author. `seq` is the primary key of a
-//! message's row. `record.rs` documents each kind of write, and `rows.rs` the columns.
+//! room's *log*, which has the room's messages in the order of their delivery. `record.rs` documents each
+//! kind of write, and `rows.rs` the columns.
 
 use std::collections::HashMap;
 
@@ -87,8 +85,8 @@ impl<'sql> Work<'sql> {
         Ok(())
     }
 
-    /// Returns the `seq` and the subject of a stored message. All kinds are searched, because a message's
-    /// kind depends on whether the node could read it.
+    /// Returns the `seq` (the row's primary key) and the subject of a stored message. All values of the
+    /// column `kind` are searched, because a message's kind depends on whether the node could read it.
     pub(super) fn find(&self, room: RoomId, time: Timestamp, id: &MessageId) -> Result<Option<[i64; 2]>> {
         let text = "SELECT seq, subject FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? AND time = ? AND id = ?";
         for kind in self.books.tally(room).kinds() {
@@ -103,11 +101,13 @@ impl<'sql> Work<'sql> {
     /// Adds a message that the room does not have.
     pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
         let tally = self.books.edit(room);
+        // A *share* is the messages of one class (chat, data or deletions) of one author.
         let id = entry.author as ShareId;
         tally.added += 1;
         tally.kinds |= 1 << kind_of(entry);
         tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
-        // A message with an envelope shows that its author is no longer denied.
+        // A *denial* is the ongoing removal of an author's envelopes, begun by `deny`. A new message with an
+        // envelope shows that its author is no longer denied.
         tally.denials.retain(|denial| denial.share != id || entry.data.is_none());
         let seq = lane_start(room, lane_of(entry)) + tally.added;
         self.insert(
@@ -116,7 +116,7 @@ impl<'sql> Work<'sql> {
             room,
             entry,
         )?;
-        // The cached cutoffs, which say for each share what fits into a peer's history, do not list a new
+        // The cached *cutoffs* say for each share what fits into a peer's history. They do not list a new
         // share, and so would hide its messages.
         if self.cutoffs.is_cached() && self.books.share(&self.sql, room, id)?.count == 0 {
             self.cutoffs.clear();
@@ -124,7 +124,8 @@ impl<'sql> Work<'sql> {
         self.books.count(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
     }
 
-    /// Stores the retained value of a subject.
+    /// Stores a *retained value*: the message that members keep as the current one of its *subject*, a label
+    /// such as `kitchen/temp`.
     pub(super) fn retain(&mut self, room: RoomId, entry: &Entry, is_imported: bool) -> Result<()> {
         let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
         self.insert(text, is_imported.into(), room, entry)
@@ -173,7 +174,8 @@ impl<'sql> Work<'sql> {
         self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
     }
 
-    /// Sets the offset of a message and of its copy as a retained value, unless they have one.
+    /// Sets the offset (the column `turn`) of a message and of its copy as a retained value, unless they have
+    /// one.
     fn set_offset(
         &mut self,
         room: RoomId,
@@ -207,6 +209,7 @@ impl<'sql> Work<'sql> {
                 self.space.wants_checkpoint = true;
             }
             let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
+            // A message without an envelope costs `cost_of(0)`, so a higher total means that some remain.
             if cost > count.saturating_mul(cost_of(0)) && !self.books.tally(room).is_denied(share) {
                 self.books.edit(room).denials.push(Denial { share, from: i64::MIN });
                 self.remove_denied_data(room)?;

@@ -71,6 +71,7 @@ impl Sending {
             Err(refusal) => return reply(&answer, Err(refusal)),
         };
         self.drop_correction(found.line(), shared);
+        // `is_kept` asks that the correction wait in the outbox until another member has it.
         if mode.is_kept && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
             let mut line =
                 Line::new(Some(client), shared.clocks.time().ms(), Content::Action(correction_text));
@@ -78,14 +79,15 @@ impl Sending {
             line.corrected_envelope = found.data.to_vec();
             return self.add_to_outbox(&found.room, line, answer, shared, cx);
         }
-        // The correction is queued, which means that it is accepted without a receiver. So the old text is
-        // removed from this node even if no member is online.
+        // Without the outbox, the correction is sent as *queued* if the room allows that: this node accepts
+        // it without a receiver, and so removes the old text even if no member is online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
         let lines = vec![(Content::Action(correction_text), Some(answer))];
         self.send_with_draft(room, (lines, draft), mode, (client, None), shared, cx);
     }
 
-    /// Follows up on a correction that this node has just sent.
+    /// Follows up on a correction that this node has just sent. `change.envelope` is the version that the
+    /// correction replaces, and `Event::Withdrawn` tells terminals to forget its text.
     pub(super) fn on_corrected(&mut self, room: &Room, change: &Change, shared: &mut Shared) {
         self.publisher.corrections = self.publisher.corrections.wrapping_add(1);
         if let Body::Said(Content::Text(text) | Content::Action(text)) = &change.envelope.body {
@@ -111,6 +113,8 @@ impl Sending {
             .privacy()
             .read(room, data, Source::Memory)
             .map_err(|_| shared.membership.privacy().why_closed(room))?;
+        // `corrections` is how many corrections this node had sent before the lookup. If it has sent another
+        // since, `found` may be outdated.
         let why = match &text {
             _ if *corrections != self.publisher.corrections => {
                 "another client has just changed a message; try again".into()
@@ -169,11 +173,13 @@ impl Sending {
         }
         let outbox = self.outbox.get_mut()?;
         let (tray, at) = outbox.find(id)?;
+        // The empty slice is the line's envelope: an unsent line has none yet.
         tray.lines[at].replace(content, &[]);
         let view = Box::new(tray.view(at));
         shared.membership.event_bus().emit(Event::Line(view.clone()));
         shared.membership.event_bus().emit(Event::Withdrawn(original_text.clone()));
         outbox.rewrite();
+        // `true`: the request fails if the outbox cannot be written.
         outbox.answer_when_written(
             Answer::Revised { answer: Answer::Line(view).into(), original: original_text },
             true,
@@ -205,7 +211,7 @@ impl Sending {
         if post.author != shared.membership.local() {
             return None;
         }
-        // The file may still contain a line that has been delivered.
+        // A delivered line may remain in the outbox's file as an outdated record. This erases such records.
         outbox.compact();
         let mut lines = outbox.trays.iter_mut().flat_map(|tray| &mut tray.lines);
         let line = lines.find(|line| line.sent.is_some_and(|sent| sent.time == post.time))?;

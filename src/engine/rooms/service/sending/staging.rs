@@ -8,8 +8,8 @@
 //! commit nobody has seen the envelopes, and the senders repeat the lines. After a later crash the same
 //! envelopes are published again, and members recognise them by their numbers.
 //!
-//! A *run* is the sequence of lines that this node has numbered from 0. The *ledger* is a room's stored
-//! record of the lines that have arrived. Its `crossings` hold the marks and the staged envelopes.
+//! The *ledger* is a room's stored record of the lines that have arrived. Its `crossings` hold the marks and
+//! the staged envelopes.
 
 use async_channel::{Receiver, TryRecvError};
 
@@ -63,8 +63,8 @@ pub(super) struct Staging {
     outcome: Option<Outcome>,
 }
 
-/// Envelopes that wait for their commit. They have the next numbers of the run, so no other line is sealed
-/// meanwhile.
+/// Envelopes that wait for their commit. They have the next numbers of this node's *run*, the sequence of
+/// lines that it has numbered from 0, so no other line is sealed meanwhile.
 struct Staged {
     room: Room,
     envelopes: Vec<(Body, SealedMessage)>,
@@ -110,9 +110,11 @@ impl Sending {
         });
     }
 
-    /// Copies this node's latest crashed and restored runs into the ledger of a room that was just joined.
-    /// Lines of those runs may be lost, so hubs and leaves have to be sent a gap (a report of lost lines).
+    /// Records in the ledger of a room that was just joined which run of this node a crash has last cut
+    /// short, and which run marks the latest restore of a backup. Lines may have been lost there, so hubs and
+    /// leaves have to be sent a gap (a report of lost lines).
     pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
+        // `staging` is absent in a build without leaves.
         if self.staging.get().is_some()
             && let Some(crossings) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.crossings)
             && crossings.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room))
@@ -151,6 +153,7 @@ impl Sending {
             envelopes.push((body, sealed));
             lines = &lines[count..];
         }
+        // Set the run back to the first envelope's number, since nothing is published yet.
         self.runs.get_mut(room)?.place = envelopes.first()?.1.header.place;
         lines.is_empty().then_some(envelopes)
     }
@@ -169,6 +172,7 @@ impl Sending {
         if outcome == Outcome::Dropped {
             swap_marks(room, &mut marks, shared);
             // A disk that hangs may still store the envelopes, so no other line may get their numbers.
+            // Therefore this run ends, and the next line begins a new one.
             let run = self.runs.get_mut(room)?;
             self.endings.end(run.place, shared.clocks.steady());
             run.place = SequenceNumber::default();
@@ -235,6 +239,7 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     let mut records = Vec::new();
     let mut count = 0;
     for (line, _) in lines.iter().take_while(|(line, _)| !line.is_single()) {
+        // The first record only has to fit into an envelope. Further ones have to stay within a batch's size.
         let max_bytes = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
         if records.len() + line.value().size() + count * limits::PUBLISH_TIME_BYTES > max_bytes {
             break;
@@ -244,12 +249,14 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     }
     let has_mqtt_metadata = first.qos.is_some() || !first.properties.is_empty();
     if count > 1 || count == 1 && has_mqtt_metadata {
-        // The values travel as records in one message with the reserved subject `BATCH`.
+        // The values travel as records in one message with the reserved subject `BATCH`. A `series` of one
+        // byte marks a batch that is not among the numbered messages of an MQTT server.
         return Some((Data { series: vec![0], ..Data::new(BATCH.parse().ok()?, records, false) }, count));
     }
     let bytes = Large::decode(&first.large).map_or_else(|| first.bytes.clone(), |large| large.to_bytes());
     let mut data = Data::new(first.subject.parse().ok()?, bytes, first.is_retained);
     if has_mqtt_metadata && first.value().size() + first.large.len() <= TEXT_BYTES {
+        // The field `series` also carries the MQTT quality of service and properties.
         data.series = first.value().unnumbered_series();
     }
     Some((data, 1))
