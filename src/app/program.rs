@@ -5,9 +5,7 @@
 //! subcommands that are clients of a node are in `clients`.
 //!
 //! A *frontend* is the interface on standard input and output: the terminal chat, or JSON lines. The *control
-//! socket* is the Unix socket through which other commands talk to the node. `Host` has the node's key and
-//! executor. `config.kept` has the paths of the node's state files, and `config.faults` is the list of
-//! current problems that the node shows to the user. That list is unrelated to `Fault`, the error type here.
+//! socket* is the Unix socket through which other commands talk to the node.
 
 mod attaching;
 pub(crate) mod backup;
@@ -81,7 +79,8 @@ use crate::{
     net::transport::proxy::Proxy,
 };
 
-/// An error with which the program exits.
+/// An error with which the program exits. It is unrelated to `config.faults`, the list of current problems
+/// that a running node shows to the user.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// The command line or a configuration file is wrong.
@@ -164,7 +163,7 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
         return if features::CONTROL.is_built { check::paths(&config) } else { Ok(()) };
     }
     // An empty room file is only an error if there is something to send. Otherwise the node still starts,
-    // since it may be the only way into its machine.
+    // since it may be the only remote access to its machine.
     let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());
     if let Some(file) = &config.source.empty_file
         && (has_input || !config.publish.is_empty())
@@ -291,7 +290,8 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         ports::raise_file_limit();
     }
 
-    // Declared first so that it outlives the host, since closing a file can hang too.
+    // `deadline` limits the time for the shutdown. It is declared first so that it outlives the host, which
+    // has the node's key and executor, since closing a file can hang too.
     let deadline = Deadline::default();
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
@@ -301,6 +301,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         // Decide what the node remembers across restarts.
         config.decide_what_to_remember();
     }
+    // `config.kept` has the paths of the node's state files.
     let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
     // Record the paths of the key and the history for `warren backup`.
     let _places =
@@ -348,6 +349,7 @@ fn run_node(
     handle.set_live_default(config.live);
     let events = handle.subscribe();
     if input.is_some() {
+        // A node with standard input counts as showing its messages to a user.
         events.listen();
     }
     let control = spawn_control(control, executor, &handle);
@@ -472,7 +474,9 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
             .waiting_for_disk(node.missing_disk(), &config.faults);
         let files = config.mqtt_files.clone();
         let origins = config.web_origins.clone();
+        // Whether persistent sessions get the messages that arrive after they were reported as missing.
         let wants_late = config.mqtt_late;
+        // Whether a leaf, which reaches its room through one member, puts its clients' topics under its name.
         let is_site = config.mqtt_site;
         spawn_when_open(&host.executor, handle, server, move |server, _, handle| {
             let server =
@@ -616,6 +620,7 @@ async fn run_to_end(
         match future::or(closed, &mut node).await {
             Some(result) => {
                 handle.stop();
+                // Wait for the node to stop, but no longer than `GOODBYE` after it has saved its state.
                 let late = async {
                     until_saved().await;
                     Delay::new(GOODBYE).await;

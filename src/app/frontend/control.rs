@@ -252,6 +252,8 @@ fn is_left_by_root(path: &Path) -> bool {
     };
     let sockets = String::from_utf8_lossy(&sockets);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
+    // A line ends with the path to which its socket was bound. A relative path cannot be checked, so it may
+    // be this file.
     let may_be_this_socket = |line: &str| {
         line.find(" /").is_none_or(|at| is_at(line[at + 1..].as_ref(), (file.dev(), file.ino())))
     };

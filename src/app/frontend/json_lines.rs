@@ -5,8 +5,7 @@
 //! concurrently, writes the answers in that order, interleaved with the node's events.
 //!
 //! With the command `follow`, a client reads a room from a *cursor*, a record of how far it has read. Each
-//! event of that room then has a *position*, by which the client advances the cursor. A *batch* is several
-//! lines of text or data that were sent as one message.
+//! event of that room then has a *position*, by which the client advances the cursor.
 
 mod parts;
 
@@ -59,7 +58,8 @@ struct ClientState {
     /// Whether events are paused while the client reads a large payload. The pause ends with an answer, which
     /// wakes the writer.
     is_paused: AtomicBool,
-    /// Whether the latest `follow` asked for each batch of lines as one event.
+    /// Whether the latest `follow` asked to get each *batch* joined into one event. A batch is several lines
+    /// of text or data that were sent as one message.
     is_joined: AtomicBool,
 }
 
@@ -122,7 +122,7 @@ pub enum Carrier {
 }
 
 impl Carrier {
-    /// The number of answers that may wait for their reader.
+    /// The number of answers that may be queued for the writer before the reading of commands pauses.
     fn answers(self) -> usize {
         match self {
             Carrier::Stdio => limits::COMMANDS,
@@ -141,14 +141,16 @@ pub async fn run(
     carrier: Carrier,
 ) -> io::Result<()> {
     if carrier == Carrier::Remote {
-        // Deliver earlier messages despite `--live`, which is meant for the programs of this machine, and not
-        // for people at the page.
+        // `--live` skips earlier messages. It is meant for the programs of this machine, and not for people
+        // at the page, so a remote client gets those messages anyway.
         events.want_history();
     } else {
+        // Unless `--live` skips the earlier messages, deliver all of them and not only the latest.
         events.want_all_history();
     }
     events.want_batches();
     let (answers, queued) = async_channel::bounded(SENDS);
+    // The writer signals on `taken` that it has taken an answer, and the reader waits for that on `space`.
     let (taken, space) = async_channel::bounded(1);
     let state = ClientState::default();
     let read = async {

@@ -1,5 +1,7 @@
 //! Starts other programs for `warren ssh` and `warren serve`. `main` passes these functions to the library,
 //! which cannot start a process by itself.
+//!
+//! The words of a command are strings in which bytes that are not UTF-8 are escaped. `decode` restores them.
 
 use std::{
     io,

@@ -54,6 +54,7 @@ pub(crate) enum Entry {
 
 impl Head {
     pub(crate) fn encode(&self) -> Vec<u8> {
+        // The fields `kind` and `modified`.
         let mut start = [0; 9];
         match self.entry {
             Entry::Present(traits) => start = traits.encode(),

@@ -54,8 +54,8 @@ impl Timestamp {
         self.0 >> 16
     }
 
-    /// Returns the time to display for a message whose author reports that this timestamp is `lead` seconds
-    /// ahead.
+    /// Returns the time to display for a message, in milliseconds since 1970. `lead` is the number of seconds
+    /// by which the author reports this timestamp to be ahead of that time.
     pub(crate) fn shown_ms(self, lead: u32) -> u64 {
         self.ms().saturating_sub(u64::from(lead) * 1000)
     }

@@ -27,7 +27,7 @@ pub(crate) struct MonitoredDevice {
     pub(crate) version: Option<String>,
     /// The time of the latest contact, in seconds since 1970, or 0 if there was none.
     pub(crate) last_seen: u32,
-    /// The number of messages that waited at the device when it last reported.
+    /// The number of messages that the device had yet to send when it last reported.
     pub(crate) backlog: Option<u64>,
     /// Whether the hub has unacknowledged messages for the device. `None` unless the device is a leaf.
     pub(crate) awaits_commands: Option<bool>,

@@ -84,10 +84,10 @@ pub(crate) enum Refusal {
     /// The node cannot queue messages for members that are absent. The text says why.
     #[error("nothing was queued: {0}")]
     NoQueue(&'static str),
-    /// To `Command::Unsend`: no such message can be taken out of the outbox.
+    /// Answers `Command::Unsend` if no such message can be taken out of the outbox.
     #[error("{0}")]
     NotWaiting(&'static str),
-    /// To `Command::Confirm`: the messages have not reached the connected members.
+    /// Answers `Command::Confirm` if the messages have not reached the connected members.
     #[error("{0}")]
     Undelivered(String),
     /// The configuration could not be reloaded.
@@ -161,7 +161,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// The end of the text of the only [`Refusal::Mail`] that is temporary.
+    /// A [`Refusal::Mail`] whose text ends like this is temporary. All others are permanent.
     pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
 }
 

@@ -134,9 +134,12 @@ impl BackupJob<'_> {
     /// Adds the state directory, except for the key.
     fn add_state(&mut self) -> Result<()> {
         let (dir, prefix) = places::directory(&self.source.kept);
+        // Without a prefix the node has the directory to itself, and a history may lie directly in it. The
+        // prefix is `KEY.` if the state files lie beside a key file named `KEY`.
         if prefix.is_empty() {
             self.add_history(dir, names::STATE.as_bytes())?;
         }
+        // Folders come first, since they hold data that refers to the keys in the state files.
         for is_folder in [true, false] {
             for (backup_path, snapshot) in self.open_state(is_folder)? {
                 self.add(&snapshot, &backup_path)?;
@@ -214,6 +217,7 @@ impl BackupJob<'_> {
                 }
                 return Ok(());
             }
+            // Files that were received from peers are not checked, whatever their names are.
             if !backup_path.starts_with(b"state/files/")
                 && let Some(name) = self.find_damage(file, metadata, backup_path)
             {
@@ -246,6 +250,7 @@ impl BackupJob<'_> {
         let (name, is_intact) = self.source.checks.iter().find(|(name, _)| name.as_bytes() == file_name)?;
         let mut bytes = vec![0; metadata.len().min(MAX_CHECKED_BYTES) as usize];
         file.read_exact_at(&mut bytes, 0).ok()?;
+        // A file in the format of a later release cannot be checked.
         (!store::is_later(&bytes) && !is_intact(&self.identity, &bytes)).then_some(name)
     }
 
@@ -290,9 +295,9 @@ impl BackupJob<'_> {
 
     /// Adds the history's database and its write-ahead log.
     ///
-    /// A node locks other processes out of SQLite, so the two files are copied directly. While the log is
-    /// locked, the node writes only to the log, and every prefix of the log is a valid state of the database.
-    /// The node ignores the lock when the log gets too large, and then the backup fails.
+    /// A node locks other processes out of SQLite, so the two files are copied directly. While the backup
+    /// holds a lock on the log, the node writes only to the log, and every prefix of the log is a valid state
+    /// of the database. The node ignores the lock when the log gets too large, and then the backup fails.
     fn add_database(&mut self, path: &Path, backup_path: &[u8]) -> Result<()> {
         // If the database is a symbolic link, SQLite keeps the log beside the link's target.
         let wal_path = store::with_suffix(&path.canonicalize().unwrap_or_else(|_| path.into()), "-wal");

@@ -2,11 +2,8 @@
 //! DHT.
 //!
 //! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The mainline DHT is BitTorrent's
-//! public DHT, which a node uses only if the user chooses it. An invitation has a *mark* if its inviter can
-//! be found there.
-//!
-//! The *paired rooms* are the private rooms that the node has entered by a pairing or a command. The *lobby*
-//! is the public room that a node joins by default. `Meeting` is the subsystem that uses the mainline DHT.
+//! public DHT, which a node uses only if the user chooses it. `Meeting` is the subsystem that uses it. The
+//! *paired rooms* are the private rooms that the node has entered by a pairing or a command.
 
 use libp2p::PeerId;
 
@@ -48,7 +45,7 @@ impl Choices {
         &self.remembered
     }
 
-    /// Returns the private rooms that a service joins again after a restart.
+    /// Returns the private rooms that a node which runs as a service joins again after a restart.
     pub(super) fn paired_rooms(&self) -> &[Room] {
         self.paired_rooms.get().map_or(&[], PairedRooms::rooms)
     }
@@ -90,7 +87,8 @@ impl Choices {
         self.paired_rooms.get_mut().is_some_and(|paired| paired.remove(room))
     }
 
-    /// Records whether the node is in the lobby because the user chose it explicitly, and not by default.
+    /// Records whether the node is in the *lobby*, the public room that it joins by default, because the user
+    /// chose that room explicitly.
     pub(super) fn set_lobby_named(&mut self, is_named: bool, rooms: &mut Rooms) {
         rooms.membership_mut().set_lobby_named(is_named);
         self.remembered.set_lobby_named(is_named);
@@ -150,7 +148,8 @@ impl Choices {
         is_decided.then_some(is_on)
     }
 
-    /// Handles an invitation with the mark of `inviter`, and warns if the mainline DHT is off.
+    /// Handles an invitation which says that `inviter` can be found in the mainline DHT, and warns if that
+    /// DHT is off.
     pub(super) fn on_mainline_inviter(
         &mut self,
         room: &Room,
@@ -206,6 +205,7 @@ impl Choices {
     /// Waits until both files are written.
     pub(super) async fn flush(&mut self) {
         self.paired_rooms.run(|paired| paired.flush()).await;
+        // Builds without these features never open the file `remembered`.
         if features::MAINLINE.is_built || features::HISTORY.is_built {
             self.remembered.file().flush().await;
         }

@@ -3,10 +3,16 @@
 //! The loop in `node.rs` calls these methods. Most events concern several subsystems: a new connection, for
 //! example, matters to the address book, the DHT, hole punching and the frontends.
 //!
-//! Some of the subsystems: `large` stores large payloads, `paths` looks for other ways to a peer, `meeting`
-//! finds peers in BitTorrent's mainline DHT, `exposure` decides whether this node counts as reachable,
-//! `pulse` detects silent members, and `mail` carries direct messages. `leaves` links a *leaf*, a device that
-//! is not a member of a room, to its *hub*, the member that carries its messages.
+//! Fields of `Node` whose names do not say what they do:
+//!
+//! - `large` stores large payloads.
+//! - `paths` looks for other ways to a peer.
+//! - `meeting` finds peers in BitTorrent's mainline DHT.
+//! - `exposure` decides whether this node counts as reachable.
+//! - `pulse` detects silent members.
+//! - `mail` carries direct messages.
+//! - `leaves` links a *leaf*, a device that is not a member of a room, to its *hub*, the member that carries
+//!   its messages.
 
 use std::{io, net::IpAddr, time::Instant};
 
@@ -183,6 +189,8 @@ impl Node {
         let is_dial_back = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
         let change = self.add_connection(Established { peer, id, addr: addr.clone(), is_inbound }, now);
         let is_relayed = scope::is_circuit(&addr);
+        // A connection to a peer that was relayed until now counts as a punched hole. Only a build with the
+        // mainline DHT also punches holes without a relay.
         let is_punched = if features::MAINLINE.is_built {
             self.finish_hole_punch(peer, &addr, was_relayed)
         } else {
@@ -193,6 +201,7 @@ impl Node {
         if is_inbound && !is_punched {
             self.exposure.on_inbound(&addr);
         }
+        // "Private" is AutoNAT's verdict that some or all peers cannot dial this node.
         let is_private = self.traversal.autonat.is_private() && !self.exposure.is_declared_dialable();
         if is_unaided && !is_private {
             // One peer could dial this node. Other peers can tell from the published addresses whether they
@@ -297,6 +306,7 @@ impl Node {
             return;
         }
         self.traversal.hole_punch.on_dial_failure(peer, id, metrics);
+        // The dial may have failed because a way to the Internet is dead, so have those examined.
         if let Some(uplinks) = self.traversal.uplinks() {
             uplinks.suspect();
         }
@@ -497,6 +507,7 @@ impl Node {
                 }
             }
             nat::Action::Uplink(_) => {}
+            // The report on the router's port mapping has changed.
             nat::Action::Router => report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults),
             nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
@@ -546,6 +557,8 @@ impl Node {
             connections.bootstraps.has(peer)
                 || reservations.is_used(peer) && !reservations.is_for_members(peer)
         };
+        // A connection by name or by IPv6 does not reveal the external IPv4 address, so the IPv4 addresses of
+        // such servers are asked too.
         let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
         let connected = connections.table.addresses(is_stun_server).map(|(_, addr)| addr);
         // A peer that is connected by TCP has announced its QUIC addresses. Only those at the IP address of

@@ -201,7 +201,7 @@ impl Remembered {
         self.save();
     }
 
-    /// Records whether an option turns the DHT on, which holds for one start.
+    /// Records whether `--mainline` turns the DHT on. Unlike an answer, the option holds only for one start.
     ///
     /// Returns whether this start lacks the option that an earlier start had, so that the user should be
     /// asked. Returns `None` if the user has answered already, or if nothing is remembered.

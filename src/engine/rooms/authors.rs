@@ -84,7 +84,8 @@ impl Authors {
 impl AuthorRates {
     fn try_charge(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
         // A batch cannot be split, and may have more lines than the burst. So only one line has to fit now,
-        // and the others are charged as a debt.
+        // and the others are charged as a debt. A bucket is the time at which it is full again, so the debt
+        // moves that time further ahead.
         let debt_lines = lines.min(limits::BATCH_LINES as u32).saturating_sub(1);
         let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - debt_lines, now) else {
             return false;

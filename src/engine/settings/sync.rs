@@ -11,6 +11,7 @@ use crate::base::{
 
 /// Parses `--sync`, and returns whether it is `lazy`.
 pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
+    // Despite its name, `ConfigError::Grant` is the general error for any option.
     match spelling::keyword(value).as_str() {
         "always" => Ok(false),
         "lazy" => Ok(true),

@@ -4,11 +4,10 @@
 use super::limits;
 use crate::files;
 
-/// Divisor of the machine's memory that caps the budget, since the machine has other programs to run.
+/// The budget takes at most `total / MACHINE_PART`, since the machine has other programs to run.
 const MACHINE_PART: u64 = 6;
 
-/// Divisor of the service's memory limit that caps the budget, since that limit also counts stacks or cached
-/// files.
+/// The budget takes at most `limit / LIMIT_PART`, since that limit also counts stacks or cached files.
 const LIMIT_PART: u64 = 2;
 
 /// The memory that a process can have, in bytes.
@@ -26,7 +25,7 @@ impl Machine {
 
     /// Reads the sizes through `read`, which returns the text of a system file, or an empty string.
     pub fn read(read: &dyn Fn(&str) -> String) -> Self {
-        // OpenWrt's service is limited in this way.
+        // OpenWrt limits the service by `RLIMIT_DATA`, which this file calls "Max data size".
         let data = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
         let mut limit = data.unwrap_or(u64::MAX);
         for line in read("/proc/self/cgroup").lines() {
@@ -47,7 +46,8 @@ impl Machine {
         Machine { total: bytes_of(&read("/proc/meminfo"), "MemTotal:"), limit }
     }
 
-    /// Returns the memory budget in bytes for this machine and the value of `--keep-bytes`.
+    /// Returns the memory budget in bytes for this machine and the value of `--keep-bytes`. The minimum that
+    /// `--keep-bytes` and `LEAST_BYTES` set wins over both caps.
     pub fn budget(&self, keep_bytes: usize) -> usize {
         let share = (self.total / MACHINE_PART).min(self.limit / LIMIT_PART);
         let least = keep_bytes.saturating_mul(limits::KEEP_TIMES).max(limits::LEAST_BYTES);

@@ -27,6 +27,9 @@ impl Retry {
     }
 
     /// Whether to retry writing `bytes` bytes to `path` now. If not, [`Self::next`] is in the future.
+    ///
+    /// While the disk lacks room for the bytes, the retry is postponed, but only until `STORE_RETRY_FULL`
+    /// after the failure: a compressing file system may accept them anyway.
     pub fn is_due(&mut self, path: &Path, bytes: usize, now: Instant) -> bool {
         if now >= self.next && now < self.failed + limits::STORE_RETRY_FULL && lacks_room(path, bytes) {
             self.pause = PAUSES.after(self.pause);

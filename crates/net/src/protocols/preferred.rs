@@ -43,6 +43,7 @@ impl Preferred {
         if let Some(ids) = self.0.get_mut(peer)
             && let Some(at) = ids.iter().position(|(id, _)| *id == connection)
         {
+            // Move the connection to the end of the list.
             ids[at..].rotate_left(1);
         }
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::Uptime;
 use crate::app::frontend::limits;
 
-/// How long a subscriber gets each message immediately after a message has waited a millisecond for others in
-/// vain. A publisher that waits for its subscriber thus loses at most a twentieth of its rate.
+/// If a message has waited a millisecond and no other came, the subscriber gets each message at once for this
+/// long. A publisher that waits for its subscriber thus loses at most a twentieth of its rate.
 const IMMEDIATE_WRITE_PERIOD: Duration = Duration::from_millis(20);
 
 /// Decides whether one connection's output is written now, or waits for more messages.

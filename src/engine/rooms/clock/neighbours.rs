@@ -73,7 +73,8 @@ impl Neighbours {
         }
     }
 
-    /// Returns whether any neighbour's system clock is near `time`, or `None` if no such clock is known.
+    /// Returns whether any neighbour's system clock is near `time`, or `None` if no such clock is known. A
+    /// borrowed time does not count as a system clock.
     pub(super) fn agree(&self, time: Timestamp, within: Duration, now: Instant) -> Option<bool> {
         let mut verdict = None;
         for neighbour in self.by_peer.values() {

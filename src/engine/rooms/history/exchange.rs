@@ -6,11 +6,7 @@
 //! time, as [`sync`](super::sync) describes. The outcome is an [`Ended`].
 //!
 //! A *window* is a span of timestamps, and a *sweep* is the series of exchanges that covers a whole history.
-//! Each side begins with a *greeting*, which has its *terms*: how much history it can keep. An *envelope* is
-//! a signed message, with one or more *lines* that its author numbers. A *retained value* is the message that
-//! members keep as the current one of its *subject*, a label such as `kitchen/temp`. A greeting's field
-//! `last` says whether its sender wants those. A `Link` is the channel through which the task reads the
-//! history from the node's loop.
+//! Each side begins with a *greeting* (`Hello`), which has its *terms*: how much history it can keep.
 
 mod by_numbers;
 
@@ -57,7 +53,8 @@ pub struct Ended {
     /// The sweep to which the exchange belongs. `None` if the peer began the exchange.
     pub(crate) sweep: Option<Sweep>,
     pub(crate) began: Instant,
-    /// The envelopes that the peer sent, not yet validated.
+    /// The *envelopes* that the peer sent, not yet validated. An envelope is a signed message, with one or
+    /// more *lines* that its author numbers.
     pub envelopes: Vec<Vec<u8>>,
     /// Whether the exchange was completed. `envelopes` may have messages even after an error.
     pub(crate) result: io::Result<()>,
@@ -69,7 +66,8 @@ pub struct Ended {
     pub(super) covers_everything: bool,
     /// Whether this node has sent as much as one exchange allows, so that the peer may still lack messages.
     pub(crate) has_pushed: bool,
-    /// Whether the peer wants retained values. A node that only visits the room does not.
+    /// Whether the peer wants *retained values*: for each subject, such as `kitchen/temp`, the message that
+    /// members keep as the current one. A node that only visits the room does not want them.
     pub(crate) wants_retained: bool,
     /// The outcome of the comparison by numbers. `None` if the sides have compared by time only.
     pub(crate) by_numbers: Option<by_numbers::ByNumbers>,
@@ -113,8 +111,8 @@ impl Ended {
 }
 
 /// Runs the initiator's side of an exchange. What the peer sends is added to `ended`, even if the exchange
-/// fails later. With a `link`, the offer only names the window, and its messages are read when they are
-/// needed.
+/// fails later. A `link` is a channel through which this task reads the history from the node's loop. With
+/// one, the offer only names the window, and its messages are read when they are needed.
 pub(super) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,
@@ -123,6 +121,7 @@ pub(super) async fn ask(
 ) -> io::Result<()> {
     let sweep = ended.sweep.unwrap_or(Sweep::ALL);
     let mut window = own.window;
+    // `has_last` means that retained values are compared.
     let mut has_retained = own.has_last;
     // The IDs of the retained values that were sent by numbers. `Some` once that comparison is over.
     let mut sent_retained_ids: Option<Vec<MessageId>> = None;
@@ -153,6 +152,7 @@ pub(super) async fn ask(
                 sent_retained_ids =
                     Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
                 if ended.has_more_lines() {
+                    // `terms` is known from the second exchange of a sweep on.
                     if sweep.terms.is_some() {
                         return stream.close().await;
                     }
@@ -163,7 +163,8 @@ pub(super) async fn ask(
                     has_retained = false;
                 }
             }
-            // The peer has gone back to an older version. The next exchange greets it with a filled window.
+            // The peer has compared by numbers before, but has gone back to an older version. So the greeting
+            // wrongly lacked the window's messages. The next exchange greets it with them.
             Some(link) if link.has_compared_by_numbers => return Err(io::ErrorKind::InvalidInput.into()),
             _ => break (hello, answer),
         }
@@ -174,6 +175,8 @@ pub(super) async fn ask(
     {
         own.leave_out_sent(&sent_retained_ids, link.began);
     }
+    // A peer without terms runs 0.2, and compares all its messages at once. Any other peer selects fewer
+    // messages if its budget is below the bytes that the room takes here.
     let would_differ = ended.window.terms.map_or(!own.matches_v0_2, |terms| terms.budget < own.cost);
     if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
         // The sides would select different messages. The next exchange repeats this window on the peer's
@@ -260,7 +263,8 @@ pub(super) async fn respond(
     let is_complete = ended.window.from == Timestamp::default()
         && own.window.until == Timestamp::END
         && !ended.window.only_fetches;
-    // A peer that has more than this node keeps repeats the window on this node's terms.
+    // A peer that has more than this node keeps repeats the window on this node's terms. So the exchange
+    // counts as covering everything only if the peer's messages take less than half of this node's budget.
     ended.covers_everything =
         is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
     ended.until = if ended.covers_everything { Timestamp::END } else { Timestamp::default() };
@@ -283,7 +287,7 @@ fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     message: impl prost::Message,
 ) -> impl Future<Output = io::Result<()>> {
-    // `warren-bench` adds these up.
+    // `warren-bench` adds up the sizes in these log lines.
     logs::trace!("sends {} bytes to compare", message.encoded_len());
     frame::write_encoded(stream, message.encode_length_delimited_to_vec())
 }

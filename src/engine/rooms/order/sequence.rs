@@ -4,14 +4,10 @@
 //! A *post* is a validated envelope with any number of *lines* (single messages). A *run* is the sequence of
 //! lines that an author has numbered from 0 since a start, and a *place* ([`SequenceNumber`]) is a run with a
 //! line number. Run 0 means that the post has no number. A post without lines, such as an announcement or the
-//! *goodbye* that ends a run, only shows how far its author has counted. Such a post is *cut* if its author
-//! has crashed, and does not know whether the run had more lines.
+//! *goodbye* that ends a run, only shows how far its author has counted.
 //!
-//! A line is *heard* if it was written while this node listened, so that its absence is a loss. Missing lines
-//! are a *hole*, and a *gap* if this node or a *reader* (a client that follows the room) would miss them. The
-//! *ledger* records which lines of each run have arrived. In a *round*, this node asks a few connected
-//! members, its *neighbours*, for missing lines. `said` is the time at which a post was written, by this
-//! node's monotonic clock.
+//! Missing lines are a *hole*, and a *gap* if this node or a *reader* (a client that follows the room) would
+//! miss them.
 
 use std::{
     collections::VecDeque,
@@ -46,8 +42,8 @@ use crate::{
 pub(super) const ORDER_ITEM_BYTES: usize = 448;
 
 /// How long a new reader's node may take to reach an author, with a relay and a hole punch. If the author's
-/// first line arrives later, and no neighbour has the line before it, the reader is notified of a possible
-/// loss.
+/// first line arrives later, and no *neighbour* (connected member) has the line before it, the reader is
+/// notified of a possible loss.
 const CONNECT_ALLOWANCE: Duration = Duration::from_secs(20);
 
 /// The ordering state of one author.
@@ -59,7 +55,8 @@ pub(super) struct Sequence {
     pub(super) clock: AuthorClock,
     /// The lines of the author's latest run that have arrived, whether appended or not.
     pub(super) arrived: Spans,
-    /// Whether the sequence counts the envelopes of an MQTT server with version 0.2, instead of lines.
+    /// Whether the sequence is a *series*: it counts the envelopes of an MQTT server with version 0.2,
+    /// instead of lines.
     is_series: bool,
     /// The place of the next line to append. `None` if no post has been appended.
     next: Option<SequenceNumber>,
@@ -67,10 +64,11 @@ pub(super) struct Sequence {
     pub(super) latest: Timestamp,
     /// The number of the line after the current run's latest gap, or 0.
     gap_end: u32,
-    /// Whether a post of the current run was written while this node listened, so that any later missing line
-    /// is a loss.
+    /// Whether the current run is *heard*: one of its posts was written while this node listened, so that any
+    /// later missing line is a loss.
     is_heard: bool,
-    /// Whether a post of the current run had an origin other than [`Origin::Earlier`].
+    /// Whether a post of the current run had an origin other than [`Origin::Earlier`], which marks a fetched
+    /// post that was written before this node joined, or long ago.
     was_live: bool,
     /// Whether the latest appended post was a goodbye, which ends its run.
     has_ended: bool,
@@ -89,7 +87,8 @@ pub(super) struct Held {
     place: SequenceNumber,
     /// How many numbers the post uses.
     count: u32,
-    /// When the post arrived. For a post that was fetched during a round, it is the beginning of that round.
+    /// When the post arrived. For a post that was fetched during a *round*, in which this node asks a few
+    /// neighbours for missing lines, it is the beginning of that round.
     arrived: Instant,
     /// When the post was really added to the held posts, even if it came during a round.
     held_since: Instant,
@@ -110,6 +109,7 @@ pub(super) struct Held {
 
 /// The state of [`Order`](super::Order) that all its sequences share, borrowed for one operation.
 pub(super) struct SharedState<'a> {
+    /// The record of which lines of each run have arrived.
     pub(super) ledger: &'a mut Ledger,
     pub(super) listening: &'a Listening,
     /// Released posts that the log has yet to take.
@@ -153,7 +153,8 @@ impl Held {
     }
 
     /// Returns the sort key of a held post: by run, then by number. A post without lines sorts before the
-    /// line that it announces, and the report of a crash after all lines of its run.
+    /// line that it announces. A *cut* post sorts after all lines of its run: it reports that the author has
+    /// crashed, and does not know whether the run had more lines.
     fn rank(&self, ledger: &Ledger) -> ((u64, isize), u32, bool) {
         let Held { post, place, count, .. } = self;
         let run = if place.run == 0 { post.time.bits() } else { place.run };
@@ -481,6 +482,7 @@ impl Sequence {
     fn is_ready(&self, first: &Held, shared: &SharedState<'_>) -> bool {
         let &SharedState { is_settled, is_crowded, .. } = shared;
         let is_next = first.missing() == 0;
+        // An *ending* is a goodbye from an author's list of ended runs, or from a history.
         let is_ending = first.post.is_goodbye && first.post.is_earlier();
         // A reader that has read a part of the run would get a gap for the rest, so neighbours are asked
         // first.
@@ -492,8 +494,12 @@ impl Sequence {
             // After a crash, neighbours may have lines that the author has forgotten.
             _ if first.post.is_cut => false,
             _ if first.expected.is_some() || self.is_from_earlier_run(first, shared.ledger) => is_next,
+            // An unnumbered post cannot show a hole, so it waits for the comparison with a neighbour.
             _ if first.place.run == 0 => is_settled,
+            // The post is the first of a new run. The previous run must have ended, or have had no lines.
             Some(next) => is_settled && (self.has_ended || next.number == 0) && is_next,
+            // The post is the author's first. In a full table the author may only have been evicted, so a
+            // hole that is no gap does not hold it back.
             None => is_settled && (is_next || is_crowded && !first.is_gap()),
         }
     }

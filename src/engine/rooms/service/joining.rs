@@ -1,5 +1,5 @@
 //! The methods of `Rooms` that join, visit, create and leave a room. They set up and clear the room's state
-//! in every part.
+//! in each component of `Rooms`, such as the membership, the log and the sending queue.
 //!
 //! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
 //! connected. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
@@ -97,7 +97,9 @@ impl Rooms {
         rejoin_readers(room, &mut self.shared);
         self.sending.restore_staged(room, &mut self.shared, cx);
         self.sending.on_joined(room, &mut self.shared);
+        // The node has no neighbour in the room yet, and may lack much of its history.
         self.shared.exchanges.on_alone(room);
+        // Deliver the events that the steps above have queued.
         self.route(cx);
         Ok(())
     }
@@ -159,6 +161,7 @@ impl Rooms {
         self.say_goodbye(room, cx);
         self.shared.membership.leave(room, &self.shared.clocks, cx);
         self.shared.log.on_left(room, self.shared.clocks.now());
+        // This is called only to clear the room's flag.
         self.intake.take_had_unreadable(room);
         self.recovery.on_left(room, &mut self.shared);
         self.readers.on_left(room);
@@ -230,6 +233,7 @@ impl Rooms {
         terms: Terms,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
+        // A leaf, which reaches the room only through one member, cannot invite.
         if self.shared.membership.leaf(name).is_some() {
             return Err(Refusal::NotOwner(name.clone()));
         }

@@ -1,15 +1,12 @@
 //! The log of each room, into which received and sent messages are put, and from which the *readers* (the
 //! clients that follow the room) get them.
 //!
-//! A validated message, or *post*, is first stored as an *entry* of the history. It then waits in the
-//! ordering stage for its author's earlier lines, and gets its *offset*. An offset counts the lines of a room
-//! in the order in which this node delivers them. Its SQL column is named `turn`.
+//! A validated message, or *post*, has one or more *lines*, the single messages that readers see. An author
+//! numbers its lines from 0 in each *run*. Releases before 0.3 number no lines, and their run is 0.
 //!
-//! An author numbers its lines from 0 in each *run*. A room's *ledger* records which lines of each run have
-//! arrived. Releases before 0.3 number no lines, and their run is 0.
-//!
-//! A *line* is one message, and a post can have several. A *retained* value is the current one of its
-//! subject. *Steady time* is this node's monotonic clock, which continues across restarts.
+//! A post is first stored as an *entry* of the history. It then waits in the ordering stage for its author's
+//! earlier lines, and gets its *offset*. An offset counts the lines of a room in the order in which this node
+//! delivers them. Its SQL column is named `turn`.
 
 mod lone;
 mod queries;
@@ -61,12 +58,13 @@ use crate::{
 /// The messages of all rooms, in memory and on disk, and their order.
 pub(crate) struct RoomLog {
     local: PeerId,
-    /// The messages in memory. With a disk, these are only the latest messages and all retained values.
+    /// The messages in memory. With a disk, these are only the latest messages and all *retained* values, the
+    /// current value of each subject.
     history: History,
     /// The history on disk, or `None` if the log is in memory only.
     store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
     rooms: FlatMap<Room, Box<LoggedRoom>>,
-    /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
+    /// Events for the other parts of [`Rooms`](super::Rooms), which it passes on after each step.
     events: VecDeque<LogEvent>,
     /// Answers to queries, which `Rooms` also passes on after each step.
     answers: VecDeque<(Room, Requester, Found)>,
@@ -90,15 +88,16 @@ pub(super) enum LogEvent {
 }
 
 impl RoomLog {
-    /// Opens the log. Also returns the steady time of its latest commit, from which the steady clock
-    /// continues.
+    /// Opens the log. Also returns the *steady time* of its latest commit. That is the time of this node's
+    /// monotonic clock, which continues from there after a restart.
     pub(super) fn open(
         settings: &Settings<'_>,
         membership: &Membership,
         time: Timestamp,
         now: Instant,
     ) -> (Self, Steady) {
-        // Plain rooms keep no history, since only an envelope proves its author when it is passed on later.
+        // Plain rooms, which other libp2p programs can join, keep no history. They lack warren's signed
+        // envelopes, and only an envelope proves its author when it is passed on later.
         let keep = if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep };
         let mut history = History::new(keep);
         let mut steady = 0;
@@ -127,12 +126,15 @@ impl RoomLog {
         (log, steady)
     }
 
-    /// Stores the message of a post, and adds it to the ledger. Returns `false` if the history refuses it.
+    /// Stores the message of a post, and adds it to the room's *ledger*, which records the lines of each run
+    /// that have arrived. Returns `false` if the history refuses it.
     pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry, clocks: &Clocks) -> bool {
         entry.said = post.written;
         entry.place = post.place;
         entry.lines = post.lines;
         self.look_up_run(room, post);
+        // This node's own correction of a line has come back from elsewhere. The line may then have *stray
+        // edits*, which its deletion has missed.
         if let Some(line) = post.message.as_ref().and_then(|message| message.corrects())
             && post.author == self.local
             && !post.is_own()
@@ -290,7 +292,7 @@ impl RoomLog {
     pub(super) fn next_log_event(&mut self) -> Option<LogEvent> {
         let event = self.events.pop_front();
         if event.is_none() {
-            // Free the capacity that is left after a filled hole has released many posts at once.
+            // Free the capacity that is left when a missing line has arrived and released many posts at once.
             self.events.shrink_to(1);
         }
         event
@@ -308,6 +310,7 @@ impl RoomLog {
         if let Some(store) = self.store_mut() {
             store.replace(room, entry, clocks.now());
         }
+        // Revision 0 is the unedited line, so there is no change to report.
         if entry.revision == 0 {
             return;
         }
@@ -389,6 +392,7 @@ impl RoomLog {
     /// Retains a message if it becomes the current value of its subject. Returns whether it does.
     fn retain(&mut self, room: &Room, entry: &Entry, now: Instant) -> bool {
         let _entered = Account::History.enter();
+        // `subject` is the hash of the subject if the message is to be retained, and otherwise 0.
         let is_retained =
             entry.subject != 0 && self.history.is_on() && self.history.retain(room, entry.clone());
         if let Some(Some(store)) = self.store.get_mut() {

@@ -6,11 +6,11 @@
 //! their way or unread.
 //!
 //! Each open channel occupies one *place*. Each end announces its number of places in its first frame. An end
-//! that does not is of version 0.2, and has 128. A service may take a place while it has fewer than 16 times
-//! as many as are left, so some always remain for other services. A channel without a place waits at the
-//! initiator, and so does a channel to a port that the other end has refused as busy.
+//! that does not is of version 0.2, and has 128. A service may take a place while its open channels number
+//! less than 16 times the free places, so some places always remain for other services. A channel without a
+//! place waits at the initiator, and so does a channel to a port that the other end has refused as busy.
 //!
-//! The first channels of a service behave as in 0.2. Further ones are *extra*. If both ends know of extra
+//! The first 32 channels of a service behave as in 0.2. Further ones are *extra*. If both ends know of extra
 //! channels, their windows start small, and stay small while memory is scarce, so that a thousand of them fit
 //! on a router.
 
@@ -31,7 +31,7 @@ pub(super) const EXTRA_WINDOW: usize = 2048;
 /// bytes.
 const EXTRA_GROWTH_MIN_WINDOW: usize = 512 * 1024;
 
-/// A service gets a further place only while it has fewer than this many times the places that are left.
+/// A service gets a further place only while `its open channels < FREE_PLACES_FACTOR * free places`.
 const FREE_PLACES_FACTOR: usize = 16;
 
 /// What one end knows about the places of both ends.
@@ -76,8 +76,9 @@ impl<E> Session<E> {
         }
     }
 
-    /// Returns the tags by which datagrams outside the stream address this end and the other end. The second
-    /// is `None` unless the other end accepts such datagrams.
+    /// Returns the *tags* of this end and of the other end. A tag is four bytes of an end's session ID, by
+    /// which datagrams that travel outside the tunnel's stream address that end. The second is `None` unless
+    /// the other end accepts such datagrams, which it shows by announcing its places.
     pub(in crate::engine::tunnels) fn tags(&self) -> (u32, Option<u32>) {
         (super::number(&self.id[4..]), self.places.theirs.and(self.other).map(|id| super::number(&id[4..])))
     }
@@ -91,6 +92,7 @@ impl<E> Session<E> {
     /// to call this again.
     pub(in crate::engine::tunnels) fn admit(&mut self, now: Instant) -> (bool, Option<Instant>) {
         let Session { channels, places, log, .. } = self;
+        // The number of refused channels that this call may open again: none until the retry is due.
         let mut retries = if places.retry.take_if(|at| *at <= now).is_some() { SERVICE_CHANNELS } else { 0 };
         let taken = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
         let max_channels = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
@@ -110,6 +112,7 @@ impl<E> Session<E> {
                     let open_count =
                         channels.iter().filter(|(other, _)| !other.is_waiting() && is_same(other)).count();
                     let is_extra = open_count >= SERVICE_CHANNELS;
+                    // An extra channel also waits until it is known whether the other end supports those.
                     if open_count >= FREE_PLACES_FACTOR * left || is_extra && !places.is_known {
                         blocked.push(at);
                         continue;
@@ -159,6 +162,7 @@ impl Channel {
     /// Handles a reset from the other end. A channel to a port that is refused as busy waits and retries. A
     /// channel to any other service fails, so that its caller learns that the service's queue is full.
     pub(super) fn on_reset(&mut self, reason: Reason, is_initiator: bool) {
+        // The name of a port begins with a number or an IP address. `[` opens an IPv6 address.
         let is_port = self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[');
         match reason {
             Reason::Busy if is_initiator && is_port && !self.is_accepted => self.wait(Admission::Refused),
@@ -166,7 +170,8 @@ impl Channel {
         }
     }
 
-    /// Returns the channel's current maximum window.
+    /// Returns the channel's current maximum window. That is `log.max_window`, except that a channel which
+    /// began with the small window keeps it while memory is scarce.
     pub(super) fn max_window(&self, log: &SendLog) -> usize {
         if log.max_window < EXTRA_GROWTH_MIN_WINDOW && self.min_window < limits::TUNNEL_WINDOW {
             self.min_window

@@ -7,8 +7,8 @@ use warren_base::flat::FlatMap;
 
 use super::limits;
 
-/// Peers that lookups do not dial for now: until the other nodes notice that a peer has left, they include it in every
-/// response, and every query would wait for it again.
+/// The peers that lookups do not dial for now, each with the end of its back-off. Until the other nodes
+/// notice that a peer has left, they include it in every response, and every query would wait for it again.
 #[derive(Default)]
 pub struct BackedOff(FlatMap<PeerId, Instant>);
 
@@ -18,7 +18,8 @@ impl BackedOff {
         if self.0.len() >= limits::DHT_BACKED_OFF {
             self.0.retain(|_, until| *until > now);
         }
-        // A full table means an attack; then the dial budget has to suffice.
+        // A table that is still full means an attack. The peer is then not recorded, and only the limit on
+        // the rate of the lookups' dials protects this node.
         if self.0.len() < limits::DHT_BACKED_OFF {
             self.0.insert(peer, now + limits::DHT_BACKOFF);
         }

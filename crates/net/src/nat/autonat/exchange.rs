@@ -114,7 +114,7 @@ pub async fn read_nonce(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<u64
     Ok(read::<DialBack>(stream).await?.nonce)
 }
 
-/// Confirms the nonce.
+/// Confirms the nonce to the server. Status 0 means OK.
 pub async fn confirm_nonce(mut stream: impl AsyncWrite + Unpin) -> io::Result<()> {
     write(&mut stream, &DialBackResponse { status: 0 }).await?;
     stream.close().await
@@ -232,6 +232,7 @@ async fn receive_data(stream: &mut (impl AsyncRead + Unpin), data_size: u32) -> 
 fn has_route(ip: IpAddr) -> bool {
     let any: IpAddr = if ip.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0));
+    // Connecting a UDP socket only looks up the route. Any port would do; 9 is that of the discard service.
     socket.is_ok_and(|socket| socket.connect(SocketAddr::new(ip, 9)).is_ok())
 }
 

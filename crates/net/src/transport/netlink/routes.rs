@@ -24,6 +24,7 @@ use crate::ip_from_bytes;
 /// Returns the socket's errors, such as `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
 pub fn gateways() -> io::Result<[Option<Gateway>; 2]> {
     // Each family is dumped separately, so that a long list for one cannot hide the other's default route.
+    // `without` is the fallback for a machine without netlink, which reads `/proc`.
     let routes = gateway(AF_INET).and_then(|v4| Ok([v4, gateway(AF_INET6)?]));
     routes.or_else(|error| without::gateways().ok_or(error))
 }
@@ -87,6 +88,8 @@ fn keep_best(best: &mut Option<Route>, family: u8, message: &Message<'_>) {
 /// main table.
 pub(super) fn default_route(family: u8, payload: &[u8]) -> Option<Route> {
     let (header, attributes) = payload.split_first_chunk::<12>()?;
+    // The fields are the family, the prefix lengths of destination and source, TOS, table, protocol, scope
+    // and type. The flags follow at byte 8. A cloned route is only an entry of the kernel's cache.
     let [of, to_len, from_len, _, table, _, _, kind, ..] = *header;
     let is_default =
         of == family && to_len == 0 && from_len == 0 && table == RT_TABLE_MAIN && kind == RTN_UNICAST;
@@ -101,6 +104,7 @@ pub(super) fn default_route(family: u8, payload: &[u8]) -> Option<Route> {
 
 /// Parses the first hop of a multipath route: a `struct rtnexthop` and its attributes.
 fn first_hop(data: &[u8]) -> Option<Gateway> {
+    // The struct has 8 bytes: the length of the whole hop at byte 0, and the interface at byte 4.
     let attributes = data.get(8..usize::from(u16_at(data, 0)?))?;
     next_hop(attributes, u32_at(data, 4)?)
 }

@@ -88,6 +88,7 @@ pub(super) fn dump(kind: u16) -> io::Result<Vec<u8>> {
 }
 
 /// Requests all objects of a kind, and passes each part of the answer to `read`, which builds the result.
+/// `kind` is the type of the request, such as `RTM_GETROUTE`.
 /// `family` is an address family, or 0 for all. Blocks until the kernel answers, which takes some
 /// microseconds, or a millisecond for a thousand routes.
 ///
@@ -154,7 +155,7 @@ fn receive(socket: &OwnedFd, messages: &mut Vec<u8>) -> Result<(), Errno> {
             Err(Errno::INTR) => continue,
             Err(error) => return Err(error),
         };
-        // Other programs may write to such a socket too; the kernel has port 0.
+        // Other programs may write to such a socket too. Only the kernel has the netlink address (`pid`) 0.
         if from.is_some_and(|from| from.pid() == 0) {
             return Ok(());
         }

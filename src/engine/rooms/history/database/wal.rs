@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! header = magic, version, page size, sequence, salt (2), checksum (2)
-//! frame  = page number, not 0 if it ends a commit, salt (2), checksum (2), page
+//! frame  = page number, database size in pages if it ends a commit or else 0, salt (2), checksum (2), page
 //! ```
 //! Each checksum continues the previous one. The salt changes when the log restarts, and outdated frames keep
 //! the old salt.
@@ -24,7 +24,8 @@ const MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
 
 /// Counts the commits that end after the first damage.
 pub(super) fn lost_commits(wal: &File) -> usize {
-    // A damaged header does not give the page size, so both are tried. The wrong size finds no commit.
+    // A damaged header does not give the page size, so both sizes that warren uses are tried. The wrong size
+    // finds no commit.
     [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES]
         .into_iter()
         .map(|page| scan(wal, page as usize, &mut |_, _| {}))
@@ -69,6 +70,7 @@ fn scan(wal: &File, page_bytes: usize, on_intact_frame: &mut dyn FnMut([u32; 2],
     while wal.read_exact_at(&mut frame, offset).is_ok() {
         let has_salt = frame[8..16] == header[16..24];
         let stored = pair(&frame[16..]);
+        // Whether the frame's checksum is the valid continuation of the previous one.
         let follows = || {
             checksum(
                 checksum(previous, &frame[..8], is_big_endian),

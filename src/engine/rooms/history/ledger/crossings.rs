@@ -1,14 +1,9 @@
 //! The progress of the links between a hub and its leaves. A *leaf* is a device that reaches a room only
-//! through its *hub*, and each of the two copies lines from the other's log. A *command* is a line that goes
-//! down to a leaf, and a *gap* reports that lines may be lost.
+//! through its *hub*. Each of the two copies *lines* (single messages) from the other's *log*, which has the
+//! room's lines in the order of their delivery. An *offset* is a position in a log.
 //!
-//! `engine/leaves` updates this state. It is a part of the ledger, so that one commit stores it together with
-//! the lines.
-//!
-//! A *line* is one message. An *offset* is a position in a room's *log*, which has the room's messages in the
-//! order of their delivery. A room's *ledger* records which of each author's numbered messages have arrived.
-//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A *mark* is a
-//! position in the other end's log, and the *greeting* is the first message of a link.
+//! `engine/leaves` updates this state. It is a part of the room's *ledger*, the record of which messages have
+//! arrived, so that one commit stores it together with the lines.
 
 use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
 use crate::base::{
@@ -32,15 +27,18 @@ pub(crate) struct Crossings {
     /// At a hub: the subject prefixes that members use. `None`: the hub has not begun to track them.
     #[prost(message, optional, tag = "3")]
     pub(crate) prefixes: Option<UsedPrefixes>,
-    /// This node's latest run whose last lines may be lost, or 0. The file `runs` forgets a run after a few
-    /// more starts, but the other end of a link has to get its gap however long it is away.
+    /// This node's latest run whose last lines may be lost, or 0. A *run* is the series of lines that an
+    /// author numbers from 0 after a start. The other end of a link has to get a *gap*, a report that lines
+    /// may be lost, however long it is away. The file `runs` cannot ensure that, since it forgets a run after
+    /// a few more starts.
     #[prost(uint64, tag = "4")]
     pub(crate) cut_run: u64,
-    /// The run that stands for this node's latest restore, or 0. It is kept here for the same reason.
+    /// The run that stands for this node's latest restore from a backup, or 0. It is kept here for the same
+    /// reason.
     #[prost(uint64, tag = "5")]
     pub(crate) restore_run: u64,
-    /// At a hub that has had late commands, which arrived after later messages of their authors: their
-    /// offsets.
+    /// At a hub: the offsets of the commands that arrived after later messages of their authors, if there
+    /// were any. A *command* is a line that goes down to a leaf.
     #[prost(message, optional, tag = "6")]
     pub(crate) late: Option<LateCommands>,
 }
@@ -50,7 +48,8 @@ pub(crate) struct Crossings {
 pub(crate) struct LinkProgress {
     #[prost(fixed64, tag = "1")]
     pub(crate) peer: Author,
-    /// The ID of the other end's log, and the offset up to which this node has stored that log's lines.
+    /// This node's *mark*, its position in the other end's log: the ID of that log, and the offset up to
+    /// which this node has stored its lines.
     #[prost(fixed64, tag = "2")]
     log: u64,
     #[prost(uint64, tag = "3")]
@@ -68,7 +67,7 @@ pub(crate) struct LinkProgress {
     /// The time of the latest contact, in seconds since 1970.
     #[prost(uint32, tag = "7")]
     pub(crate) seen: u32,
-    /// The number of lines that waited at the other end at that time.
+    /// The number of lines that the other end had yet to send at that time.
     #[prost(uint64, tag = "8")]
     pub(crate) backlog: u64,
     /// The offsets just after the latest large values (payloads that are fetched separately) for which the
@@ -84,9 +83,10 @@ pub(crate) struct LinkProgress {
     /// The latest run that a crash or a restore has cut short, and for which the other end has got a gap.
     #[prost(uint64, tag = "12")]
     pub(crate) cut_run: u64,
-    /// The two starts of this node that the other end's mark (its position in this node's log) can name: the
-    /// start in its latest greeting, and the start that received this greeting. The ledger remembers where
-    /// they ended. Each is the lower half of a ledger's ID.
+    /// The two starts of this node to which the other end's mark can refer. This node's log gets a new ID at
+    /// each start, and each field is the lower half of such an ID. `greeted_start` is from the mark in the
+    /// other end's latest *greeting*, the first message of a link. `linked_start` is the start that received
+    /// this greeting. The ledger remembers where both ended.
     #[prost(fixed32, tag = "13")]
     greeted_start: u32,
     #[prost(fixed32, tag = "14")]
@@ -147,8 +147,8 @@ impl Crossings {
         &mut self.all[at]
     }
 
-    /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted`:
-    /// see [`LinkProgress::commands`].
+    /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted` is
+    /// false for the commands that [`LinkProgress::commands`] leaves out.
     pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
         for crossing in
             self.all.iter_mut().filter(|crossing| scope.is_none_or(|scope| scope == crossing.scope))

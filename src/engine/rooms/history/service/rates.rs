@@ -24,16 +24,15 @@ use crate::{
     net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
 };
 
-/// The burst of exchanges that a network may begin beyond its usual share, out of a second pool of the same
-/// size as the first.
+/// The burst of exchanges that a network may begin out of the *reserve*: a second pool of tokens, as large as
+/// the usual one, for networks that get no token there.
 const RESERVE_BURST: u32 = 12;
 
 /// Interval at which [`RESERVE_BURST`] refills by one exchange. It is so long that the networks of all
 /// connections together cannot drain the second pool.
 const RESERVE_INTERVAL: Duration = limits::HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
 
-/// Maximum number of peers whose next exchange is exempt from the limits of networks, because it continues
-/// after a full window.
+/// Maximum number of peers whose next exchange is exempt from the limits of networks. See `OngoingSweep`.
 const MAX_EXEMPT_SWEEPS: usize = 16;
 
 /// The rate of exchanges that one peer may begin.
@@ -45,9 +44,9 @@ const NETWORK_RATE: Rate =
 /// The rate of exchanges that all peers together may begin.
 const TOTAL_RATE: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
 
-/// A network's rate in the reserve pool. More than five networks that keep asking take each token of [`TOTAL_RATE`]
-/// as it comes, since their own buckets refill faster. This rate is so slow that the reserve is left to
-/// networks that have not asked for a long time.
+/// A network's rate in the reserve pool. The usual pool refills five times as fast as one network's bucket,
+/// so more than five networks that keep asking leave it empty. This rate is so slow that the reserve is left
+/// to networks that have not asked for a long time.
 const RESERVE_RATE: Rate = Rate { burst: RESERVE_BURST, interval: RESERVE_INTERVAL };
 
 /// The state of all rate limits.
@@ -102,6 +101,7 @@ impl SyncRates {
     pub(super) fn on_served(&mut self, peer: PeerId, window: &Window) {
         let before =
             self.sweeps.iter().position(|served| served.peer == peer).map(|at| self.sweeps.remove(at));
+        // A window is *full* if it ends before the history does, and has at least `HISTORY_PUSH_BYTES`.
         let is_full = window.until < Timestamp::END && window.bytes >= limits::HISTORY_PUSH_BYTES;
         if is_full && before.is_none_or(|before| before.until <= window.from) {
             if self.sweeps.len() >= MAX_EXEMPT_SWEEPS {

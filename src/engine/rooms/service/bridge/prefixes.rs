@@ -57,6 +57,7 @@ impl PrefixTracker {
     pub(super) fn is_used(&mut self, room: &Room, name: &str, shared: &Shared) -> Option<bool> {
         let prefixes = used_prefixes(room, shared)?;
         let key = leaf::name_key(name);
+        // A full set may have dropped prefixes, so the retained messages are then checked as well.
         let is_used = prefixes.contains(key)
             || prefixes.is_full()
                 && self.keys_in(room, &mut shared.log.history().retained(room), shared).contains(&key);

@@ -79,8 +79,8 @@ impl Admissions {
         self.refused_as_expired.push((room.clone(), secret.clone()));
     }
 
-    /// Takes the refused invitations that are valid at `time`, and forgets the ones that are no longer
-    /// needed.
+    /// Takes the refused invitations that are valid at `time`. Also forgets those for whose room `is_needed`
+    /// returns `false`.
     pub(super) fn take_valid(
         &mut self,
         time: Timestamp,

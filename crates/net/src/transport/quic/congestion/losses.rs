@@ -20,13 +20,14 @@ const DEEP_QUEUE: f32 = 0.03;
 /// longer.
 const FLOOR_PERIOD: Duration = Duration::from_secs(20);
 
-/// Minimum number of packets in a sample, whose value is their minimum round-trip time. A sender's own burst
-/// has as many packets.
+/// Minimum number of packets in a *sample*: consecutive acknowledged packets, of which only the shortest
+/// round-trip time counts. The sender's own bursts have this many packets, too.
 const SAMPLE_PACKETS: u8 = 10;
 
 /// The fraction of the acknowledged bytes whose loss may still be random.
 const RANDOM_LOSS: f32 = 1.0 / 16.0;
-/// Loss is heavy when it exceeds [`RANDOM_LOSS`] by this many bytes. A random loss of 2 % hardly ever does.
+/// Loss is *heavy* when the lost bytes exceed the fraction [`RANDOM_LOSS`] of the acknowledged bytes by this
+/// many. A random loss of 2 % hardly ever does.
 const EXCESS_LOSS: f32 = 10.0 * PACKET;
 
 /// How long a long queue proves that the link has a buffer. Congestion control builds up a queue again within
@@ -60,16 +61,17 @@ pub(super) enum Cause {
     LossyLink,
 }
 
-/// The history of delays and losses on one path. The fields named `..._until` are compared with the time at
-/// which a lost packet was sent.
+/// The history of delays and losses on one path. Each field named `..._until` applies to the packets that
+/// were sent before that time: a packet sent before `queued_until`, for example, may have met a queue.
 #[derive(Clone)]
 pub(super) struct Losses {
     /// The current sample: its start, its number of packets, and their minimum round-trip time in seconds.
     sample: (Instant, u8, f32),
     /// The value of the previous sample.
     previous: f32,
-    /// The minimum round-trip time that two samples in a row had, in this period and in the one before. A
-    /// single sample can be too short, if the task was held up after it read the clock.
+    /// The round-trip time without a queue, in this period and in the one before: the lowest value that two
+    /// samples in a row did not exceed. A single sample can be too short, if the task was held up after it
+    /// read the clock.
     floors: [f32; 2],
     /// When the current [`FLOOR_PERIOD`] began.
     period: Instant,
@@ -119,6 +121,7 @@ impl Losses {
             self.excess = (self.excess - bytes * RANDOM_LOSS).max(0.0);
         }
         let (start, packets, least) = self.sample;
+        // A sample needs enough packets, and has to last longer than an eighth of a round trip.
         let is_complete = packets >= SAMPLE_PACKETS && start < now && seconds(start, now) > least / 8.0;
         self.sample = if is_complete {
             (now, 1, round_trip)
@@ -142,6 +145,7 @@ impl Losses {
         if wait > QUEUE {
             self.queued_until = now;
         }
+        // A delay near the target shows that the link has a buffer, so heavy loss is no sign of a policer.
         if wait > target_delay * 0.75 {
             self.buffered_until = now + BUFFER_MEMORY;
             self.overrun = None;
@@ -170,6 +174,8 @@ impl Losses {
     pub(super) fn classify(&mut self, now: Instant, sent: Instant, lost: f32) -> Cause {
         self.excess += lost;
         if self.excess > EXCESS_LOSS {
+            // Without a buffer, the first heavy loss is only noted. If packets that were sent after it are
+            // lost heavily too, a policer is assumed.
             if sent >= self.buffered_until && sent > *self.overrun.get_or_insert(now) {
                 self.policed_until = now + POLICER_MEMORY;
             }
@@ -177,6 +183,7 @@ impl Losses {
             self.random_rounds = 0;
             return Cause::Overrun;
         }
+        // Only the first loss of a round trip counts: `rounds` is 1 for it, and 0 for the others.
         let rounds = u8::from(sent > self.counted);
         if rounds > 0 {
             self.counted = now;

@@ -16,9 +16,10 @@ const SHORTEST: usize = 21;
 /// Length of our connection IDs, in bytes.
 pub(super) const ID_BYTES: usize = 8;
 
-/// Distinguishes noise from datagrams that may be QUIC for this endpoint, by the version-independent header (RFC 8999)
-/// alone. Our connection IDs contain a keyed hash of 40 bits, so noise also differs from packets of a connection that a
-/// restarted node has forgotten: those deserve a stateless reset.
+/// Distinguishes noise from datagrams that may be QUIC for this endpoint, by the version-independent header
+/// (RFC 8999) alone. Our connection IDs contain a keyed hash of 40 bits. So the filter also recognises the
+/// packets of a connection that this node has forgotten in a restart, and lets them pass, since they deserve
+/// a stateless reset.
 pub(super) struct Filter(HashedConnectionIdGenerator);
 
 impl Filter {
@@ -32,6 +33,7 @@ impl Filter {
         if bytes.len() < SHORTEST {
             return false;
         }
+        // The top bit of the first byte gives the form of the header.
         match bytes[0] & 0x80 {
             // A short header: the connection ID follows, in the length of our IDs.
             0 => self.is_ours(&bytes[1..=ID_BYTES]) || is_known(),

@@ -22,7 +22,8 @@ use warren_base::random;
 
 use super::{EXTENSION, Error, PREFIX, der};
 
-/// The certificate is always valid, as a peer's clock may be wrong too. The dates are those of the test vectors.
+/// The certificate is always valid, since this node's or a peer's clock may be wrong. The dates are those of
+/// libp2p's test vectors.
 const VALID_FROM: &[u8] = b"19750101000000Z";
 const VALID_UNTIL: &[u8] = b"40960101000000Z";
 
@@ -34,7 +35,7 @@ pub(super) fn certificate(host: &Keypair) -> Result<CertifiedKey, Error> {
     let key = P256::generate()?;
     let spki = public_key_to_spki(&alg_id::ECDSA_P256, key.0.public_key());
     let mut serial: [u8; 8] = random::bytes().map_err(|_| Error::Random)?;
-    // The serial number must be positive, and have no leading zeros.
+    // The serial number must be positive, and have no leading zeros. So its top two bits are set to `01`.
     serial[0] = serial[0] & 0x3f | 0x40;
 
     // Dates before 2050 have to be UTCTime, which omits the century.
@@ -46,6 +47,7 @@ pub(super) fn certificate(host: &Keypair) -> Result<CertifiedKey, Error> {
 
 /// Assembles a certificate from its body and its signature, and pairs it with its key.
 pub(super) fn signed(body: &[u8], signature: &[u8], key: P256) -> CertifiedKey {
+    // A bit string begins with the number of unused bits in its last byte, here 0.
     let signature = der::write(der::BIT_STRING, &[&[0], signature]);
     let certificate = der::write(der::SEQUENCE, &[body, &algorithm(), &signature]);
     CertifiedKey::new(vec![certificate.into()], Arc::new(key))
