@@ -83,6 +83,9 @@ impl Config {
         let given_rooms =
             given.room.len() + if given.room_file.is_some() { room_file_rooms.len() } else { 0 };
         options.room.extend(room_file_rooms);
+        // `options.room` now has the rooms of the configuration file, of the command line, and of the room
+        // file, in this order. The `given_rooms` that the command line names move to the front. If it names
+        // only an empty room file, the node joins no room.
         if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
             match given_rooms {
                 0 => options.room.clear(),
@@ -103,6 +106,7 @@ impl Config {
             ));
         }
         warn_of_thousands(&all);
+        // With an empty room file and no other room, `check` may add the default room. It is removed below.
         let has_no_room = all.room_file.is_some() && options.room.is_empty();
         let options = if features::PAIRING.is_built {
             names::resolve_with_stored_contacts(options).map_err(|e| file.locate_error(e, &given))?
@@ -171,8 +175,8 @@ fn check(options: NodeOptions) -> Result<Config, ConfigError> {
 }
 
 /// Validates the options that all nodes have. `relay_port` is set if the node is a relay, and is its port.
-// Values are taken with `take`, not moved out: otherwise each `?` would have to drop the remaining options
-// one by one.
+// Values are taken with `take`, not moved out. After a partial move, the compiler would generate code at each
+// `?` that drops the remaining options one by one.
 fn check_node(
     mut options: NodeOptions,
     default_rooms: &[&str],
@@ -352,6 +356,7 @@ fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
 }
 
 fn offline_after(value: &str) -> Result<OfflineAfter, ConfigError> {
+    // A number without a unit means seconds (1000 ms). `Grant` is the general error for any option's value.
     let time = spelling::time(value, 1000).filter(|time| time.subsec_nanos() == 0);
     time.and_then(|time| OfflineAfter::new(time.as_secs())).ok_or_else(|| ConfigError::Grant {
         option: "offline-after",

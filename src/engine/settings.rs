@@ -126,7 +126,7 @@ pub(crate) struct Config {
     pub(crate) inviters: Vec<(Room, PeerId)>,
     /// The addresses among `bootstrap` that come only from invitations.
     pub(crate) invited: Vec<Multiaddr>,
-    /// Whether the nickname and the rooms are remembered across a restart.
+    /// Whether the nickname, the rooms and their history are remembered across a restart.
     pub(crate) remembers: bool,
     /// Whether a person reads the chat at a terminal, and types there.
     pub(crate) is_interactive: bool,
@@ -155,7 +155,7 @@ pub(crate) struct Config {
     /// The rooms in which several text messages may share one *envelope*, warren's format for a signed
     /// message.
     pub(crate) batch_texts: Vec<Room>,
-    /// gossipsub's D, D_low and D_high.
+    /// The target, minimum and maximum number of peers in a gossip mesh: gossipsub's D, D_low and D_high.
     pub(crate) mesh_sizes: [usize; 3],
     /// The settings of direct messages.
     pub(crate) mail: MailConfig,
@@ -195,7 +195,8 @@ pub(crate) struct Config {
     pub(crate) json: bool,
     /// Programs receive no earlier messages, unless they ask for them.
     pub(crate) live: bool,
-    /// Send bare text in StrictSign messages instead of envelopes.
+    /// Send bare text instead of envelopes, to chat with other libp2p programs. The messages are then signed
+    /// by gossipsub's own scheme, StrictSign.
     pub(crate) plain: bool,
     /// How much of its rooms' history the node remembers.
     pub(crate) keep: Keep,
@@ -230,8 +231,8 @@ pub(crate) struct Config {
     pub(crate) mqtt_files: MqttFiles,
     /// Whether persistent MQTT sessions get messages that were reported as missing, if those arrive later.
     pub(crate) mqtt_late: bool,
-    /// Whether a leaf puts the topics of its MQTT clients under its own name. A *leaf* is a node that is no
-    /// member of a room, and exchanges its messages with one member.
+    /// Whether a leaf publishes each topic of its MQTT clients as `NAME/topic`, where `NAME` is its own name.
+    /// A *leaf* is a node that is no member of a room, and exchanges its messages with one member.
     pub(crate) mqtt_site: bool,
     /// The proxy for outgoing connections. Only the program sets one, from its environment.
     pub(crate) proxy: Proxy,

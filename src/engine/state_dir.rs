@@ -43,7 +43,8 @@ pub(crate) fn open_directory(
     config: &mut Config,
     patience: Duration,
 ) -> Result<(Keypair, Option<fs::File>), NoKey> {
-    // If the start hangs here, a fault names the disk, and a signal can still stop the program.
+    // A disk can hang. While a `Watch` exists, a fault then names the disk, and a signal can still stop the
+    // program. The loop queries each disk under a watch only to detect that, and discards the result.
     let watch = |path: &Path| Watch::new(path, faults!(config.faults, Kind::Unavailable));
     let notes = NameNotes::dir();
     for path in notes.iter().chain(config.kept.as_ref().map(|kept| &kept.clock)) {
@@ -93,7 +94,8 @@ pub(crate) fn open_directory(
                 path.display()
             ),
         ),
-        // In the middle of a restore, the node cannot know which rooms are private, so it must not start.
+        // `ResourceBusy` means that a backup is being restored. In the middle of that, the node cannot know
+        // which rooms are private, so it must not start.
         Err(IdentityError::Read(path, why)) if why.kind() == io::ErrorKind::ResourceBusy => {
             return Err(NoKey::File(IdentityError::Read(path, why)));
         }
@@ -121,8 +123,8 @@ pub(crate) fn check_disk(key: &Path, config: &Config) -> Result<(), IdentityErro
 }
 
 /// Whether a key is missing because its disk is not mounted. That is assumed if a symbolic link to the key is
-/// broken, or if a file elsewhere shows that the node has run before and the key's directory looks like an
-/// empty mount point.
+/// broken. It is also assumed if the key's directory looks like an empty mount point, although the node has
+/// run before: its clock file exists, or its note in the user's home directory.
 fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     if !matches!(key.try_exists(), Ok(false)) {
         return false;

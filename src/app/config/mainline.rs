@@ -11,6 +11,7 @@ use crate::{
 pub(crate) fn host(value: &str) -> Result<ServerName, ConfigError> {
     match value.parse::<ServerName>() {
         Ok(name) if spelling::host_and_port(value).is_some_and(|(_, port)| port.is_some()) => Ok(name),
+        // Despite its name, `Grant` is the general error for any option's value.
         _ => Err(ConfigError::Grant {
             option: "mainline-node",
             why: format!("'{value}' is not HOST:PORT or [IPv6]:PORT; write it like dht.example.org:6881"),
@@ -41,7 +42,7 @@ impl MainlineConfig {
             }
         }
         if config.hosts.is_empty() {
-            // The settings for a DHT that is off still have the built-in entry nodes.
+            // Use the built-in entry nodes. `off()` has them, although its DHT is turned off.
             config.hosts = Self::off().hosts;
         }
         Ok(config)

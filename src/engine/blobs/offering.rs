@@ -93,6 +93,8 @@ impl Blobs {
             let is_unconfirmed = |confirmation: &Confirmation| {
                 self.cache.entries.iter().any(|entry| confirmation.awaits(entry, view))
             };
+            // The wait ends at a timeout, or when each body is at a neighbour. It also ends early if no
+            // neighbour can be asked: a *shunned* peer has recently failed to answer properly.
             let is_over = |confirmation: &Confirmation| {
                 view.now >= confirmation.deadline.min(confirmation.last_activity + confirmation.patience)
                     || view.neighbours(&confirmation.room).iter().all(|peer| self.is_shunned(peer))
@@ -102,6 +104,7 @@ impl Blobs {
             let at = self.confirmations.iter().position(is_over)?;
             let confirmation = self.confirmations.remove(at);
             let is_unconfirmed = is_unconfirmed(&confirmation);
+            // `confirm` gives the shorter patience only to a client of a node that stays in the room.
             let stays = confirmation.patience < CONFIRM_PATIENCE;
             if !stays {
                 // A body that no neighbour has fetched is reported once, and not again at shutdown.
@@ -155,6 +158,7 @@ impl Blobs {
             .iter()
             .filter(|room| view.rooms.membership().has_keeper(room))
         {
+            // A connected peer that is not known as a member is treated as a keeper.
             let is_member = |peer: &PeerId| {
                 view.rooms.membership().members(room).is_some_and(|all| all.is_neighbour(peer))
             };
@@ -172,6 +176,7 @@ impl Blobs {
 
     /// Offers a keeper the bodies that are new or replaced since the last offer.
     fn offer_to_keeper(&mut self, mut offers: KeeperOffers, view: &View<'_>) {
+        // A body of rank `Spare`, such as a replaced value, is offered even if this node lacks some of it.
         let is_news = |entry: &Entry| {
             entry.room == offers.room
                 && entry.serial > offers.serial
@@ -215,7 +220,8 @@ impl Blobs {
     pub(super) fn on_offer_answered(&mut self, call: &Call, statuses: Option<&[u8]>, now: Instant) {
         let (Question::Offer(bodies), Some(statuses)) = (&call.question, statuses) else {
             for offers in self.keepers.iter_mut().filter(|offers| offers.keeper == call.peer) {
-                // The peer may be a stranger, or a keeper that has yet to get the room's new key.
+                // The peer may be a stranger, or a keeper that has yet to get the room's new key. All bodies
+                // are offered again after a pause: 2 s if the last pause ended over 10 s ago, or else 30 s.
                 let pause = if offers.due + limits::BODY_SILENCE < now {
                     limits::BODY_GRACE_PERIOD
                 } else {
@@ -244,8 +250,9 @@ impl Blobs {
 impl Confirmation {
     /// Whether this request still waits for a neighbour to have the body.
     fn awaits(&self, entry: &Entry, view: &View<'_>) -> bool {
-        // Nobody fetches a replaced value. At shutdown, only bodies that are recent or being served are worth
-        // waiting for.
+        // `unshared_message` is the number of the message that published the body, or `None` once a neighbour
+        // has it. Nobody fetches a replaced value, whose rank is `Spare`. At shutdown (no `answer`), only
+        // bodies that are recent or being served are worth waiting for.
         entry.unshared_message >= Some(self.first_message)
             && entry.room == self.room
             && entry.rank() > Rank::Spare

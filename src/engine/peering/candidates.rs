@@ -1,15 +1,14 @@
 //! Chooses the next peer to dial among the *candidates*: the peers to which a connection is useful.
 //!
 //! The address book knows whether and where they can be dialled. This module does no I/O and takes the time
-//! as an argument. The candidates are, in order of priority:
-//! 1. members of rooms that have fewer than [`limits::ROOM_NEIGHBOURS`] neighbours, chosen at random, so that the
-//!    connections of a room form a random graph, which stays connected;
-//! 2. peers that were reported as members of a room for [`limits::SILENT_CANDIDATE`] without any message from them in
-//!    that room: the room may be partitioned;
+//! as an argument. A *neighbour* is a member of a room to which this node is connected. The candidates are,
+//! in order of priority:
+//! 1. members of rooms that have fewer than [`limits::ROOM_NEIGHBOURS`] neighbours, chosen at random, so that
+//!    the connections of a room form a random graph, which stays connected;
+//! 2. peers that were reported as members of a room at least [`limits::SILENT_CANDIDATE`] ago, but from which
+//!    no message has arrived in that room: the room may be partitioned;
 //! 3. peers of the local network, to find out their rooms;
-//! 4. while a room is empty, peers to which this node was connected before its restart.
-//!
-//! A *neighbour* is a member of a room to which this node is connected.
+//! 4. while a room has no neighbour, peers to which this node was connected before its restart.
 
 use std::time::Instant;
 
@@ -37,7 +36,8 @@ pub trait ConnectionView {
     /// Whether a peer may soon be a neighbour in a room of this node: it is being dialled, or was connected
     /// less than [`limits::PENDING_NEIGHBOUR`] ago, and has not sent its subscriptions yet.
     fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool;
-    /// Whether a peer has sent a message in a room of this node, or may have.
+    /// Whether a peer has sent a message in a room of this node. Also true if the room's table of members is
+    /// full, since it may then have forgotten the peer.
     fn is_member(&self, room: &Room, peer: &PeerId) -> bool;
 }
 

@@ -15,12 +15,12 @@ use crate::base::{
     rate_limit::{Bucket, Rate},
 };
 
-/// Maximum number of times that `--offline-after` doubles while nodes are late. A setting of 5 s is then
-/// about as slow as the default.
+/// Maximum number of times that `--offline-after` doubles while nodes are late. A setting of 5 s then becomes
+/// 40 s, which is about as slow as the default.
 const PATIENCE_DOUBLINGS: u32 = 3;
 
-/// The rate of needless questions that is normal in a calm room. A question is needless if its member turns
-/// out to be alive. A newcomer causes a few when it closes surplus connections.
+/// The rate of needless questions (*doubts*) that is normal in a calm room. A question is needless if its
+/// member turns out to be alive. A newcomer causes a few when it closes surplus connections.
 const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) };
 
 pub(super) struct Patience {
@@ -50,14 +50,14 @@ impl Patience {
     }
 
     /// Returns by how much this node's own timer may be late. This does not grow with the patience, since the
-    /// stalls of all nodes that relay a question add up. It is 15% of `--offline-after` at first, and 5% once
-    /// the patience has grown, so that shorter stalls count, too.
+    /// stalls of all nodes that relay a question add up. It is 15% of `--offline-after` (`ping`) at first,
+    /// and 5% (`slack`) once the patience has grown, so that shorter stalls count, too.
     pub(super) fn tolerance(&self) -> Duration {
         if self.has_grown() { self.configured.slack() } else { self.configured.ping() }
     }
 
     /// Doubles the patience because this node or a live neighbour was late. One stall causes many such calls,
-    /// which count once.
+    /// so calls within one heartbeat interval (`beat`) count once.
     pub(super) fn on_late(&mut self, now: Instant) {
         if self.doublings == 0 || now >= self.changed_at + self.configured.beat() {
             self.doublings = (self.doublings + 1).min(PATIENCE_DOUBLINGS);

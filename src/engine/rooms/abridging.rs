@@ -33,7 +33,7 @@ const TEXT_PADDING: usize = 64;
 /// Length of an Ed25519 signature in bytes. An envelope with a shorter signature is not abridged.
 const MIN_SIGNATURE_BYTES: u8 = 64;
 
-/// Bytes of the fields `time` and `kind`.
+/// Bytes of the fields `time` (1 for the tag and 8 for the value) and `kind` (1 and 1).
 const STAMP_BYTES: usize = 11;
 
 /// Bytes of the field `place`, and of `series` up to its number. The MQTT properties that follow in `series`
@@ -53,6 +53,7 @@ impl Abridger for Envelopes {
     }
 
     fn split(&self, data: &[u8]) -> Option<Parts> {
+        // In an envelope, field 1 is the content and field 2 its signature.
         let mut content = Fields(data).bytes(1);
         let signature = Fields(data).bytes(2);
         let names = take_fields(&mut content, &[1, 2, 3, 4], usize::MAX)?;
@@ -82,6 +83,7 @@ impl Abridger for Envelopes {
 
 /// Returns the timestamp of the envelope that was split into `parts`.
 pub(super) fn time_of(parts: &Parts) -> Option<Timestamp> {
+    // The counters begin with the field `time`, whose first byte is its tag.
     Some(Timestamp::from_bits(u64::from_le_bytes(*parts.counters.get(1..)?.first_chunk()?)))
 }
 

@@ -57,6 +57,7 @@ pub(crate) fn web_origins(values: &[String]) -> Result<Vec<String>, ConfigError>
             || !host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte))
         {
             let why = format!("'{value}' is not the origin of a site; write it like https://example.org");
+            // Despite its name, `Grant` is the general error for any option's value.
             return Err(ConfigError::Grant { option: "allow-origin", why });
         }
         let default_port = if origin.starts_with("https") { ":443" } else { ":80" };

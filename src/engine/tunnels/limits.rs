@@ -16,8 +16,8 @@ pub(crate) const TUNNEL_SEEK_TIMEOUT: Duration = Duration::from_secs(60);
 /// connection from being pruned.
 pub const TUNNELS: usize = FLEET_NODES + 8;
 
-/// The part of [`TUNNELS`] that remote control and metrics may use, and so the size of a *fleet*, the nodes
-/// that this node controls. The rest is left for ports and requests.
+/// The part of [`TUNNELS`] that remote control and metrics may use. It is therefore the maximum size of a
+/// *fleet*, the nodes that this node controls. The other tunnels are left for ports and requests.
 pub const FLEET_NODES: usize = CONNECTIONS_LOW;
 
 /// Maximum number of channels in a tunnel to a node that announces no limit of its own. It is also the
@@ -35,8 +35,8 @@ pub const TUNNEL_WINDOW: usize = 16 * 1024;
 /// at 100 ms.
 pub const TUNNEL_WINDOW_MOST: usize = 2 * 1024 * 1024;
 
-/// Maximum number of bytes in one copy on the express stream, a second stream on which copies of small writes
-/// overtake bulk data. It is part of the protocol.
+/// Maximum number of bytes in one copy on the *express stream*. Small writes are copied to that second
+/// stream, so that they can overtake bulk data. The limit is part of the protocol.
 pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;
 
 /// Number of unacknowledged bytes at which a tunnel is closed. Only a peer that sends requests and never

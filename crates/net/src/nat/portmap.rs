@@ -9,18 +9,19 @@
 //! - PCP requires a mapping's nonce to change it. Nonces derive from the node's key, so they survive a crash.
 //! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is
 //!   kept, since it helps with that one NAT, and [`RouterReport::double_nat`] is set, but there is no
-//!   [`Event::Mapped`]. miniupnpd maps nothing in that case, and reports a connection without an address.
+//!   [`Event::Mapped`]. The gateway software miniupnpd maps nothing in that case, and reports that it is
+//!   connected but has no external address.
 //! - A machine with a public address of its own, or without a gateway, needs no mapping.
 //! - IPv6 has no mappings, but PCP or IGD 2 opens a pinhole in the firewall for the address that this node
 //!   uses.
-//! - Grants are not trusted: UPnP mappings are read back, and any sign of a lost mapping causes an early
-//!   renewal.
+//! - A mapping that the gateway has granted is not trusted: UPnP mappings are read back, and any sign of a
+//!   lost mapping causes an early renewal.
 //! - Packets go only to the default gateway and to the SSDP group on its interface. No response can redirect
 //!   requests to another host.
 //! - While nothing happens, the next renewal is the only timer.
 //!
-//! Not implemented: PCP's options and its PEER opcode, proxies, gateways other than that of the default route in the
-//! main table, subscriptions to events of UPnP.
+//! Not implemented: PCP's options and its PEER opcode, proxies, gateways other than that of the default route
+//! in the main routing table, subscriptions to events of UPnP.
 
 mod core;
 mod driver;
@@ -99,7 +100,7 @@ pub enum Event {
 /// A sign that the gateway may have lost mappings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Suspicion {
-    /// A peer connected through a relay.
+    /// A peer connected through a relay, perhaps because it could not reach the mapped port.
     Relayed,
     /// A peer could not dial a port at this address, which peers have reached before.
     Unreached(IpAddr),

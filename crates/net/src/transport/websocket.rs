@@ -95,6 +95,8 @@ impl libp2p::Transport for Transport {
         while let Some((socket, remote)) = self.handshakes.take_over(cx) {
             let Ok(local) = socket.local_addr() else { continue };
             let handshakes = self.handshakes.clone();
+            // These are the remote addresses of connections that the node considers dead. Such a connection
+            // is reset when it is dropped.
             let given_up = self.tcp.given_up.clone();
             return Poll::Ready(TransportEvent::Incoming {
                 listener_id: ListenerId::next(),
@@ -104,7 +106,8 @@ impl libp2p::Transport for Transport {
             });
         }
         Pin::new(&mut self.tcp).poll(cx).map(|mut event| {
-            // Behind a proxy, remote browsers seem to come from loopback, so that address is replaced.
+            // Behind a proxy, remote browsers seem to come from loopback. `origin` then replaces loopback by
+            // a reserved address.
             if let TransportEvent::Incoming { send_back_addr: from, .. } = &mut event
                 && let Some(ip) = scope::ip_of(from).filter(IpAddr::is_loopback)
                 && let Some(counted) = from.replace(0, |_| Some(origin(ip, &self.handshakes).into()))
@@ -131,6 +134,7 @@ async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
     stream.write_all(request.as_bytes()).await?;
     let (io, head) = read_head(stream).await?;
     handshake::check_response(&head, &key).map_err(io::Error::other)?;
+    // The `true` selects the client's side of the framing.
     Ok(Unsecured::new(Framed::new(Unsecured::new(io), true, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
@@ -153,6 +157,7 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
         remote.set_ip(origin(remote.ip(), &handshakes));
         note_browser(socket, remote, &handshakes)?;
     }
+    // The `false` selects the server's side of the framing.
     Ok(Unsecured::new(Framed::new(Unsecured::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
 }
 

@@ -24,15 +24,16 @@ const BULK_PERIOD: Duration = Duration::from_millis(5);
 pub(crate) const IS_BUILT: bool = features::BULK;
 
 thread_local! {
-    /// The mark cannot be passed, since libp2p's `Stream` and `SubstreamBox` give no access to the stream inside them. It is
-    /// set only during one call of `poll_flush`, so no other task or node sees it.
+    // Whether flushed streams become bulk. It cannot be an argument, since libp2p's `Stream` and
+    // `SubstreamBox` give no access to the stream inside them. It is set only during one call of
+    // `poll_flush`, so no other task or node sees it.
     static IS_MARKING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Marks the local end of a stream as bulk. Call it only for an authorised peer, which can then occupy more
 /// memory.
 pub fn mark_bulk(stream: &mut (dyn AsyncWrite + Unpin)) {
-    // The next read or write reports an error.
+    // An error can be ignored here, since the next read or write reports it.
     let _ = marking(true, || Pin::new(stream).poll_flush(&mut Context::from_waker(Waker::noop())));
 }
 
@@ -68,9 +69,11 @@ pub(crate) struct Demand {
 impl Demand {
     /// Updates the estimate after `bytes` were read from the stream.
     pub(crate) fn on_read(&mut self, bytes: usize, round_trip: Duration, now: Instant) {
+        // The window is twice the bytes of one period, so a period of 1.5 round trips yields three.
         let period = round_trip + round_trip / 2 + BULK_PERIOD;
         let passed = now.saturating_duration_since(*self.since.get_or_insert(now));
         if passed > period {
+            // After more than eight periods, the old estimate is discarded.
             self.window = if passed / 8 > period { 0 } else { self.window - self.window / 8 };
             self.since = Some(now);
             self.read = 0;

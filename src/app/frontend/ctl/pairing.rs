@@ -37,6 +37,7 @@ use crate::{
 
 /// Pairs the running local node. Returns `false` if the arguments are valid but no node is running.
 pub(crate) fn pair_running_node(args: &Pair) -> Result<bool, CtlError> {
+    // This call only validates the arguments.
     call(args)?;
     limit_first_answer(seconds("wait", args.wait.as_deref())?);
     // No node can be running with a missing state directory. This command's node will create it.
@@ -92,6 +93,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     let mut search_notice_at = None;
     match opened.text("code") {
         _ if args.json => print(&line)?,
+        // An answer without a code means that the user has typed the other machine's code here.
         "" => search_notice_at = Some(Instant::now() + limits::SILENT_WAIT),
         code => {
             let node_options = if json::value::field(&opened, "options").is_some() {
@@ -218,6 +220,8 @@ fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlE
     if args.mainline {
         client.ask(&command.text("state", "on"))?;
     }
+    // The user is asked only if the node's answer has `required_field`. An empty name means never to ask, and
+    // `unasked` is present until the user has made a choice.
     let skips_offer = args.json || relay_option(&client.ask(&Object::command("status"))?.value).is_some();
     let required_field = if skips_offer { "" } else { "unasked" };
     mainline::offer(client, TO_PAIR, required_field)

@@ -11,7 +11,8 @@ use crate::{
 };
 
 impl Fields {
-    /// Reads the kind and the modification time of a file that a client uploads, and the flag `more`.
+    /// Reads the kind and the modification time of a file that a client uploads, and the flag `more`, which
+    /// says that more bytes follow in an upload of unknown size.
     pub(in crate::app::frontend) fn upload_details(&self) -> Result<UploadDetails, BadLine> {
         if !features::TRANSFERS.is_built {
             return Ok(UploadDetails::default());

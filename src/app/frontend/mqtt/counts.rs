@@ -2,8 +2,8 @@
 
 use super::packet::{DISCONNECT, PUBACK, PUBCOMP, PUBLISH};
 
-/// The quantities that are counted since the start. In mosquitto's topic names, every packet is called a
-/// message.
+/// The quantities that are counted since the start. The `$SYS` topics have mosquitto's names, which say
+/// "messages" for what is called packets here.
 #[derive(Clone, Copy)]
 pub(super) enum Count {
     PacketsIn,
@@ -31,7 +31,8 @@ impl Counts {
 
     /// Counts a received packet by its first byte, and also its answer if it gets one.
     pub(super) fn on_packet(&mut self, first_byte: u8, length: usize) {
-        // The mask ignores the DUP and retain flags, so the last test excludes a PUBLISH with QoS 0.
+        // The mask clears the DUP and retain flags but keeps the QoS bits. So the last test excludes a
+        // PUBLISH with QoS 0, which gets no answer.
         let is_answered =
             !matches!(first_byte, PUBACK | PUBCOMP | DISCONNECT) && first_byte & 0xf6 != PUBLISH;
         self.add(Count::PacketsIn, 1);

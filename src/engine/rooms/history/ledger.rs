@@ -1,18 +1,14 @@
 //! The ledger of a room records which lines of each [run](Run) have arrived, and how far this node has read
-//! its neighbours' ledgers. A *run* is the series of lines that an author numbers from 0 after a start. The
-//! room's `Order` owns the ledger, which does no I/O.
+//! its neighbours' ledgers. A *line* is one message, and a *run* is the series of lines that an author
+//! numbers from 0 after a start. The room's *log* has its lines in the order of their delivery.
 //!
 //! A ledger counts the messages that arrive (its *changes*), and the lines that are appended to the room's
 //! log (its *offsets*). Neighbours and readers remember those counts, and later continue from there. A crash
 //! or a restored backup sets the counts back. So each start of the node has an ID, and a ledger knows the
 //! final counts of earlier starts.
 //!
-//! A *line* is one message. A *post* is a validated message on its way to the readers. The *log* has a room's
-//! lines in the order of their delivery, and `Order`, the *ordering stage*, holds each post until its
-//! author's earlier lines have arrived or are given up. A *checkpoint* records how far this node has read a
-//! neighbour's ledger. A *floor* summarises the runs that the history has forgotten, so that their lines are
-//! not accepted twice. The *steady time* is this node's count of the milliseconds for which it has been
-//! running.
+//! The ledger does no I/O. Its owner is the room's `Order`, the *ordering stage*, which holds each *post* (a
+//! validated message) until its author's earlier lines have arrived or are given up.
 
 pub(crate) mod crossings;
 mod late_commands;
@@ -45,8 +41,8 @@ use crate::{
     engine::rooms::limits::GOSSIP_SPREAD_TIME,
 };
 
-/// Maximum number of neighbours in a room whose checkpoints are kept. With any other neighbour, all runs are
-/// compared.
+/// Maximum number of neighbours in a room whose *checkpoints* are kept: how far this node has read their
+/// ledgers. With any other neighbour, all runs are compared.
 const MAX_CHECKPOINTS: usize = 32;
 
 /// The ledger of one room.
@@ -56,15 +52,15 @@ pub(crate) struct Ledger {
     /// The order in which each author has begun its runs.
     pub(crate) run_order: RunOrder,
     /// The ID of this start of the node. Its upper half is the same at all starts, and its lowest two bits
-    /// are 0.
+    /// are 0, since a reader's cursor stores a tag in them.
     pub(crate) id: u64,
     pub(crate) counts: Counts,
     /// The ID and the final counts of each earlier start, the oldest first.
     starts: Vec<(u64, Counts)>,
     /// One checkpoint for each neighbour, the most recently updated one last.
     checkpoints: Vec<(Author, Checkpoint)>,
-    /// When this node first joined the room to stay, and not only for a client's visit: in steady time, and
-    /// in milliseconds since 1970.
+    /// When this node first joined the room to stay, and not only for a client's visit. The first value
+    /// counts the milliseconds for which this node has been running, and the second those since 1970.
     pub(crate) joined: Option<(Steady, u64)>,
     /// Whether the room was public at the time of `joined`.
     pub(crate) is_public: bool,
@@ -76,13 +72,13 @@ pub(crate) struct Ledger {
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
     pub(crate) forgotten_end: u64,
-    /// The summary of the runs that the disk has forgotten. It is a copy, which each answer from the disk
-    /// replaces.
+    /// The *floors* of the runs that the disk has forgotten: a summary that keeps their lines from being
+    /// accepted twice. It is a copy, which each answer from the disk replaces.
     pub(crate) disk_floors: Floors,
-    /// The summary of the runs that were dropped from memory while the node had no working disk.
+    /// The floors of the runs that were dropped from memory while the node had no working disk.
     floors: Floors,
-    /// The time, as readers are shown it, from which on the history has yet to be searched for edits of
-    /// deleted lines.
+    /// Set while the history has yet to be searched for edits of deleted lines. It is the time at which that
+    /// search has to begin, in the milliseconds that readers are shown as a message's time.
     pub(crate) unsearched_ms: Option<u64>,
     /// The state of the links between a hub and its leaves, the devices that reach the room only through it.
     pub(crate) crossings: crossings::Crossings,
@@ -121,7 +117,8 @@ impl Ledger {
         self.runs.get(&id).map(|run| &**run)
     }
 
-    /// Whether a later run of the same author has appended lines, and all of them before `offset`.
+    /// Whether this run's line at `offset` came late: a later run of the same author has appended lines, and
+    /// all of them before `offset`. No line after `late_offset` came late.
     pub(crate) fn was_overtaken(&self, (author, run): RunId, offset: u64) -> bool {
         let is_before = |later| {
             self.get((author, later)).is_some_and(|later| later.end_offset <= offset && later.next > 0)
@@ -144,8 +141,9 @@ impl Ledger {
             .is_some_and(|run| run.received_lines.missing(Span { first, lines: 1 }) == 0)
     }
 
-    /// Returns the time before which a line may be a duplicate from a run that this node has forgotten. If
-    /// such a run has continued since, the floor applies only to the lines before the run's new record.
+    /// Returns the time before which line `number` of a run may be a duplicate, because this node has
+    /// forgotten the run, or `Steady::MIN` if there is no such time. If a forgotten run has continued, and so
+    /// has a new record, the floor applies only to the lines before the first one in that record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
         let first = || self.get(id)?.received_lines.iter().next();
         match self.floors.until(id).max(self.disk_floors.until(id)) {
@@ -194,6 +192,8 @@ impl Ledger {
         }
         let next = post.place.after(post.lines);
         let length = self.counts.length;
+        // A run of 0 means an unnumbered message. `is_cut` means that the author has crashed during the run,
+        // which is recorded even if the run has no line.
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
             // `since_join` marks the part of a run that was written while this node was in the room, so that
@@ -254,7 +254,9 @@ impl Ledger {
         }
     }
 
-    /// Answers [`Query::Changed`](super::query::Query::Changed).
+    /// Answers [`Query::Changed`](super::query::Query::Changed): returns a page of the runs that have changed
+    /// after the count `after`, and were last written at or after `since`. If more runs remain, the result's
+    /// `next` is `Some`, with a timestamp that has no meaning.
     pub(crate) fn changed(&self, after: u64, since: Steady) -> Found {
         let changed = || self.runs().filter(|run| run.last_change > after && run.last_written_at >= since);
         let mut counts: Vec<u64> = changed().map(|run| run.last_change).collect();
@@ -274,8 +276,9 @@ impl Ledger {
         self.runs.len() > self.runs_after_prune.max(limits::RUNS) / 8 * 9
     }
 
-    /// Drops the surplus runs that end earliest in the log, except the `needed` ones. Returns when the latest
-    /// of their lines was written. `is_stored`: the disk still has the runs, so they need no floor.
+    /// Drops the runs beyond `limits::RUNS` that end earliest in the log, except the `needed` ones. Returns
+    /// when the latest dropped line was written. With `is_stored`, the disk still has the runs, so they need
+    /// no floor.
     pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>, is_stored: bool) -> Steady {
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         let mut is_needed = vec![false; ids.len()];

@@ -2,10 +2,8 @@
 //! arrived and which were appended to the room's log. The ledger holds these records, and the database stores
 //! them. A record outlasts its messages, so that an expired message is not accepted again.
 //!
-//! A *line* is one message. A *post* is a validated message on its way to the readers. An *offset* is a
-//! position in a room's *log*, which has the room's messages in the order of their delivery. The *ledger* is
-//! the room's record of which lines have arrived. `Steady` is a time by this node's count of the milliseconds
-//! for which it has been running.
+//! A *line* is one message. A room's *log* has its lines in the order of their delivery, and an *offset* is a
+//! position in the log. The *ledger* is the room's record of which lines have arrived.
 
 use std::time::Duration;
 
@@ -32,15 +30,17 @@ pub(crate) struct Run {
     /// Bytes of the history's memory budget that the run's messages have taken: first for chat, then for all
     /// other messages.
     pub(crate) bytes: [u64; 2],
-    /// When the run's first line was written.
+    /// When the run's first line was written. `Steady` is a time by this node's count of the milliseconds for
+    /// which it has been running.
     pub(crate) began: Steady,
     /// When the run's latest line was written.
     pub(crate) last_written_at: Steady,
-    /// The ledger's count of changes when the run's latest message arrived.
+    /// How many numbered messages had arrived in the room once the run's latest message had arrived. The
+    /// ledger calls this its count of *changes*.
     pub(crate) last_change: u64,
     /// The lines before this number have been appended to the log, or given up as lost.
     pub(crate) next: u32,
-    /// The timestamp of the run's latest appended post.
+    /// The timestamp of the run's latest appended *post*, a validated message on its way to the readers.
     pub(crate) time: Timestamp,
     /// The offset in the log just after that post.
     pub(crate) end_offset: u64,
@@ -102,6 +102,7 @@ impl Run {
             last_written_at: written_at,
             last_change: 0,
             next: 0,
+            // A run's ID is the timestamp at which it began.
             time: Timestamp::from_bits(run),
             end_offset: 0,
             end: End::Open,
@@ -144,8 +145,8 @@ impl Run {
         self.last_change = last_change;
     }
 
-    /// Records the unseen start before a post that is appended at `offset`. If the post is itself one of the
-    /// unseen lines and has arrived late, only the lines before it remain unseen.
+    /// Updates `unseen` for a post that is appended at `offset`. If the post is itself one of the unseen
+    /// lines and has arrived late, only the lines before it remain unseen.
     pub(crate) fn note_unseen_start(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
         let lines = post.place.number;
         let unseen = match self.unseen {

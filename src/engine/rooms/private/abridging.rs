@@ -2,9 +2,9 @@
 //! omit what the other end already knows. This is done only for a peer that has proved to have the room's
 //! key.
 //!
-//! The parts are those of the decrypted envelope, so only the connection encrypts them. The receiver encrypts
-//! the envelope again with the frame's salt. That restores the same bytes, or else the frame's signature is
-//! invalid.
+//! The parts are those of the *envelope*, the signed message that the frame contains. They are decrypted, so
+//! only the connection's own encryption protects them. The receiver encrypts the envelope again with the
+//! frame's salt. That restores the same bytes, or else the frame's signature is invalid.
 //!
 //! ```text
 //! rest = keep u8, number of zeros u8, salt, signature of the frame, zeros, rest of the envelope
@@ -40,6 +40,7 @@ impl Abridger for Epoch {
 
     fn split(&self, data: &[u8]) -> Option<Parts> {
         let frame = Frame::read(data).ok()?;
+        // The 0 is a placeholder for the number of zeros, which is set below.
         let mut rest = [&[frame.is_kept().into(), 0], frame.salt(), frame.signature()].concat();
         let parts = Envelopes.split(Fields(&self.open(frame).ok()?).bytes(ENVELOPE_TAG))?;
         let zeros = padding_of(&parts)?;

@@ -1,9 +1,7 @@
 //! Limits of private rooms. [The parent module](super) explains how they work.
 //!
 //! A *notice* is a room's state, signed by an owner: its members and its key. An *epoch* is the period in
-//! which one room key is in use. The *lineage* is the chain of signed links between the owners' keys and the
-//! *recovery codes*, which are secrets that make any node an owner. Numbers such as 0.2 are versions of
-//! warren.
+//! which one room key is in use. Numbers such as 0.2 are versions of warren.
 
 use std::time::Duration;
 
@@ -34,7 +32,7 @@ pub(crate) const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
 /// Maximum number of private rooms that a node knows, including those that it is not in now.
 pub const PRIVATE_ROOMS: usize = 2 * ROOMS;
 
-/// How long an owner waits for more newcomers before it lists them.
+/// How long an owner waits for more newcomers before it lists them as members in a new notice.
 pub const ADMISSION_DELAY: Duration = Duration::from_secs(2);
 
 /// How long members still receive messages under the former key, from those that do not have the new one yet.
@@ -47,9 +45,9 @@ pub const NOTICE_EXCHANGES: usize = 16;
 /// Timeout of one exchange of notices.
 pub const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a node waits for further answers after one peer has proved the key, since another may know a
-/// later key. It applies to members that are being dialled, which may be offline, and to unknown peers. For
-/// connected members, the node waits [`NOTICE_TIMEOUT`].
+/// How long a node waits for further answers after one peer has proved that it has the same room key, since
+/// another may know a later key. It applies to members that are being dialled, which may be offline, and to
+/// unknown peers. For connected members, the node waits [`NOTICE_TIMEOUT`].
 pub const NOTICE_SETTLE: Duration = Duration::from_secs(1);
 
 /// Maximum burst of requests for notices that this node accepts from one peer.
@@ -77,9 +75,13 @@ pub(crate) const FORK_EPOCHS: usize = PRIVATE_EPOCHS / 2;
 
 /// Maximum number of successions (changes of the owners' key) in a lineage. A newcomer checks a signature for
 /// each.
+///
+/// The *lineage* is the chain of signed links between the owners' keys and the *recovery codes*, which are
+/// secrets that make any node an owner.
 pub(crate) const SUCCESSIONS: usize = 64;
 
-/// Maximum number of recoveries in a lineage, and likewise of codes: one of each per year for a generation.
+/// Maximum number of recoveries in a lineage, and likewise of recovery codes: one of each per year for 32
+/// years.
 pub(crate) const RECOVERIES: usize = 32;
 
 /// Maximum number of links of all kinds in a lineage.
@@ -92,7 +94,7 @@ pub(crate) const LINEAGE_BYTES: usize = (LINKS + 1) * 180;
 pub(crate) const DIGEST_BYTES: usize = 16;
 
 /// Maximum number of devices per room whose last-seen time a node records, at up to 100 bytes each. It is as
-/// many as a roster can have.
+/// many as a notice can list: members, removed members and invitations.
 pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_INVITATIONS;
 
 /// Maximum bytes of a request for a notice.

@@ -11,9 +11,11 @@ impl MqttFiles {
         Ok(Default::default())
     }
 
+    /// Returns why the server cannot use TLS. Without a server, there is no such reason.
     pub(crate) fn obstacle(&self) -> Option<String> {
         None
     }
 
+    /// Would pass the files that a reload has read to the server.
     pub(crate) fn follow(&mut self, _: &MqttFiles, _: &mut Vec<String>) {}
 }

@@ -35,10 +35,11 @@ pub enum DialBackError {
 
 /// Returns the addresses to dial for a request.
 ///
-/// All results have an IP address of the client's connections. Of a requested address with another IP
-/// address, only the port is used, since a router may forward it. `seen` is the remote address of a
-/// connection. go-libp2p relies on it being dialled, because it lists no address until several peers have
-/// observed one.
+/// Only IP addresses from which the client is connected are dialled. If a requested address has another IP
+/// address, that is replaced and the port is kept, since a router may forward it.
+///
+/// `seen` is the remote address of a connection of the client. It is dialled although it was not requested,
+/// because go-libp2p lists no address until several peers have observed one.
 pub fn targets(
     request: &[u8],
     seen: &Multiaddr,
@@ -66,8 +67,8 @@ pub fn targets(
     if targets.is_empty() { Err(DialBackError::Unreached) } else { Ok(targets) }
 }
 
-/// Parses a requested address, and gives it an observed IP address of the client. If `is_own`, it must have
-/// that IP address already.
+/// Parses a requested address, and returns the address to dial for it. With `is_own`, its IP address must be
+/// one from which the client is connected. Without, it is replaced by such an address of the same family.
 fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> {
     let mut addr = Multiaddr::try_from(bytes.to_vec()).ok()?;
     let named = scope::ip_of(&addr)?;
@@ -89,6 +90,7 @@ pub fn response(result: Result<Multiaddr, DialBackError>) -> Vec<u8> {
     if let Ok(addr) = result {
         write_bytes(&mut inner, 3, addr.as_ref());
     }
+    // `Message.type` is 1 for a response, and field 3 is `Message.response`.
     write_number(&mut message, 1, 1);
     write_bytes(&mut message, 3, &inner);
     message

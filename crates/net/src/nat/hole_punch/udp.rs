@@ -1,5 +1,5 @@
-//! `/warren/punch/1.0.0`: punches through pairs of NATs that [`super::dcutr`] cannot pass, since one of them maps each
-//! destination to another external port.
+//! `/warren/punch/1.0.0`: punches through pairs of NATs that [`super::dcutr`] cannot pass, since one of them
+//! maps each destination to another external port.
 //!
 //! Over the relayed connection, the two peers exchange what STUN found out about their NATs. Both derive the
 //! same [`plan`] from that, and start it at the same moment:
@@ -9,13 +9,16 @@
 //!     sends probes to many ports           ──▶     sends probes to the one port of the other peer
 //!     from its listening socket            ◀──     from many new sockets
 //! ```
-//! A *probe* is a small datagram with the punch's secret token. A probe that arrives at the external port of
-//! one of these sockets is admitted, since that socket has sent to the probe's source. The peer acknowledges
-//! it, and dials with QUIC from that socket. If both NATs assign sequential ports, each peer sends to the
-//! ports that the other NAT will assign next, which is called a *sweep*. RFC 5128, section 3.5, describes
-//! such prediction; guessing random ports relies on the birthday paradox. Some carrier NATs give each
-//! customer a small *block* of ports. If both NATs take random ports from such blocks, both peers probe the
-//! other's block, which is called a *search* (module `search`).
+//! A *probe* is a small datagram with the punch's secret token. The NAT on the right admits a probe that hits
+//! the external port of one of the new sockets, since that socket has sent to the probe's source. The peer on
+//! the right acknowledges the probe, and dials with QUIC from that socket. Guessing random ports in this way
+//! relies on the birthday paradox.
+//!
+//! If both NATs assign sequential ports, each peer sends to the ports that the other NAT will assign next,
+//! which is called a *sweep*. RFC 5128, section 3.5, describes such prediction.
+//!
+//! Some carrier NATs give each customer a small *block* of ports. If both NATs take random ports from such
+//! blocks, both peers probe the other's block, which is called a *search* (module `search`).
 //!
 //! This file negotiates and executes one punch. [`UdpPunch`] decides when to run one.
 
@@ -170,6 +173,8 @@ fn agreement(own: Nat, other: Nat, token: PunchToken, is_attested: bool) -> Resu
         return Err(Error::NotAttested);
     }
     let seed = u64::from_le_bytes(std::array::from_fn(|i| token[i]));
+    // `needs_none` only chooses the error: no punch applies behind one NAT, or between two NATs that are
+    // endpoint-independent. Otherwise a plan is missing because there are too many ports to guess.
     let needs_none = own.ip() == other.ip() || matches!(own, Nat::EndpointIndependent { .. });
     let plan =
         plan::plan(own, other, seed).ok_or(if needs_none { Error::NoPlan } else { Error::TooManyPorts })?;
@@ -280,8 +285,9 @@ fn acknowledge(socket: &Polled<UdpSocket>, to: SocketAddr, token: PunchToken) {
 /// Executes [`Part::Open`]: sends probes from `count` new sockets to one port, until a packet arrives from
 /// there.
 ///
-/// `early` is set if the peer may not have sent its probes yet. It holds a low TTL for the first round, which
-/// then opens this node's NAT without reaching the peer's, and the interval between rounds.
+/// `early` is set if the peer may not have sent its probes yet. Its first value is a low TTL for the first
+/// round of packets, which then open this node's NAT without reaching the peer's. Its second value is the
+/// interval between rounds.
 async fn open(
     count: usize,
     to: SocketAddr,

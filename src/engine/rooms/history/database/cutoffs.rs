@@ -7,9 +7,8 @@
 //! length of the history.
 //!
 //! An *exchange* is one stream on which two neighbours compare their histories of a room. A *budget* is the
-//! number of bytes of messages that a member can keep. The member states it in its *terms*. A *cutoff* is the
-//! timestamp up to which messages are left out, and a *cut* has the cutoffs of a room. A *keeper* is a node
-//! that stores a private room's history, but cannot read it. Numbers such as 0.2 are releases of warren.
+//! number of bytes of messages that a member can keep. A *cutoff* is the timestamp up to which messages are
+//! left out.
 
 use super::{
     View,
@@ -35,12 +34,13 @@ const MAX_FITTED_SHARES: u64 = 8192;
 /// many rows take some 20 ms.
 const COSTLY_CUT_ROWS: u64 = 32 * 1024;
 
-/// The value of the column `time` up to which messages do not fit.
+/// The cutoffs of a room. Each is the value of the column `time` up to which messages do not fit.
 #[derive(Clone)]
 pub(super) enum Cut {
     /// One time for all shares.
     Common(i64),
-    /// One key for each share of the room. Its `stretch` is the share, and its `time` is the cutoff.
+    /// One key for each share of the room. The key's field `stretch` has the share's ID, and `time` has the
+    /// cutoff.
     ByShare(Vec<IndexKey>),
 }
 
@@ -83,7 +83,9 @@ impl Cutoffs {
         self.latest = None;
     }
 
-    /// Returns the cut for a member with these terms. A member with 0.2 sends no terms.
+    /// Returns the cut for a member with these *terms*, in which it states its budget. A member with warren
+    /// 0.2 sends no terms. A *keeper*, which stores a private room's history but cannot read it, gets one
+    /// cutoff for all shares.
     pub(super) fn cut(&mut self, view: &View<'_, '_>, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
         let tally = view.books.tally(room);
         let added = tally.added;
@@ -99,6 +101,7 @@ impl Cutoffs {
         }
         budget.capacity = budget.capacity.min(signed(HISTORY_BYTES_MOST));
         if let Some(cached) = self.latest.as_ref().filter(|cached| cached.budget == budget) {
+            // A costly cut is reused until the room has changed by `rows / EVICTION_DIVISOR` messages.
             let drift = added.abs_diff(cached.added) + total.count.abs_diff(cached.total.count);
             let is_near = cached.rows > COSTLY_CUT_ROWS && drift < cached.rows / EVICTION_DIVISOR as u64;
             if is_near || (added, total) == (cached.added, cached.total) {
@@ -178,7 +181,9 @@ impl Budget {
             unused_budget -= kept;
             keys.push(IndexKey::before(cutoff, share.id));
         }
-        // The budget that the shares leave unused goes to the latest of the remaining messages.
+        // The budget that the shares leave unused goes to the latest of the remaining messages. `last` ends
+        // as the first message that does not fit. `fitted` has the shares with a message of the same time
+        // that did fit, so their cutoff is one lower.
         let mut last = IndexKey::before(i64::MIN, 0);
         let step = |key: &IndexKey| view.next_of_share(room, key, Direction::Back);
         let mut fitted = Vec::new();

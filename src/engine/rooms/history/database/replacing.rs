@@ -30,6 +30,7 @@ impl Work<'_> {
             let share = Share { id: entry.author as ShareId, count: 0, cost: size - current.size() as i64 };
             self.books.count(&self.sql, room, share)?;
             self.space.touch((entry.size() + current.size()) as u64);
+            // SQLite's write-ahead log should not keep the replaced text.
             self.space.wants_checkpoint = true;
             &current
         } else if current.replaces(entry) {
@@ -37,6 +38,7 @@ impl Work<'_> {
         } else {
             return Ok(false);
         };
+        // The outdated version gets a row without data, so that its ID stays known.
         if count < VERSIONS {
             let Entry { id, revision, version, .. } = *outdated;
             self.add(room, &Entry { id, revision, version, data: None, offset: None, ..current })?;
@@ -46,6 +48,7 @@ impl Work<'_> {
 
     /// Returns the `seq` and the entry of the latest stored version of a line, and the number of versions.
     fn current_version(&self, room: RoomId, line: &Entry) -> Result<Option<(i64, Entry, usize)>> {
+        // A run of 0 means an unnumbered message.
         if !line.is_chat() || line.place.run == 0 {
             return Ok(None);
         }

@@ -4,10 +4,7 @@
 //! message that only one side lists is sent to the other.
 //!
 //! An *exchange* is one stream on which the two compare their histories. A *budget* is the number of bytes of
-//! messages that a member can keep. Each side states it in its *terms*, which warren 0.2 does not send. A
-//! *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. Some public names call it a *last* value. A *share* is one author's part of a log, and a
-//! *cutoff* is the timestamp up to which its messages do not fit into the budget.
+//! messages that a member can keep. Each side states it in its *terms*, which warren 0.2 does not send.
 
 use super::{Entry, History, Log, shares::Measure, size};
 use crate::{
@@ -20,12 +17,13 @@ use crate::{
 pub struct Remembered {
     /// The messages in the window, the oldest first.
     messages: Vec<Entry>,
-    /// The retained values in the window. Some of them are in `messages` too.
+    /// The retained values in the window. Some of them are in `messages` too. A *retained value* is the
+    /// message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
     retained: Vec<Entry>,
     /// The authors whose retained values this node has evicted, in ascending order. Each is followed by the
     /// timestamp of its latest evicted value. Both are big-endian numbers of 8 bytes.
     pub(crate) evicted: Vec<u8>,
-    /// Whether retained values are compared.
+    /// Whether retained values are compared. Some public names call them *last* values.
     pub has_last: bool,
     pub(crate) window: Window,
     /// Bytes of the budget that the whole room takes. A peer with a smaller budget would not compare the same
@@ -68,14 +66,15 @@ impl History {
         max_bytes: usize,
         with_retained: bool,
     ) -> Remembered {
+        // If the query was cut short at `next`, the window ends there, but covers at least one timestamp.
         if let Some(next) = found.next
             && window.terms.is_some()
         {
             window.until =
                 window.until.min(next.max(Timestamp::from_bits(window.from.bits().saturating_add(1))));
         }
-        // The query has applied the budget already. This temporary log records no shares, so `select_window`
-        // finds no cutoffs in it, and does not apply the budget again.
+        // The query has applied the budget already. This temporary log does not count the bytes of each
+        // author, so `select_window` does not apply the budget again.
         let log = Log { entries: found.entries.into(), ..Log::default() };
         let selection = self.select_window(room, &log, (window, max_bytes), with_retained);
         Remembered {
@@ -94,6 +93,7 @@ impl History {
     ) -> Remembered {
         let empty = Log::default();
         let retained_log = if with_retained { self.retained.get(room).unwrap_or(&empty) } else { &empty };
+        // An author's *cutoff* is the timestamp up to which its messages do not fit into the budget.
         let (cutoffs, max_retained, retained_from, since) = match window.terms {
             None => {
                 let cutoffs = log.cutoffs(Measure::Count, limits::HISTORY_ENTRIES);
@@ -128,6 +128,7 @@ impl History {
             let is_retained = message.is_none() || (value.is_some() && value < message);
             let next = if is_retained { retained_left.next() } else { messages_left.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
+            // Messages after `window.needed` are compared even if they do not fit into the budget.
             let cutoff = if is_retained {
                 retained_cutoffs.of(entry.author)
             } else {
@@ -137,6 +138,7 @@ impl History {
                 matches_v0_2 = false;
                 continue;
             }
+            // A retained value that was just added as a message counts only once.
             if messages.last().is_none_or(|message| message.id != entry.id) {
                 let is_full = count >= limits::HISTORY_WINDOW || window.bytes + size(entry) > max_bytes;
                 if is_full && window.terms.is_some() {
@@ -217,6 +219,8 @@ impl Remembered {
     /// Leaves out the retained values that the other side has evicted. `evicted` is the other side's
     /// [`Self::evicted`].
     pub(crate) fn leave_out_evicted(&mut self, evicted: &[u8]) {
+        // The records sort by author and time. So if the first record at or after a value has the value's
+        // author, the other side has evicted that author's values at least up to this one.
         let (evicted, _) = evicted.as_chunks::<16>();
         self.retained.retain(|entry| {
             let own = (u128::from(entry.author) << 64 | u128::from(entry.time.bits())).to_be_bytes();
@@ -229,6 +233,7 @@ impl Remembered {
     /// Leaves out the retained values that the peer gets as numbered lines, in their order: the values that
     /// it has just been sent, and the numbered values that have arrived since the exchange `began`.
     pub(crate) fn leave_out_sent(&mut self, sent_ids: &[MessageId], began: Steady) {
+        // A run of 0 means an unnumbered value.
         self.retained
             .retain(|entry| !sent_ids.contains(&entry.id) && (entry.arrived < began || entry.place.run == 0));
     }

@@ -43,12 +43,15 @@ impl Access {
     /// members. Owners are chosen first, then the members whose keys are nearest by XOR distance. That
     /// distance is the same in both directions, so those members are likely to choose this node, too.
     pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
+        // The ticket is the part of this node's own invitation that it keeps until the room lists it.
         all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
         let (Some(member), Ok(party)) = (self.member(), PartyKeys::of_member(own, &self.id)) else { return };
         let mut invitations: Vec<_> =
             if self.is_owner() { member.state.open_invitations().collect() } else { Vec::new() };
         // The inverted time sorts the latest invitation first.
         invitations.sort_by_key(|invited| !invited.changed);
+        // `seal` is a party's X25519 key. The derived seed gives an invitation's key only if this node has
+        // issued that invitation.
         let seeds = invitations.into_iter().filter_map(|invited| {
             let seed = seed(own, &self.id, Timestamp::from_bits(invited.changed))?;
             (PartyKeys::new(&seed).ok()?.seal_key() == *invited.seal).then_some(seed)
@@ -58,6 +61,7 @@ impl Access {
         let own_id = own.peer.to_bytes();
         let mut others: Vec<_> =
             member.roster().current_members().filter(|other| other.peer != own_id).collect();
+        // `hold` is set while this member must not write. `ring.present()` is the room's current key.
         if others.len() >= limits::SHARED_SLOT_MIN_MEMBERS
             && member.hold.is_none()
             && let Ok(secret) =

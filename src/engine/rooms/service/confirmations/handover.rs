@@ -33,7 +33,7 @@ pub(super) struct Handover {
     /// How many of the lines no receiver is known to have.
     missing: u32,
     began: Instant,
-    /// When lines were last acknowledged, or still waited for a slow link.
+    /// When lines were last acknowledged, or this node's messages were last seen queued for a slow link.
     last_progress: Instant,
     /// When receivers were last asked to compare.
     last_asked: Option<Instant>,
@@ -64,7 +64,7 @@ impl Confirmations {
         let Some(state) = shared.membership.joined().get(&ended.room) else { return };
         let peer = ended.peer;
         let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
-        // Only an exchange that this node has begun has a sweep.
+        // Only an exchange that this node has begun belongs to a *sweep*, a series of exchanges.
         if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
             return;
         }
@@ -72,6 +72,8 @@ impl Confirmations {
             handover.confirmation.room == ended.room && handover.began <= ended.began
         };
         for handover in self.handovers.iter_mut().filter(is_match) {
+            // An arm that yields a value makes the peer a candidate. The value is whether it is known to be a
+            // visitor.
             let is_visitor = match ended.result.as_ref().map_err(std::io::Error::kind) {
                 Ok(()) if !has_span(ended, handover.span) => continue,
                 // A peer that wants retained values is more than a passing visitor.
@@ -110,6 +112,7 @@ impl Confirmations {
             && !cx.mesh.has_own_unsent()
             && let Some(state) = shared.membership.joined().get(room)
         {
+            // Count all lines of this node's current run, from number 0, as acknowledged.
             let next_number = sending.place(room);
             state.record_acknowledged(
                 Span { first: next_number.before(next_number.number), lines: next_number.number },
@@ -118,7 +121,7 @@ impl Confirmations {
         }
     }
 
-    /// Notifies the neighbours in which rooms this node only sends, and completes the handovers that have
+    /// Tells the neighbours which rooms this node is in only to send, and completes the handovers that have
     /// succeeded or failed.
     pub(super) fn poll_acknowledgements(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         for (room, state) in shared.membership.joined().iter() {
@@ -129,6 +132,7 @@ impl Confirmations {
         for mut handover in std::mem::take(&mut self.handovers) {
             let should_wait = poll_handover(&mut handover, shared, cx);
             let Handover { confirmation: Confirmation { room, answer, .. }, span, missing, .. } = &handover;
+            // A node that now stays in the room needs no handover, since members can fetch the lines later.
             if *missing == 0
                 || shared.membership.joined().contains_key(room) && !shared.membership.is_visited(room)
             {
@@ -220,10 +224,12 @@ impl Handover {
 /// Whether the peer of a successful exchange has these lines: it reports so, or it was sent all that it
 /// lacked.
 fn has_span(ended: &Ended, span: Span) -> bool {
+    // The peer reports the next line that it will deliver, and where its latest gap of lost lines ends.
     let progress = ended.window.progress;
     let is_same_run = progress.next.shares_run(span.first);
     let has_passed = is_same_run && progress.next.number >= span.first.after(span.lines).number;
     let has_gap = is_same_run && progress.gap_end > span.first.number;
+    // `has_pushed` means that this node has stopped sending at a limit, so the peer may still lack lines.
     let is_in_sync = ended.until == Timestamp::END
         && !ended.has_pushed
         && ended.sweep.is_some_and(|sweep| !sweep.has_pushed);

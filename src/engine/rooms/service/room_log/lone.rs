@@ -33,7 +33,8 @@ pub(super) struct LoneValue {
     data: Data,
     /// The client that has written the value.
     client: u32,
-    /// When the value was written, by two clocks that nobody can set.
+    /// When the value was written, by two clocks that nobody can set. The `Instant` gives the value's age,
+    /// and the `Steady` is compared with the time of a rival.
     written_at: (Instant, Steady),
     /// Whether the node had no value of the subject at that time.
     had_no_value: bool,
@@ -43,6 +44,9 @@ pub(super) struct LoneValue {
 
 impl RoomLog {
     /// Records a retained value that this node has sent and stored, if the node `is_alone`. An earlier lone
+    ///
+    /// `version_to_exceed` is the version that the value had to beat, or 0 if the node knew no value of the
+    /// subject.
     /// value of the subject is forgotten in any case.
     pub(crate) fn track_lone_value(
         &mut self,
@@ -57,8 +61,9 @@ impl RoomLog {
         let lone = &mut state.lone;
         let subject = data.subject.hash();
         lone.retain(|other| other.subject != subject);
-        // A value with MQTT's properties is not repeated. Only the numbered envelopes of the MQTT server (a
-        // series) carry them, and a second copy has no position in that series.
+        // A value with MQTT properties, which follow the header in `data.series`, is not repeated. Only the
+        // numbered envelopes of the MQTT server (a *series*) can carry properties, and a second copy would
+        // have no position in that series.
         if is_alone
             && let Origin::Client(client) = post.origin
             && data.series.len() <= HEADER_BYTES
@@ -92,6 +97,7 @@ impl RoomLog {
         if let Some(own) = lone.find(|own| own.subject == subject && own.id != id && !post.is_own())
             && (self.overrules(room, own, clocks) || post.is_earlier() && !is_current())
         {
+            // Report the post as having lost: it has the lowest rank, and its winner is at the log's start.
             return Standing { rank: 0, winner_offset: Some(0) };
         }
         history.standing(room, subject, &id)
@@ -125,7 +131,8 @@ impl RoomLog {
         let Some(rival) = history.retained_value(room, own.subject).filter(|last| last.id != own.id) else {
             return false;
         };
-        // The writer of a value that gossip delivers may have seen this node's value.
+        // A rival that gossip has delivered is not overruled, since its writer may have seen this node's
+        // value.
         if !matches!(rival.offset, Some((_, Origin::Gossip))) && is_earlier(rival) {
             *own.overruled_rival.lock() = rival.id;
         }

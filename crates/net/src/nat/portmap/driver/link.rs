@@ -27,8 +27,8 @@ pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,
     /// The socket for PCP and NAT-PMP, connected to the gateway.
     socket: Receiver,
-    /// The socket for announcements of a restart. `None` if it failed, for example because another program
-    /// uses the port exclusively.
+    /// The socket on which the gateway announces its restart by PCP or NAT-PMP. `None` if it failed, for
+    /// example because another program uses the port exclusively.
     announcements: Option<Receiver>,
     gateway: IpAddr,
     /// The socket for the gateway's SSDP notifications, once UPnP has worked.
@@ -55,6 +55,7 @@ impl GatewayLink {
         let socket = UdpSocket::bind((own, 0))?;
         socket.connect(gateway)?;
         let network = upnp::Network::new(own, gateway, interface);
+        // The gateway sends its announcements to the multicast group of all hosts on the link.
         let all_hosts = match own {
             IpAddr::V4(_) => (Ipv4Addr::new(224, 0, 0, 1), pcp::ANNOUNCEMENTS).into(),
             IpAddr::V6(_) => SocketAddrV6::new(
@@ -108,6 +109,7 @@ impl GatewayLink {
         {
             self.job = None;
             self.service = service;
+            // Once the gateway has not responded, later searches for it wait longer.
             self.network.is_slow |= matches!(result, Err(upnp::Failure::NoResponse));
             if result.is_ok() && self.notifications.is_none() {
                 self.notifications = subscribe(self.network.group(), &self.network);
@@ -147,7 +149,8 @@ fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
         let socket = Socket::new(Domain::for_address(group), Type::DGRAM, None)?;
         socket.set_reuse_address(true)?;
         socket.bind(&group.into())?;
-        // Port 0 matches all ports. The kernel drops the datagrams of other hosts, so they do not wake this node.
+        // Connect to the gateway with port 0, which matches all its ports. The kernel then drops the
+        // datagrams of other hosts, so they do not wake this node.
         let mut source = network.gateway;
         source.set_port(0);
         socket.connect(&source.into())?;

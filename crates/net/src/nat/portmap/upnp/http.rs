@@ -21,7 +21,8 @@ use crate::{nat::limits, transport::tcp};
 /// wrong. This also ensures that no other host is contacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Url {
-    /// The source of requests: a gateway opens pinholes only for the address that asks.
+    /// The local address from which requests are sent. A gateway opens its firewall only for the address that
+    /// asks.
     own: IpAddr,
     host: SocketAddr,
     /// Starts with a slash. Only printable ASCII, so that it cannot break out of the request line.
@@ -36,6 +37,7 @@ impl Url {
             return None;
         }
         let (name, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        // In an IPv6 address without a port, such as `[fe80::1]`, the last colon is part of the address.
         let port = match name.rsplit_once(':') {
             Some((_, port)) if !port.ends_with(']') => port.parse().ok().filter(|port| *port != 0)?,
             _ => 80,
@@ -154,6 +156,7 @@ async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
     let mut progress = Progress::Incomplete;
     while progress != Progress::Complete && bytes.len() < limits::UPNP_HTTP_BYTES {
         let rest = end.saturating_duration_since(Instant::now());
+        // Once the announced length is reached, wait only briefly for the rest of the document.
         let wait = if progress == Progress::Incomplete { rest } else { rest.min(limits::UPNP_HTTP_REST) };
         match timeout(wait, stream.read(&mut buffer)).await {
             Some(Ok(len)) if len > 0 => bytes.extend(&buffer[..len]),

@@ -1,5 +1,5 @@
-//! Polls the STUN server's alternate sockets. They provide the other ports and IP addresses from which the
-//! server responds for behaviour discovery (RFC 5780).
+//! Polls the STUN server's alternate sockets. With them, the server can respond from other ports and IP
+//! addresses, so that a client can discover how its NAT behaves (RFC 5780).
 
 use std::task::{Context, Poll};
 

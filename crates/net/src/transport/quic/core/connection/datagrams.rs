@@ -43,6 +43,7 @@ impl ConnectionState {
         self.quic.datagrams().max_size()
     }
 
+    /// Queues a datagram, and sets `is_dirty` to show that the connection has something to send.
     pub(in crate::transport::quic) fn send_datagram(&mut self, bytes: Vec<u8>) {
         // After an error the datagram is lost, as it may be in the network.
         // With `true`, quinn-proto drops the oldest queued datagrams if its queue is full.
@@ -67,7 +68,7 @@ impl ConnectionState {
                 receiver(&bytes);
             }
         }
-        // quinn-proto always counts the overhead of one more datagram, even for an empty queue.
+        // Even for an empty queue, quinn-proto counts the overhead of one datagram, the size of a `Bytes`.
         if self.lost.is_some() || self.queued() <= size_of::<bytes::Bytes>() {
             for sender in self.unreliable.senders.drain(..) {
                 sender.wake();
