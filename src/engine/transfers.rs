@@ -1,9 +1,9 @@
 //! Transfers files and folders from one peer to another. A transfer is offered, accepted, verified piece by
 //! piece, and resumed after an interruption.
 //!
-//! The sender drives a transfer. It opens a stream and offers the file, again after each interruption or
-//! restart, until the receiver gives a final verdict. The receiver replies with the offset up to which it has
-//! the file.
+//! The sender drives a transfer. It opens a stream and offers the file. It repeats the offer after each
+//! interruption or restart, until the receiver gives a final verdict. The receiver replies to an offer with
+//! the offset up to which it already has the file.
 //!
 //! - `wire`: the protocol.
 //! - `service`: the list of transfers, and which job runs next.

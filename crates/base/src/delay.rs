@@ -12,9 +12,9 @@ use async_io::Timer;
 /// The longest time for which a timer is set. On 32-bit MIPS the reactor cannot wait for more than 68 years.
 const LONGEST_WAIT: Duration = Duration::from_secs(86_400);
 
-/// A timer that is no longer needed is cancelled if it would fire within this time. At most one timer is
-/// cancelled in each such period. That saves two wake-ups for each acknowledged packet on an idle connection,
-/// and costs little on a busy one.
+/// A running timer that is no longer needed is cancelled only if it would fire within this time, and only if
+/// this `Delay` has cancelled none for this long. That saves two wake-ups for each acknowledged packet on an
+/// idle connection, and costs little on a busy one.
 const SOON: Duration = Duration::from_secs(1);
 
 /// A future that is ready at a deadline, and at every poll after that.
@@ -47,6 +47,7 @@ impl Delay {
 
     /// Moves the deadline; `None` is never. The task is woken for the new deadline only after another poll.
     pub fn set(&mut self, due: Option<Instant>) {
+        // The running timer is needless if the new deadline is never, or more than `SOON` after it fires.
         if mem::replace(&mut self.due, due) != due
             && let Some((fires, _)) = self.timer
             && due.is_none_or(|due| fires + SOON < due)
@@ -66,7 +67,8 @@ impl Future for Delay {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let Some(due) = self.due else { return Poll::Pending };
         loop {
-            // The timer reads the clock itself, which is a system call on many routers.
+            // Poll the timer before reading the clock, which is a system call on many routers. The timer
+            // reads the clock itself, so a second reading is wasted while the timer is pending.
             if let Some((_, timer)) = self.timer.as_mut().filter(|(fires, _)| *fires <= due) {
                 ready!(Pin::new(timer).poll(cx));
                 self.timer = None;

@@ -67,7 +67,8 @@ pub fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> 
     }
 }
 
-/// Tries to take a lock. Returns `false` if another process holds it for all of `patience`.
+/// Tries to take a lock, again every `CONTROL_LOCK`. Returns `false` if another process holds it for all of
+/// `patience`.
 fn try_lock(file: &fs::File, operation: FlockOperation, patience: Duration) -> bool {
     let began = Instant::now();
     while rustix::fs::flock(file.as_fd(), operation) == Err(Errno::WOULDBLOCK) {
@@ -89,6 +90,7 @@ pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
 /// Appends to a file and syncs it. After a failure, the file may end with a part of the bytes.
 pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().append(true).open(path)?;
+    // The lock covers only the write. It keeps `between_appends` from seeing a part of the bytes.
     wait_for_lock(&file, FlockOperation::LockExclusive);
     let written = file.write_all(bytes);
     wait_for_lock(&file, FlockOperation::Unlock);
@@ -122,7 +124,7 @@ pub fn has_broken_link(path: &Path) -> bool {
     path.ancestors().any(|path| matches!(path.try_exists(), Ok(false)) && exists(path))
 }
 
-/// Whether the first line of a file names a version after 1.
+/// Whether the first line of a file names a version after 1, as `warren private rooms 2` does.
 pub fn is_later(bytes: &[u8]) -> bool {
     let start = text_input::decode(&bytes[..bytes.len().min(VERSION_LINE_BYTES)]);
     let line = start.as_bytes().split(|byte| *byte == b'\n').next().unwrap_or_default();
@@ -160,6 +162,7 @@ pub fn damaged_copy(path: &Path) -> Option<PathBuf> {
 
 /// Reports a damaged file. The fault is active until the file has changed and its damaged copies are removed.
 pub fn report_damage(reporter: &Reporter, path: &Path, message: String) {
+    // The size and the modification time show whether the file is still the damaged one.
     let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
     let file = path.to_owned();
     let damaged = stamp(path);
@@ -179,7 +182,8 @@ pub fn report_damaged_copy(path: &Path, faults: &FaultList) {
     }
 }
 
-/// Returns the first name for a damaged copy of `path` that exists if `is_taken`, or that is free otherwise.
+/// Goes through `NAME.damaged`, `NAME.damaged-2` and so on. Returns the first of these paths that exists if
+/// `is_taken` is true, and the first that does not exist if it is false.
 fn find_aside(path: &Path, is_taken: bool) -> Option<PathBuf> {
     let aside = |number| match number {
         1 => with_suffix(path, ".damaged"),

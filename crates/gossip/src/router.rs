@@ -66,8 +66,8 @@ const PROBE_INTERVAL: u32 = 64;
 /// Bytes that each RPC is charged in addition to its length, since an empty one takes time, too.
 const RPC_COST: usize = 4;
 
-/// The lowest of the random ranks in [`Router::targets`]. It is above the numbers of peers, which are the
-/// other ranks.
+/// The lowest of the random ranks in [`Router::targets`]. A peer that supports notes is ranked by its
+/// `number`, which is lower than this, so it comes first.
 const FIRST_RANDOM_RANK: u32 = 1 << 31;
 
 /// The gossipsub state of one node. It does no I/O and takes the time as an argument.
@@ -104,8 +104,8 @@ pub struct Router {
     spare_budget: SpareBudget,
     /// When to send the waiting notes.
     notes_due: Option<Instant>,
-    /// Until this time, this node's own messages go to receivers outside its mesh only as far as the mesh has
-    /// fewer than D peers, because its uplink is too slow for more.
+    /// Until this time, this node's uplink counts as slow. Its own messages then go to receivers outside its
+    /// mesh only to bring the total up to D, gossipsub's target size of a mesh.
     slow_uplink_until: Instant,
     /// Hashes of the names of topics that this node has left, each with the end of its backoff.
     left_topics: Vec<(u64, Instant)>,
@@ -118,7 +118,7 @@ pub struct Router {
     is_publisher_waiting: bool,
     /// When the next heartbeat is due. `None` while there is no work for one.
     heartbeat: Option<Instant>,
-    /// D, D_low and D_high. See [`limits::MESH`].
+    /// The target size of a mesh and its lower and upper bound: D, D_low and D_high. See [`limits::MESH`].
     mesh_sizes: [usize; 3],
     /// Whether messages have authors and signatures (StrictSign), or neither (StrictNoSign).
     is_signed: bool,
@@ -371,6 +371,8 @@ impl Router {
         }
         let [target_size, ..] = self.mesh_sizes;
         for (rank, id) in others {
+            // Peers that support notes fill the list up to 2 D + 2 targets, unless the uplink is slow. Other
+            // peers fill it only up to D.
             let is_served = rank < FIRST_RANDOM_RANK && now >= self.slow_uplink_until;
             let limit = if is_served { limits::served(target_size) } else { target_size };
             if targets.len() < limit {
@@ -408,7 +410,7 @@ impl Router {
         let origin = Origin::Peer(number);
         let mut entry =
             StoredMessage { author: tag, from: origin, ..StoredMessage::new(topic, message, now) };
-        // While packets get lost, this sets `entry.wants_copy`, so that a second peer keeps pushing.
+        // While packets get lost, `plan_spare` sets `entry.wants_copy`, so that a second peer keeps pushing.
         self.plan_spare(&from, &mut entry, now);
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
         // This is `Some` only if the author sends at regular intervals, so that announcements can wait.
@@ -419,6 +421,11 @@ impl Router {
         if previous.is_some() {
             self.wake_at(now + limits::MAX_NOTE_DEFERRAL);
         }
+        // The loop below finds out whether:
+        // - `is_congested`: a peer's queue has too many bytes from `from`, so reading from `from` pauses.
+        // - `is_overfull`: a peer's queue has reached its total limit.
+        // - `is_noted`: an announcement of the message is waiting.
+        // - `is_idle`: a mesh peer has become idle.
         let mut is_congested = false;
         let mut is_overfull = false;
         let mut is_noted = false;
@@ -428,12 +435,14 @@ impl Router {
                 peer.score.on_forwarded();
             } else if Some(peer_id) != author {
                 let is_target = peer.is_in_mesh(topic) && peer.lacks(topic, &entry.message);
-                // The peer is known to have the message already: for example, it has announced the message,
-                // or its copy arrived while this one was being validated.
+                // Choke a mesh peer that has the message already, since the parent delivers it too. Such a
+                // peer has, for example, announced the message, or its copy arrived while this one was being
+                // validated.
                 if is_parent && !is_target && !entry.wants_copy && peer.is_in_mesh(topic) {
                     peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
                 }
-                // The peer defers its announcement of a periodic message, too, so its silence means nothing.
+                // Count the peer as silent only if `previous` is `None`. Otherwise the message is periodic,
+                // and the peer defers its announcement just as this node does.
                 if is_target && previous.is_none() {
                     // A mesh peer that keeps forwarding nothing becomes idle, and a heartbeat may replace it.
                     is_idle |= peer.score.on_silence();
@@ -550,8 +559,8 @@ impl Router {
     /// Queues a new message for validation, or handles a duplicate. Returns the number of useful bytes.
     fn on_message(&mut self, from: &PeerId, raw: &RawMessage<'_>, now: Instant) -> usize {
         let Some(topic) = self.topics.find(raw.topic) else { return 0 };
-        // The ID does not cover the additional fields, so accepting this copy would suppress the genuine
-        // message.
+        // Without signatures, a message must have only data and a topic. The ID covers no other field, so
+        // accepting a copy with more fields would suppress the genuine message.
         if !self.is_signed && !raw.is_bare() {
             self.on_invalid(from, now);
             return 0;
@@ -580,7 +589,7 @@ impl Router {
         } else {
             self.on_duplicate(from, key, now);
         }
-        // Include the key and the length of the RPC's field.
+        // The addend allows for the protobuf tag and length that enclose the message in the RPC.
         raw.length() + 2 * RPC_COST
     }
 

@@ -88,11 +88,12 @@ impl ExternalNames {
 }
 
 impl Name {
-    /// Stores the result of a lookup. A failure keeps the earlier addresses, since only the name server may
-    /// be down.
+    /// Stores the result of a lookup. A failure keeps the earlier addresses, since they may still work while
+    /// the name server is down.
     fn on_lookup(&mut self, result: Option<Vec<Multiaddr>>) {
         let Some(mut addrs) = result else { return };
-        // A router without hairpinning answers with a private address, which the node announces as a listener.
+        // A router that cannot forward from inside to its own public address (no hairpinning) resolves the
+        // name to a private address. Drop that: the node already announces it as a listen address.
         addrs.retain(|addr| scope::ip_of(addr).is_some_and(scope::is_public));
         for addr in &mut addrs {
             if scope::peer_of(addr).is_some() {
@@ -100,7 +101,8 @@ impl Name {
             }
         }
         addrs.retain(scope::is_transport_address);
-        // Name servers rotate their records, which must not change the choice.
+        // Sort the addresses of the previous lookup first. Name servers rotate their records, which must not
+        // change which addresses are kept.
         addrs.sort_by_key(|addr| !self.found.contains(addr));
         addrs.truncate(ADDRESSES_PER_NAME);
         self.found = addrs;

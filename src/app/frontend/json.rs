@@ -8,10 +8,6 @@
 //!
 //! Objects are built with `Object` (see `json/object.rs`). Each of its methods adds one field: `text` a
 //! string, `show` any value as a string, `maybe` an optional value, and `flag_if` a flag only if it is true.
-//!
-//! A *gap* reports messages that are missing and could not be fetched. A client that *follows* a room keeps a
-//! *cursor*, a record of how far it has read, and advances it by the *position* that comes with each event. A
-//! *leaf* is a small device that takes part in a room through one member, its *hub*.
 
 mod contacts;
 mod devices;
@@ -72,7 +68,8 @@ impl BadLine {
     }
 }
 
-/// Encodes an event as one line, or as one for each of its messages.
+/// Encodes an event as one line, or as one for each of its messages. An event that has no JSON form gives an
+/// empty string.
 pub(crate) fn event_line(event: &Event) -> String {
     match event {
         Event::Started(me) => who_am_i(Object::event("started"), me).text("version", VERSION).line(),
@@ -115,12 +112,16 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
             lines::encode_messages(event, None, false)
         }
+        // A *gap* reports messages that are missing and could not be fetched. A *leaf* is a small device that
+        // takes part in a room through one member, its *hub*.
         Event::Gap { room, peer, nick, count, is_of_leaf } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
             let device = if *is_of_leaf { nick.as_ref() } else { None };
             let gap = gap.maybe("device", device);
             nicknamed(gap, nick.as_ref()).number("count", count).flag_if("unknown", *count == 0).line()
         }
+        // `At` wraps an event for a client that *follows* a room. Such a client keeps a *cursor*, a record of
+        // how far it has read, and advances it by the *position* that comes with each event.
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
             lines::encode_messages(event, Some(end), false)
         }
@@ -148,6 +149,7 @@ pub(crate) fn event_line(event: &Event) -> String {
                 .text("message", &outcome.message)
                 .line()
         }
+        // This "line" is a chat message in the outbox, where it waits until another member has it.
         Event::Line(line) => outbox::line(Object::event("line_state"), line).line(),
         Event::Problem(text) => error(None, None, "trouble", text),
         Event::Stopped => Object::event("stopped").line(),
@@ -364,10 +366,12 @@ pub(super) fn page_config(addrs: &[&str], invitation: Option<&str>) -> String {
         .line()
 }
 
+/// Adds the list of peers. `bytes` has the traffic of each peer, in the order of `all`.
 fn peers(ok: Object, all: &[PeerInfo], bytes: &[[u64; 2]]) -> Object {
     ok.array("peers", all.iter().enumerate().map(|(at, info)| peer_info(info, bytes.get(at))))
 }
 
+/// Adds the list of rooms. `roles` and `links` have the details of each room, in the order of `all`.
 fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>], links: &[RoomLinks]) -> Object {
     ok.array(
         "rooms",
@@ -398,6 +402,7 @@ fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
     }
 }
 
+/// Encodes a peer. Its round-trip time is given in milliseconds, rounded to two decimals.
 fn peer_info(info: &PeerInfo, bytes: Option<&[u64; 2]>) -> String {
     let object = Object::new()
         .show("peerId", &info.peer)

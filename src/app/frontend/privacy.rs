@@ -65,7 +65,7 @@ fn with_private_rooms(line: &str, rooms: &[Room], node: &Handle) -> String {
             names.push(JsonValue::String(room.as_str().into()));
         }
     }
-    // Only a number can fail to be written.
+    // `stringify` can fail only for a number, and this array has only strings.
     let names = JsonValue::Array(names).stringify().unwrap_or_default();
     let needs_room = if node.check_default().is_err() { ",\"needsRoom\":true" } else { "" };
     with_field(line, &format!("\"privateRooms\":{names}{needs_room}"))

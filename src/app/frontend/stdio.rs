@@ -1,8 +1,9 @@
 //! Asynchronous line input and output, for the standard streams and for the sockets of clients.
 //!
-//! The reactor waits for terminals and pipes. They are not made non-blocking, because that flag belongs to the open file, which
-//! the shell and other programs share. Standard output is opened a second time instead, where the system allows that. Regular
-//! files and `/dev/null` are always ready.
+//! The reactor waits for terminals and pipes. They are not made non-blocking, because that flag belongs to
+//! the open file, which the shell and other programs share. Instead, standard output is opened a second time
+//! to get a non-blocking file of this process's own, where the system allows that. Regular files and
+//! `/dev/null` are always ready.
 
 use std::{
     future::poll_fn,
@@ -39,8 +40,8 @@ pub struct Lines {
     splitter: Splitter,
     /// Bytes that count towards the next pause. Negative after [`Self::exempt_from_throttling`].
     bytes_since_pause: isize,
-    /// Whether all input is throttled, as for one of several clients. Otherwise only input without a command
-    /// is: blank lines, and the rest of a line that is too long.
+    /// Whether all input is throttled by pauses, as for one of several clients. Otherwise only input that has
+    /// no command is throttled: blank lines, and the rest of a line that is too long.
     is_throttled: bool,
 }
 
@@ -146,8 +147,9 @@ impl Lines {
             let max_read_bytes = if is_fast_skipping { LINES_READ_BYTES } else { READ_BYTES };
             let burst = if is_fast_skipping { LINE_SKIP_BURST_BYTES } else { READ_BYTES };
             let (read, is_blank) = self.splitter.read(self.file.fd(), max_read_bytes)?;
-            // Input without commands gets no answers, so there is no backpressure on it. Yielding is not
-            // enough: the executor runs a task that is always ready many times before the node runs again.
+            // Input without commands gets no answers, so there is no backpressure on it. So sleep after each
+            // `burst` bytes. Yielding is not enough: the executor runs a task that is always ready many times
+            // before the node runs again.
             if self.is_throttled || is_fast_skipping || is_blank {
                 self.bytes_since_pause += read.cast_signed();
             }

@@ -45,7 +45,8 @@ impl Deadline {
     pub(super) fn begin(&self, faults: FaultList) {
         // Once the `Deadline` is dropped, this has no strong reference left.
         let pending = Arc::downgrade(&self.0);
-        // Without a thread, the supervisor has to kill a node that hangs.
+        // If the thread cannot be spawned, there is no deadline, and the service manager has to kill a node
+        // that hangs.
         let _ = on_thread::detach(move || {
             thread::sleep(STOP_TIMEOUT);
             if pending.strong_count() > 0 {
@@ -74,6 +75,7 @@ pub(super) async fn notify(node: Handle) {
         _ => Duration::MAX,
     };
     let mut message = "READY=1";
+    // `WhoAmI` serves as a ping: its answer shows that the event loop runs.
     while node.request(Command::WhoAmI).await.is_ok() {
         let is_sent = socket.send_to(message.as_bytes(), &addr).is_ok();
         if is_sent {

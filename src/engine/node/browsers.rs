@@ -36,6 +36,8 @@ pub(super) struct Browsers {
 impl Browsers {
     pub(super) fn new(handshakes: &Handshakes, side: Option<&Side>, config: &Config, key: &Keypair) -> Self {
         let webtransport = side.and_then(|side| side.webtransport.clone());
+        // There is no usual port if the user has set the listen addresses, or if the identity is temporary
+        // (`kept` is `None`).
         let may_pick_port = features::HAS_BROWSERS && !config.is_listen_named && config.kept.is_some();
         let usual_port = if may_pick_port { usual_port(key) } else { None };
         Browsers { handshakes: handshakes.clone(), webtransport, obstacle: None, usual_port }
@@ -70,8 +72,8 @@ impl Browsers {
         self.obstacle
     }
 
-    /// Appends `/webtransport/certhash/H/certhash/H` to the addresses of an announcement, if WebTransport is
-    /// offered.
+    /// Adds the entry `/webtransport/certhash/H/certhash/H` to the list of addresses that this node announces
+    /// to its rooms, if WebTransport is offered. Each `H` is the hash of a certificate.
     ///
     /// A browser's page appends that entry to this node's QUIC addresses. Other nodes skip the entry, like
     /// any address that they cannot dial.
@@ -89,7 +91,7 @@ impl Browsers {
 
     /// Updates the WebTransport address, whose certificates change with the wall clock.
     ///
-    /// This needs no timer, because the previous address stays valid for another period.
+    /// This needs no timer, because the previous address stays valid for another period of the certificates.
     pub(super) fn renew_webtransport(&mut self, behaviour: &mut Behaviour, now: SystemTime) {
         if !features::WEBTRANSPORT.is_built {
             return;

@@ -58,6 +58,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
     let best_addr = addrs.iter().find(is_public).or(addrs.first()).cloned();
     let named = connectivity.named_hosts(Instant::now());
+    // These are the named hosts except for members that have invited this node, since members may be offline.
     let needed_hosts: Vec<_> = named.iter().filter(|host| connectivity.relies_on(host)).cloned().collect();
     let verdict = connectivity.verdict();
     let members = membership.iter().map(|(_, members)| Members::iter(members).count()).sum();
@@ -121,7 +122,8 @@ struct Findings {
     meeting: Option<String>,
     /// The advice if nothing more specific applies.
     general: String,
-    /// A task that remains even if the node has found the peers that it needs at present.
+    /// What the user still has to do even if the node has found the peers that it needs at present, such as
+    /// making the node reachable. It is shown only in place of a "nothing to do".
     remaining_task: Option<String>,
     /// Whether a host that the node relies on is down.
     is_host_down: bool,
@@ -134,7 +136,8 @@ struct Findings {
 impl Findings {
     /// Picks the most important advice.
     ///
-    /// Any "nothing to do" gives way to a fault and to the remaining task, whichever source it came from.
+    /// An urgent fault comes before all advice. If the best advice is "nothing to do", it is replaced by any
+    /// fault, or else by the remaining task.
     fn advice(self, gravest_fault: Option<&ActiveFault>) -> String {
         // A host that is down may be the reason why leaves are overdue.
         let leaf_alerts = if self.is_host_down { None } else { self.leaf_alerts };

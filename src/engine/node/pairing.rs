@@ -34,7 +34,7 @@ use crate::{
 
 impl Node {
     /// Opens a pairing in place of the client's current one. Without a `request`, it only closes the current
-    /// one.
+    /// one. If the request has a room, the answer waits until the file of private rooms is stored.
     pub(super) fn pair(
         &mut self,
         request: Option<Box<PairRequest>>,
@@ -150,6 +150,7 @@ impl Node {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
+                // `stored` collects the pending writes of the files that this pairing has changed.
                 let mut stored = vec![self.contacts.stored().file().written()];
                 if outcome.room.is_some() {
                     stored.extend(self.rooms.membership_mut().keys_written());
@@ -194,7 +195,8 @@ impl Node {
         let name = own_name(&self.rooms);
         let mut invitation = None;
         if let Some(room) = &request.room {
-            // If both ends named a new room, each would create its own.
+            // Only the host, which makes the code, may name a new room. If both ends did, each would create
+            // its own.
             if new_code.is_none() && !self.rooms.membership().is_private(room) {
                 return Err(Refusal::Contact(format!(
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
@@ -219,6 +221,7 @@ impl Node {
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
         let open = pairing.open(&code, request, greeting, client);
         open.unused_invitation = unused_invitation;
+        // The DHT looks for the other end as for the members of a room, with the meeting point as its name.
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         let number = open.number;
         let options = if new_code.is_some() {
@@ -265,7 +268,8 @@ impl Node {
                 && let Some(id) =
                     self.pairing.get_mut().and_then(|pairing| pairing.take_used_invitation(outcome.number))
             {
-                // This prolongs the invitation if this node's clock is wrong.
+                // The roster does not list the guest yet, so it still needs the invitation. If this node's
+                // clock is wrong, the invitation is prolonged, or a power cut could lock the guest out.
                 self.rooms.edit_rosters().secure_paired_invitation(room, id);
             }
 
@@ -275,7 +279,8 @@ impl Node {
         if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
             // The other end has chosen the room's name. Its members must not get the permissions that this
-            // node has configured for that name.
+            // node has configured for that name. `refuse_remote` makes that check for commands from the web
+            // page and from operators, and is reused here.
             if let Some(Refusal::GrantsRights(room)) =
                 self.refuse_remote(&Command::Accept(invitation.clone()))
                 && !self.rooms.membership().is_private(&room)
@@ -317,6 +322,7 @@ fn directions(connectivity: &Connectivity<'_>, meeting: &Meeting, config: &Confi
     named.retain(|host| connectivity.relies_on(host));
     let open = connectivity.open_addresses();
     let hosts = &config.mainline.hosts;
+        // The default hosts of the mainline DHT need not be named. `off` returns the default configuration.
     let is_built_in = *hosts == MainlineConfig::off().hosts;
     let hosts: Vec<String> =
         if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };
@@ -328,6 +334,7 @@ fn directions(connectivity: &Connectivity<'_>, meeting: &Meeting, config: &Confi
 fn own_name(rooms: &Rooms) -> String {
     let nick = rooms.membership().nick();
     match files::host_name() {
+        // `nick_of` gives the default nickname, which shows that the user has chosen none.
         Some(host) if *nick == nick_of(&rooms.membership().local()) => host,
         _ => nick.to_string(),
     }

@@ -161,8 +161,8 @@ impl Body {
         matches!(self, Body::Said(_))
     }
 
-    /// Returns how many messages this counts as, in statistics and for rate limits. An envelope from MQTT
-    /// counts as one, as in 0.2.
+    /// Returns how many messages this counts as, in statistics and for rate limits. An envelope with the
+    /// numbered messages of an MQTT server (a *series*) counts as one, as in 0.2.
     pub(crate) fn lines(&self) -> u32 {
         match self {
             Body::Said(content) if !content.is_of_series() => content.lines(),
@@ -190,7 +190,8 @@ impl Body {
 }
 
 impl Post {
-    /// Converts a validated envelope into a post, the form in which it passes the ordering stage and the log.
+    /// Converts a validated envelope into a *post*, the form in which a message is put in order and appended
+    /// to the room's log.
     pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
         let Envelope { author, room, nick, time, body } = envelope;
         let is_goodbye = matches!(body, Body::Gone);
@@ -336,6 +337,7 @@ pub(crate) fn seal_at(
     (time, header): (Timestamp, &Header),
     body: &Body,
 ) -> Result<Vec<u8>, SigningError> {
+    // The kinds are listed in the module's documentation, at field 6 of `Content`.
     let (kind, addrs) = match body {
         Body::Said(Said::Text(_)) => (1, &[][..]),
         Body::Said(Said::Action(_)) => (2, &[][..]),
@@ -469,7 +471,8 @@ impl Unverified {
         Ok(Unverified { room: room.clone(), ..self })
     }
 
-    /// Whether the message is retained: members keep it until a later value of its subject replaces it.
+    /// Whether the message is retained data (kind 5): members keep it until a later value of its subject
+    /// replaces it.
     pub fn is_retained(&self) -> bool {
         self.content.kind == 5 && self.content.retain
     }
@@ -506,7 +509,8 @@ impl Unverified {
                     };
                     Body::Said(Said::Data(data))
                 }
-                // Version 0.1 forwards it.
+                // Data with an invalid subject counts as an unknown kind and not as an error, because version
+                // 0.1 forwards it.
                 Err(_) => Body::Unknown(5),
             },
             6 => Body::Letter(content.text),

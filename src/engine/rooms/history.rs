@@ -1,9 +1,9 @@
 //! The history of rooms: members store the messages of their rooms, and fetch the ones that they have missed
 //! from their neighbours. `RoomLog` and `Recovery` in `rooms/service` use this module.
 //!
-//! - In memory, `log` holds the messages, and `ledger` records which lines of each author have arrived.
+//! - In memory, `log` holds the messages, and `ledger` records which messages of each author have arrived.
 //! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `disk` reads the
-//!   files of 0.2 and 0.3.
+//!   files that warren 0.2 and 0.3 wrote.
 //! - On the network, `service` and `schedule` start an *exchange*, in which two neighbours compare their
 //!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream.
 //!

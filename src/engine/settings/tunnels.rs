@@ -1,8 +1,9 @@
 //! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may
 //! use here, and the *fleet* of nodes that this node controls.
 //!
-//! A *tunnel* carries byte streams, its *channels*, between two peers. A *grantee* is the peer, or the
-//! private room whose members get a permission. An *operator* is a peer that may control this node.
+//! A *tunnel* carries byte streams, its *channels*, between two peers. A *grantee* is whoever gets a
+//! permission: one peer, or all members of a private room. An *operator* is a peer that may control this
+//! node.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -65,7 +66,8 @@ impl TunnelConfig {
         // A build without tunnels has already rejected these options.
         if features::HAS_TUNNELS {
             parse_each("allow-forward", allow_forward, &mut |value| {
-                // The rule has the form `PORT from GRANTEE`. Only the rules for files may have a directory.
+                // The rule has the form `PORT from GRANTEE`. `rule_parts` also accepts a directory, which
+                // only the rules for files may have.
                 let (port, peer, dir) = rule_parts(value);
                 if port.is_empty() || dir.is_some() {
                     return Err(format!("'{value}' is not like '22 from PEER'"));
@@ -126,6 +128,7 @@ impl Port {
     pub(crate) fn ends(local: &str, remote: &str) -> Result<([Port; 2], bool), String> {
         let ends: [Port; 2] = [local.parse()?, remote.parse()?];
         let is_udp = ends[0].is_udp || ends[1].is_udp;
+        // An address shows by a dot (IPv4), a bracket (IPv6) or the wildcard `*`.
         Ok((ends.map(|end| Port { is_udp, ..end }), !spelling::bare(local).contains(['.', '[', '*'])))
     }
 }

@@ -46,8 +46,9 @@ const FILES_SINCE_0_3: [&str; 5] =
     ["contacts", "remembered", "private-rooms.names", "history.typed", "mqtt-sessions"];
 
 /// Stores the token's permissions unless they are stored already, and reports a damaged file. This must run
-/// before the node writes any other file. `has_page` is whether the node serves the page, and so will create
-/// a missing token.
+/// before the node writes any other file, which `load` could mistake for a trace of version 0.3. `kept` has
+/// the paths of the state files. `has_page` is whether the node serves the page, and so will create a missing
+/// token.
 pub(super) fn store_if_missing(kept: &Kept, has_page: bool, faults: &FaultList) {
     let needs_write = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
     if needs_write && let Err(e) = files::write_atomically(&path(kept), load(kept).text()) {

@@ -8,7 +8,7 @@
 //!
 //! ```text
 //!   peer of both                          each of the two
-//!     1: the address of the other one ──▶
+//!     field 1: the other's address ──▶
 //! ```
 
 use std::{io, time::Instant};
@@ -66,6 +66,7 @@ impl SameKey {
 
     #[doc(hidden)]
     pub fn with_faults(streams: &Streams, faults: &FaultList) -> Self {
+        // `true` makes the protocol accept inbound streams from the start.
         let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
         SameKey { protocol, known: heapless::Deque::new(), warned: None, faults: faults.clone(), found: None }
     }
@@ -107,7 +108,7 @@ impl SameKey {
                 frame::write(&mut stream, &report).await?;
                 futures::AsyncWriteExt::close(&mut stream).await
             };
-            // An older node does not support it.
+            // A failure is only logged, since an older node does not support this protocol.
             if let Some(Err(e)) = timeout(limits::CHECK_TIMEOUT, sent).await {
                 logs::debug!("{peer} cannot be told that another node has its key: {e}");
             }
@@ -145,5 +146,6 @@ impl SameKey {
 }
 
 async fn read(mut stream: Stream) -> io::Result<Report> {
+    // The 8 bytes leave room for the protobuf field's tag and length.
     frame::read(&mut stream, ADDRESS_BYTES + 8).await
 }

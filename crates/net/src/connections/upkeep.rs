@@ -2,8 +2,8 @@
 //!
 //! - A peer is asked to identify itself at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is notified
 //!   when this node's protocols change, or the listen addresses that matter to other networks.
-//! - Two warren nodes of version 0.4 or later do not ask again. At that interval, each pushes its message if
-//!   it has changed.
+//! - Two warren nodes of version 0.4 or later ask each other only once. After that, each checks at the same
+//!   interval whether its own identify message has changed, and then pushes it.
 //! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
 //!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
 //! - A browser is pinged only at first, since a hidden page does not answer.
@@ -69,7 +69,8 @@ pub struct Behaviour {
     shared: Shared,
     /// The connections of each peer, and the preferred one, on which a push is sent.
     connections: Preferred,
-    /// State that is shared with the transports. It tells whether the link is metered, or a peer a browser.
+    /// State that is shared with the transports. It tells whether the link is metered, and whether a peer is
+    /// a browser.
     handshakes: Handshakes,
     events: VecDeque<Event>,
     /// Candidates for this node's external address, waiting to be reported to the swarm.
@@ -136,7 +137,7 @@ impl Behaviour {
         behaviour
     }
 
-    /// Sets the names of this node, and the record of its dials by name.
+    /// Sets this node's own DNS names, and the record of the IP addresses that its dials by name have reached.
     pub fn set_names(&mut self, own: ExternalNames, resolved: ResolvedNames) {
         self.external_names = own;
         self.resolved = resolved;
@@ -156,6 +157,8 @@ impl Behaviour {
         }
     }
 
+    /// Pings are rare on a metered link, and over direct QUIC, whose keep-alive already detects a hung
+    /// program.
     fn ping_interval(&self, addr: &Multiaddr) -> Duration {
         let is_rare = self.handshakes.is_metered() || is_quic(addr) && !is_circuit(addr);
         if is_rare { limits::RARE_PING_INTERVAL } else { limits::PING_INTERVAL }
@@ -268,6 +271,7 @@ impl NetworkBehaviour for Behaviour {
             FromSwarm::ConnectionClosed(closed) if features::WEB && closed.remaining_established == 0 => {
                 self.browsers.forget(&closed.peer_id);
             }
+            // A private address on an interface of a container engine is not advertised.
             FromSwarm::NewListenAddr(new) if is_of_containers(new.addr) => {}
             FromSwarm::NewListenAddr(_)
             | FromSwarm::ExpiredListenAddr(_)

@@ -1,5 +1,6 @@
-//! A client of BitTorrent's mainline DHT on the sockets of QUIC (BEP 5, 32, 42, 43, 44). It reads and writes signed values,
-//! learns the external address from the answers, and answers no queries itself.
+//! A client of BitTorrent's mainline DHT (BEP 5, 32, 42, 43, 44), which shares the UDP sockets of the QUIC
+//! transport. It reads and writes signed values, learns the external address from the answers, and answers no
+//! queries itself.
 //!
 //! A *slot* is a location in the DHT that holds one signed value. A *host* is a bootstrap node through which
 //! the client enters the DHT. [`Mainline`] connects the state machine `Client`, which does no I/O, to the
@@ -90,12 +91,13 @@ pub struct Counts {
     pub bytes: u64,
 }
 
-/// The client. It sends nothing, not even a query for a name, before the first [`get`](Self::get) or [`put`](Self::put).
+/// The client. It sends nothing, not even a DNS query, before the first [`get`](Self::get) or
+/// [`put`](Self::put).
 pub struct Mainline {
     client: Client,
     /// `None` without QUIC, in which case all operations fail.
     sockets: Option<Datagrams>,
-    /// `None` while the client is stopped.
+    /// The queue of received DHT datagrams (KRPC). `None` while the client is stopped.
     received: Option<Pin<Box<async_channel::Receiver<Datagram>>>>,
     hosts: Vec<ServerName>,
     /// The running DNS lookups, one for each host, so that a slow one delays no other.
@@ -207,7 +209,8 @@ impl Mainline {
             *has_news = true;
             false
         });
-        // This ends, because the queue is bounded and is filled by a task of this thread.
+        // This loop ends: the queue is bounded, and the task that fills it runs on this thread, so it cannot
+        // add more meanwhile.
         while let Some(Poll::Ready(Some(datagram))) = received.as_mut().map(|queue| queue.poll_next_unpin(cx))
         {
             *has_news |= client.on_datagram(datagram.from, &datagram.bytes, Instant::now());

@@ -23,8 +23,9 @@ const GAUGE_PERIOD: Duration = Duration::from_secs(2);
 /// Minimum amount of data from which a path is judged, in bytes. Less than two full packets prove nothing.
 const GAUGE_BYTES: u32 = 2000;
 
-/// Number of slow periods in a row after which a trickle is reported. A peer may measure the path with test
-/// traffic of its own. That takes less time, so it does not make this node measure the path in turn.
+/// Number of slow periods in a row after which a trickle is reported. A period is *slow* if data trickles in
+/// at least one direction. A peer may measure the path with test traffic of its own. That takes fewer
+/// periods, so it does not make this node measure the path in turn.
 const GAUGE_TRICKLE_PERIODS: u8 = 5;
 
 /// Longest gap between slow periods that still count as a row. A throttled sender pauses for seconds after
@@ -122,6 +123,9 @@ impl Gauge {
     pub(super) fn end_period(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
         let [sent, received, lost, large_sent, large_received, acks] = self.growth(counters);
         let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
+        // `is_low`: neither direction delivers `SLOW_RATE`, which is also true of an idle connection.
+        // `is_slow`, below: one direction *trickles*. It carries at least `GAUGE_BYTES` a second, mostly in
+        // large datagrams, and yet delivers less than `SLOW_RATE`.
         let is_low = received.max(sent.saturating_sub(lost)) / seconds < limits::SLOW_RATE;
         // Each direction is judged by itself, since a link may throttle only one. Bytes are compared and not
         // numbers of datagrams, because the acknowledgements for the other direction can far outnumber the
@@ -136,6 +140,7 @@ impl Gauge {
         // While this node sends fast, the many small acknowledgements that it receives hide an inbound
         // trickle.
         let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
+        // Only a slow period adds to the row. A low or hidden one merely does not reset it.
         let continues_row = (is_low || is_slow || is_hidden) && now <= self.slow_at + GAUGE_PAUSE;
         let slow_periods =
             u8::from(is_slow).saturating_add(if continues_row { self.slow_periods } else { 0 });
@@ -146,7 +151,8 @@ impl Gauge {
             self.slow_at = now;
             self.is_inbound = is_inbound;
         }
-        // Acknowledgements are not acknowledged, and they may be all that the receiver of a fast flow sends.
+        // The receiver of a fast flow may send nothing but acknowledgements, which are not acknowledged in
+        // turn. So a lack of them counts only if little is received.
         let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;
         if sent >= GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
             return Some(Symptom::Void);

@@ -107,15 +107,16 @@ fn allow(fields: &Fields) -> Result<Command, BadLine> {
     }))
 }
 
-/// Returns the field `peer`. A value that is too long for a peer ID or a room is truncated, and the node then
-/// rejects it.
+/// Returns the field `peer`. `quote` adds no quotation marks: it truncates a value that is too long for a
+/// peer ID or a room, and the node then rejects it.
 fn peer(fields: &Fields) -> Result<String, BadLine> {
     fields.text("peer").map(quote)
 }
 
 fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
     let mut rights = Vec::new();
-    // An empty value is rejected: an unset variable in a script must not mean all permissions.
+    // An empty first word is passed to the parser, which rejects it: an unset variable in a script must not
+    // mean all permissions. Later empty words come from extra spaces, and are skipped.
     for word in fields.optional("rights")?.into_iter().flat_map(|words| words.split(' ')) {
         if !word.is_empty() || rights.is_empty() {
             rights.push(quote(word).parse().map_err(|why| BadLine::new("bad_value", why))?);
@@ -146,7 +147,8 @@ fn permission_lines(view: &View<'_>) -> Vec<String> {
             }
         }
         line += if separator == ": " { ": no rights" } else { "" };
-        // `byName` has the permissions that depend on the peer's name in a roster.
+        // `byName` has the permissions that depend on the peer's name in a roster. Those that are also in
+        // `rights` apply now, and the others are paused.
         let (applied, paused): (Vec<_>, Vec<_>) =
             holder.texts("byName").into_iter().partition(|right| holder.texts("rights").contains(right));
         // Only a terminal gets this addition, because scripts rely on the line of an active permission.

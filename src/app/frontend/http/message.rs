@@ -89,7 +89,8 @@ impl Response {
             // Writing to a string does not fail.
             let _ = write!(head, "{name}: {value}\r\n");
         }
-        // After 101 another protocol follows, and no body (RFC 9110, section 8.6).
+        // Status 101 (Switching Protocols) has no body, since another protocol follows (RFC 9110,
+        // section 8.6).
         if self.status != 101 {
             let connection = if keeps_alive { "keep-alive" } else { "close" };
             let _ = write!(head, "content-length: {}\r\nconnection: {connection}\r\n", self.body.len());

@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// Size at which the journal is rewritten, unless the sessions themselves fill half of it.
+/// Size at which the journal is rewritten. If twice the size of the latest rewrite is more, that applies.
 const MQTT_JOURNAL_BYTES: usize = 1024 * 1024;
 
 /// How long a change of a session waits for further changes if no acknowledgement depends on it. After a
@@ -65,8 +65,9 @@ impl Journal {
     pub(super) fn open(path: &Path, key: &Keypair, faults: &FaultList) -> (Self, Vec<Vec<u8>>) {
         files::remove_leftovers(path);
         let (mut file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES, faults);
-        // The journal is beside the room's history, whose disk may be mounted only later. At a first start,
-        // the node cannot tell that, so allow writes to a disk that appears over the directory.
+        // The journal is beside the room's history, whose disk may be mounted only later. At its first start,
+        // the node cannot know that such a disk is still to come. So allow writes to a disk that is later
+        // mounted over the directory.
         file.follow_later_mounts();
         let (commits, is_damaged) = frames::read(key, bytes.as_deref().unwrap_or(FIRST_LINE));
         if is_damaged {
@@ -126,6 +127,7 @@ impl Journal {
                 Some(()) => self.write = Some(self.file.written()),
                 None => self.on_written(false, broker),
             }
+            // Nonzero `work` makes the server run another turn, in which the broker sees the new state.
             broker.work += 1;
         }
     }
@@ -153,6 +155,7 @@ impl Journal {
     fn begin(&mut self, broker: &mut Broker, room: &RoomLink) -> Option<()> {
         let frames = self.frames.take().filter(|frames| frames.bytes <= self.max_bytes);
         let mut frames = frames.or_else(|| Frames::new(&self.key, random::bytes().ok()?))?;
+        // New `Frames` begin a new file. Its first commit has all sessions, and replaces the old file.
         let is_first = frames.bytes == 0;
         let bytes = frames.seal(broker.commit(&room.client.room, room.cursor.as_ref()?, is_first))?;
         if is_first {

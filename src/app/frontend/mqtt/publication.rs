@@ -24,6 +24,7 @@ impl Publication {
     /// Creates a message from a validated `value` that was published `age` ago.
     pub(super) fn new(value: &Value<'_>, is_retained: bool, age: Duration, now: Uptime) -> Arc<Self> {
         let mut properties = Vec::new();
+        // The message may be a client's will, whose Will Delay Interval is not valid in a PUBLISH.
         Properties(value.properties).write_without(packet::WILL_DELAY, &mut properties);
         let seconds = Properties(value.properties).number(MESSAGE_EXPIRY);
         let expires =
@@ -58,6 +59,7 @@ impl Publication {
     pub(super) fn write_properties(&self, out: &mut Vec<u8>, now: Uptime) {
         Properties(mark::strip(&self.properties)).write_without(MESSAGE_EXPIRY, out);
         if let Some(expires) = self.expires {
+            // `Uptime` counts milliseconds. The property is a number of seconds in 4 bytes.
             let seconds = expires.0.saturating_sub(now.0).div_ceil(1000);
             packet::write_property(out, MESSAGE_EXPIRY, 4, seconds as u32);
         }

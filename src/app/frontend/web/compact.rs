@@ -1,9 +1,9 @@
 //! Strips comment lines, empty lines and indentation from the web page's files at compile time, to keep the
 //! program small.
 //!
-//! Only the beginning of a line is examined, and the rest is never changed. So a comment that begins a line
-//! must also end a line, and a string must not span lines. A minifier would save less than 1 kB more after
-//! xz.
+//! A line is kept or dropped as a whole, depending on how it begins. So in these files no code may follow a
+//! comment that begins a line, and a string must not span lines. A real minifier would save less than 1 kB
+//! more, once the program is compressed with xz.
 
 /// Like `include_bytes!`, but compacts the file.
 macro_rules! include_compact {
@@ -23,6 +23,7 @@ pub(super) use include_compact;
 /// only the length.
 pub(super) const fn copy(mut source: &[u8], kept: &mut [u8]) -> usize {
     let mut length = 0;
+    // Whether the previous line ended inside a block comment.
     let mut is_in_block = false;
     while !source.is_empty() {
         let line;

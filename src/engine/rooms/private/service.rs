@@ -6,9 +6,7 @@
 //! streams.
 //!
 //! A *question* asks one peer for its notice of one room. A room's key is *confirmed* once a peer has proved
-//! that it has the same key, and the others have had time to report a later one. A room is *untidy* if an
-//! owner has changes to issue, such as newcomers to list. A *keeper* stores a room's messages but cannot read
-//! them. The holders of an *ephemeral* invitation are members only until it expires.
+//! that it has the same key, and the other peers have had time to report a later one.
 
 mod exchange;
 #[cfg(test)]
@@ -74,11 +72,12 @@ pub struct PrivateRooms {
     retry: Option<Instant>,
     /// The latest interval between two retries.
     pause: Duration,
-    /// Whether this node, as an owner, has to issue a new notice. [`Self::poll`] then sets `tidy`.
+    /// Whether a room has become *untidy*: this node, as its owner, has changes to issue in a new notice,
+    /// such as newcomers to list. [`Self::poll`] then sets `tidy`.
     is_untidy: bool,
     /// When this node issues its pending notices.
     tidy: Option<Instant>,
-    /// When the next ephemeral invitation expires.
+    /// When the next *ephemeral* invitation expires: one whose holders are members only until then.
     next_expiry: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
     /// Changes of owners that have not been reported to the user yet.
@@ -162,7 +161,7 @@ impl PrivateRooms {
     }
 
     /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
-    /// it.
+    /// it. This serves a *keeper*, a node that stores a room's messages but cannot read them.
     pub fn check_kept(
         &self,
         room: &Room,
@@ -226,8 +225,8 @@ impl PrivateRooms {
         is_admitted
     }
 
-    /// Returns the last roster that this node could read. Only this node and connected keepers are marked as
-    /// online.
+    /// Returns the last roster (list of members) that this node could read. Only this node and connected
+    /// keepers are marked as online.
     pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
         Some(self.with_presence(self.known(name)?.roster(name, self.own.peer)?))
     }
@@ -265,7 +264,8 @@ impl PrivateRooms {
         }
     }
 
-    /// Whether another member had a nickname like this peer's first. See
+    /// Whether another member had a nickname like this peer's first. `by_presence` is the answer according to
+    /// the order in which members came online, and holds unless the stored order contradicts it. See
     /// [`Sightings::is_namesake`](super::sightings::Sightings::is_namesake).
     pub(crate) fn is_namesake(&self, name: &Room, peer: &PeerId, nick: &Nick, by_presence: bool) -> bool {
         let Some(known) = self.known(name) else { return by_presence };
@@ -302,6 +302,8 @@ impl PrivateRooms {
             let name = name.clone();
             // The invitation may decide a dispute over the room's recovery code.
             known.choose(secret);
+            // `would_gain` is whether the invitation gives this node more access than it has. Only then is an
+            // expired or revoked invitation to an open room an error.
             match &mut known.status {
                 RoomStatus::Open(access) if is_expired && access.would_gain(secret.role, time) => {
                     return Err(Refusal::Expired(name));
@@ -321,7 +323,8 @@ impl PrivateRooms {
                         self.events.push_back((name.clone(), PrivateEvent::Changed));
                     }
                 }
-                // The texts are compared, since the stored secret has no lifetime.
+                // The same invitation was entered again. The secrets are compared as texts, since the stored
+                // one has no lifetime.
                 RoomStatus::Closed(closed) if closed.secret.to_string() == secret.to_string() => {
                     return Ok(name);
                 }
@@ -335,7 +338,8 @@ impl PrivateRooms {
             self.ask_all(&name, None);
             return Ok(name);
         }
-        // A room of which only the name is left may be replaced.
+        // The invitation is to an unknown room. Its name must be free, or belong to a room of which this node
+        // has lost everything but the name.
         if self.rooms.get(name).is_some_and(|known| !known.is_lost()) {
             return Err(Refusal::NameTaken(name.clone()));
         }
@@ -482,6 +486,7 @@ impl PrivateRooms {
     /// Waits for the next event, which the caller passes to `Self::on_stream`.
     pub async fn next(&mut self) -> Incoming {
         let Self { exchanges, file, .. } = self;
+        // A finished write of the key file yields an empty event, which only wakes the caller.
         let stored = async {
             file.written().await;
             StreamEvent::Done(Exchanged::Nothing)

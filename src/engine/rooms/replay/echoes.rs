@@ -13,8 +13,8 @@ use libp2p::PeerId;
 
 use crate::base::model::{MessageId, Room};
 
-/// Maximum number of open challenges and pending answers. Each takes 8 bytes of an announcement. The oldest
-/// is evicted, and is repeated at its author's next message.
+/// Maximum number of open challenges and pending answers. Each takes 8 bytes of an announcement. At the limit
+/// the oldest entry is evicted, and the next message of the peer that it was for creates it again.
 pub(super) const MAX_ECHOES: usize = 128;
 
 /// How long the answer to a challenge is accepted. It is several times `PRESENCE_INTERVAL`, because the
@@ -36,8 +36,9 @@ struct Echo {
     room: Room,
     token: Token,
     is_challenge: bool,
-    /// The concatenated tokens of the announcements that have carried the challenge. Each announcement
-    /// repeats it, since a member on the path may drop one.
+    /// The last 8 bytes of the ID of each announcement that has carried the challenge, concatenated. Any of
+    /// them is a valid answer. Each announcement repeats the challenge, since a member on the path may drop
+    /// one.
     announcement_tokens: Vec<u8>,
     /// When the entry expires. `None` if it was not sent yet.
     expires: Option<Instant>,
@@ -54,6 +55,7 @@ impl Echoes {
     pub(crate) fn cancel_challenges(&mut self, room: &Room, author: &PeerId) {
         if !self.entries.is_empty() {
             let author = token(&author.to_bytes());
+            // Only a challenge in another room that was not sent yet is kept.
             self.entries.retain(|echo| echo.token != author || echo.expires.is_none() && echo.room != *room);
         }
     }

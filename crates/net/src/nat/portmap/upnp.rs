@@ -258,7 +258,8 @@ fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service>
     services
 }
 
-/// Executes a job at a service. `ip` is the external address, if a search has just returned it.
+/// Executes a job at a service. `ip` is the external address if `find` has just returned this service, and
+/// `None` if the service is reused from an earlier job.
 async fn execute(
     service: &mut Service,
     network: Network,
@@ -278,8 +279,8 @@ async fn execute(
         }
     };
     let UpnpMapping { protocol, lease, .. } = mapping;
-    // The clock runs only for the first job after a search. If that job is slow, the mapping is returned
-    // without reading it back.
+    // Only the first job after a search is timed. If it takes longer than `UPNP_SLOW`, the mapping is
+    // returned without asking the gateway for its lifetime.
     let first_since = ip.map(|_| Instant::now());
     let ip = match ip {
         Some(ip) => ip,
@@ -298,6 +299,7 @@ async fn execute(
         // Others confirm a renewal but keep the old expiry, so the mapping must be deleted and added again.
         let is_late = !is_replaced && first_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
         let listed = if is_late { None } else { time_left(service, &mapping).await.left() };
+        // The seconds left, if they are less than half of the lease. 0 is excluded: it means no known expiry.
         let short = listed.filter(|left| (1..lease / 2).contains(left));
         // If no more time is left than before, the gateway has ignored the renewal.
         let is_ignored = short.zip(before.left()).is_some_and(|(after, before)| after <= before);
@@ -360,6 +362,7 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
         return Ok(UpnpMapping { external, ..wanted });
     }
     let host = if let IpAddr::V4(own) = wanted.own { own.to_bits() } else { 0 };
+    // Seed the other ports with this host's address and port, so that they are the same at each start.
     let ports = fastrand::Rng::with_seed(u64::from(host) << 16 | u64::from(wanted.internal));
     let mut attempt = Attempt { mapping: wanted, lease: wanted.lease, has_moved: false, ports };
     let mut tries = 0;
@@ -406,6 +409,7 @@ async fn time_left(service: &Service, mapping: &UpnpMapping) -> MappingStatus {
     let key = key(mapping.protocol, mapping.external);
     let entry = match call(service, "GetSpecificPortMappingEntry", &key).await {
         Ok(entry) => entry,
+        // 714: there is no such mapping.
         Err(CallError::Code(714)) => return MappingStatus::Absent,
         Err(_) => return MappingStatus::Unknown,
     };

@@ -27,7 +27,8 @@ use crate::{
 pub struct ReservationInfo {
     /// The relay's addresses as it reports them, without peer IDs at the end.
     pub(super) addrs: Vec<Multiaddr>,
-    /// How long the reservation lasts, if both clocks agree well enough for a plausible value.
+    /// How long the reservation lasts: the relay's expiry time minus this node's time. `None` if the result
+    /// is implausible, as when the two clocks disagree.
     pub(super) lifetime: Option<Duration>,
     /// The relay's limits for each circuit.
     pub(super) limit: CircuitLimit,
@@ -81,8 +82,8 @@ async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hop, Error> {
     }
 }
 
-/// Accepts a circuit that a relay offers, if `has_reservation`. Returns the peer at the other end; afterwards the
-/// stream is the circuit.
+/// Accepts a circuit that a relay offers, if this node has a reservation at that relay (`has_reservation`).
+/// Returns the peer at the other end; afterwards the stream is the circuit.
 ///
 /// # Errors
 /// See [`Error`]. Unless the stream failed, the relay has been sent an error status.

@@ -29,14 +29,16 @@ static ERRANDS: LazyLock<Arc<Errands>> = LazyLock::new(|| Errands::new(DISK_PATI
 
 /// Returns the path of the history file.
 ///
-/// `former` is its path in version 0.2, which `--history` may name as a directory. A file at that path is
-/// renamed. If that fails, as on a read-only disk, the file is used where it is.
+/// The path is `former` with `.typed` appended. `former` is the path that version 0.2 used, which may now be
+/// the directory of `--history`. If a file is there, it is renamed to the new path. If that fails, as on a
+/// read-only disk, the file is used where it is.
 pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     let mut path = former.clone().into_os_string();
     path.push(".typed");
     let path = PathBuf::from(path);
     files::remove_leftovers(&path);
-    // The directory of `--history` may be on a disk of its own that hangs. A link to /dev/null keeps its effect.
+    // Examine `former` with a timeout, since the directory of `--history` may be on a disk of its own that
+    // hangs. Anything but a directory counts as a file, so that a link to /dev/null keeps the history off.
     let examined = former.clone();
     let is_file = errands::within(DISK_PATIENCE, move || {
         fs::metadata(examined).is_ok_and(|metadata| !metadata.is_dir())
@@ -166,7 +168,7 @@ impl LineHistory {
 impl Drop for LineHistory {
     fn drop(&mut self) {
         if let Some(path) = self.path.take() {
-            // No line may have been typed yet.
+            // Errors are ignored, since the file does not exist if no line was typed.
             ERRANDS.run(Box::new(move || {
                 drop(files::open(&path).and_then(|file| files::durable::settle(&file, &path)))
             }));

@@ -10,7 +10,8 @@ pub(super) type Result<T> = std::result::Result<T, Failure>;
 #[derive(Debug)]
 pub(super) enum Failure {
     Damaged,
-    /// Damage has destroyed the name of a room, and the caller cannot read the room's messages to recover it.
+    /// Damage has destroyed the name of a room. A rebuild could recover it from the room's messages, but the
+    /// caller has passed no function that decodes them.
     Nameless,
     /// The file is another program's, or is too damaged to be recognised.
     Foreign,

@@ -1,5 +1,6 @@
-//! Converts between an [`Entry`] and its row in the table `messages` or `retained`. A *start* is one start of
-//! the node, by its number. Most columns are fields of the entry. These are the others:
+//! Converts between an [`Entry`], a message as the history stores it, and its row in the table `messages` or
+//! `retained`. Most columns are fields of the entry. The table explains the others. In it, a *start* is the
+//! number of one start of the node.
 //!
 //! | column | |
 //! |---|---|
@@ -12,11 +13,10 @@
 //! | `turn` | The offset of the message in the room's log, or null. |
 //! | `start` | The start in which the message was appended, and for which `origin` holds. |
 //!
-//! An *entry* is a message as the history stores it. Its *envelope* is the signed data, in the column `data`.
-//! `said` is when the author wrote it. The *shown time* of a message is the time that readers see. Its
-//! timestamp may be ahead of that. An *offset* is a position in a room's *log*, which has the room's messages
-//! in the order of their delivery. A *retained value* is the message that members keep as the current one of
-//! its *subject*, a label such as `kitchen/temp`.
+//! The column `data` has the message's *envelope*, its signed data, and `said` is when the author wrote it.
+//! An *offset* is a position in a room's *log*, which has the room's messages in the order of their delivery.
+//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
+//! `kitchen/temp`.
 
 use std::{ops::Range, sync::Arc};
 
@@ -49,14 +49,15 @@ pub(super) const NOT_CHAT: i64 = 1;
 
 /// The bit of a kind that marks messages without a number.
 pub(super) const UNNUMBERED: i64 = 2;
-/// The bit of a kind that marks messages whose timestamp is ahead of their shown time.
+/// The bit of a kind that marks messages whose timestamp is ahead of the time that readers are shown.
 pub(super) const AHEAD: i64 = 4;
 /// All values of the column `kind`.
 pub(super) const KINDS: Range<i64> = 0..8;
 
 /// The bit of a lane that marks dated messages, which can also expire by the wall clock.
 const DATED: i64 = 2;
-/// All lanes. The messages of one lane expire by the same rules, and so in the order of their arrival.
+/// All lanes. A *lane* is one combination of the bits `NOT_CHAT` and `DATED`. The messages of one lane expire
+/// by the same rules, and so in the order of their arrival.
 pub(super) const LANES: Range<i64> = 0..4;
 
 /// Bits of `seq` that count a room's arrivals: enough for 50 years at 10,000 a second.
@@ -147,6 +148,9 @@ pub(super) fn strip_checksum(record: &[u8]) -> Option<&[u8]> {
 
 impl View<'_, '_> {
     /// Reads a message by its `seq`, with its envelope if `has_data` is set. Returns `None` if it is damaged.
+    ///
+    /// The query without the envelope selects zeros for the first six columns, so that `decode` finds each
+    /// field at its usual index.
     pub(super) fn message(&self, room: RoomId, seq: i64, has_data: bool) -> Result<Option<Entry>> {
         let text = if has_data {
             "SELECT * FROM messages WHERE seq = ?"
@@ -181,6 +185,9 @@ impl View<'_, '_> {
 
 /// Decodes a whole row. `start` is the number of the current start.
 fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
+    // The fields are numbered from `FIRST_FIELD_COLUMN`: 0 time, 1 id, 2 share, 3 subject, 4 run, 5 number,
+    // 6 lines, 7 lead, 8 large, 9 said, 10 exact, 11 dated, 12 arrived, 13 turn, 14 origin, 15 start,
+    // 16 version, 17 data.
     let number = |field: usize| row.get::<_, i64>(FIRST_FIELD_COLUMN + field).ok();
     let small = |field| u32::try_from(number(field)?).ok();
     let id = row.get(FIRST_FIELD_COLUMN + 1).ok()?;

@@ -1,13 +1,11 @@
-//! Feeds the readers that are behind the end of the log, for `Readers::poll`. A *reader* is a client that
-//! follows a room, and its *feed* is its state there. A reader that is behind has a *bookmark*, the *offset*
-//! (position in the log) at which it continues. It gets stored envelopes, or *entries*, page by page. For the
-//! *lines* (messages) that the history no longer has, it gets reports called *gaps*. A *follower* is a reader
-//! with a *cursor*, which records how far it has read so that it can resume.
+//! Feeds the readers that are behind the end of a room's log, for `Readers::poll`. They get the stored
+//! messages, or *entries*, page by page. For the *lines* (messages) that the history no longer has, they get
+//! reports called *gaps*.
 //!
-//! A *run* is the sequence of lines that an author has numbered since one start, and its *head* is a post
-//! without lines that shows how far the author has counted. The *ledger* records which lines of each run have
-//! arrived. An *unseen start* is the beginning of a run from before this node listened, which no neighbour
-//! had.
+//! A *reader* is a client that reads a room, and its *feed* is its state there. A reader that is behind has a
+//! *bookmark*, the *offset* (position in the log) at which it continues. A *follower* is a reader that also
+//! has a *cursor*, which records how far it has read so that it can resume. A *run* is the sequence of lines
+//! that an author has numbered since one start.
 
 use std::{
     collections::VecDeque,
@@ -119,6 +117,7 @@ impl Readers {
             let is_leaving =
                 feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_ending);
             feed.is_paused = was_paused && self.pauses.contains_key(&feed.room) || is_leaving;
+            // Retained values come first. `has_retained` is whether the reader now has all that it wants.
             let has_retained = give_retained(feed, queue, shared);
             if !has_retained || feed.is_paused || feed.is_waiting {
                 return;
@@ -166,6 +165,7 @@ impl Readers {
 /// Returns the page at a reader's bookmark, or the query for that page if it is not in memory.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     let from = feed.bookmark.unwrap_or_default();
+    // The *ledger* records which lines of each run have arrived, and the length of the log.
     let end = order.ledger.counts.length;
     let mut found = shared.log.history().answer(&feed.room, &Query::FromOffset(from), Steady::MIN);
     if shared.log.has_disk() && from < end {
@@ -212,12 +212,15 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             skip_to(feed, queue, offsets.start, order, shared);
             continue;
         }
-        // An expired entry is only for the readers that would miss it.
+        // An expired entry is still given to a reader that would otherwise miss it. It is optional for a new
+        // follower if it was in the log before that began, and for a reader without a cursor if it is from an
+        // earlier start of the node.
         let is_optional = match feed.start_point() {
             Some(start_point) => !start_point.is_resumed && offsets.start < start_point.mark().offset,
             None => matches!(entry.offset, Some((_, Origin::Earlier))),
         };
         let is_skipped_as_expired = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
+        // The offset up to which the reader has read the log after this entry. A detour does not advance it.
         let mark = if page.is_detour { bookmark } else { offsets.end };
         let is_wanted = feed.wants(&line) && !is_skipped_as_expired;
         if is_wanted
@@ -252,6 +255,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         } else if !is_wanted {
             feed.leave_out(line.end, now);
         }
+        // If the feed does not want the line now, it has received it or left it out, which is progress.
         if !feed.wants(&line) {
             has_moved = true;
         }
@@ -267,9 +271,9 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     Next::Later
 }
 
-/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. A node
-/// that was stopped while it caught up has stored the lines after a hole, and may have appended them before
-/// the reader was back.
+/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. This
+/// happens if the node was stopped while it caught up: it has stored lines that follow missing ones, and may
+/// have appended them to the log before the reader was back.
 fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
@@ -282,8 +286,9 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     }
     let author = author_of(&post.author);
     let schedule = &shared.exchanges.schedule;
-    // No number shows whether the end of a run is missing, so a node without neighbours does not wait long
-    // for that end.
+    // `leaves_run`: the post belongs to another run than the one that the reader last read from this author,
+    // and that run's end is unknown. No number shows whether its last lines are missing, so the reader waits
+    // only while this node is asking its neighbours. A node without neighbours thus does not wait long.
     let leaves_run = feed.cursor().latest(author).is_some_and(|read| {
         read.next.run != post.place.run
             && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
@@ -311,9 +316,9 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             if feed.is_paused {
                 return;
             }
+            // A run is *cut* if its author has crashed, and does not know how many lines the run had.
             // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the
             // crash is checked here too.
-            // A run is cut if its author has crashed, and does not know how many lines the run had.
             let is_cut = run.end == End::Unknown
                 && feed.cursor().position(run.id().0, run.id().1).is_some()
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
@@ -352,8 +357,9 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
 }
 
-/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `cursor_offset`
-/// is the offset that the follower's cursor gets.
+/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. An *unseen start*
+/// is the beginning of a run from before this node listened, which no neighbour had. `cursor_offset` is the
+/// offset that the follower's cursor gets.
 fn report_unseen_starts(
     feed: &mut Feed,
     queue: &mut Queue,
@@ -374,9 +380,13 @@ fn report_unseen_starts(
     }
 }
 
-/// Returns the head of a run, if a follower may have missed some of the run's lines.
+/// Returns the head of a run, if a follower may have missed some of the run's lines. The *head* is a post
+/// without lines that shows how far the author has counted.
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
     let start_point = feed.start_point()?;
+    // A run that the follower has not begun to read concerns it if both of these hold:
+    // - The run has grown since the start point, or the cursor comes from another node (is not native).
+    // - The follower has resumed, or the author last wrote in the run after this node began to listen.
     let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
         && (start_point.is_resumed || run.last_written_at >= order.listening.start);
     let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
@@ -400,6 +410,8 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let offsets = entry.offsets();
     let (author, entry_run) = entry.run();
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
+    // No detour is needed if no late line was appended after the entry, if this search has already found
+    // nothing, or if the reader has read the entry's run up to the entry.
     let is_done = feed
         .fruitless_search
         .is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
@@ -420,6 +432,8 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
             || ledger.run_order.precedes(author, id, entry_run).unwrap_or(id < entry_run && by_age)
     };
     let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
+    // Whether the cursor can keep the positions for a detour: through the entry's own run if `is_entry_run`,
+    // and otherwise through the author's earlier runs.
     let fits = |is_entry_run: bool| {
         let runs = later_runs().filter(|run| (run.id().1 == entry_run) == is_entry_run && is_earlier(run));
         let end = runs.map(|run| run.end_offset).max();

@@ -38,7 +38,8 @@ impl SegmentQueue {
     }
 
     /// Returns the segments on which mDNS should run. Interfaces with a gateway come first, then connected
-    /// ones; ties go to segments with other machines.
+    /// ones; ties go to segments with other machines, and then to the front of the queue. `uses` tells for
+    /// each interface index whether that interface has a gateway or is connected.
     pub(super) fn select(&self, uses: &[(u32, LinkUse)]) -> Vec<Segment> {
         let mut selected = self.segments.clone();
         if selected.len() > limits::MDNS_SEGMENTS {

@@ -17,9 +17,11 @@ pub(in super::super) struct Subnet {
 }
 
 impl Subnet {
-    /// Whether other peers can be here. Not on loopback, whose nodes find each other through any other interface; not
-    /// on a point-to-point link, which has a network of one; and not in a link-local IPv6 network, since listeners do
-    /// not announce its addresses.
+    /// Whether this network can have other peers. These networks cannot:
+    ///
+    /// - Loopback: nodes on this machine find each other through any other interface.
+    /// - A link-local IPv6 network, since listeners do not announce its addresses.
+    /// - A point-to-point link, whose prefix leaves fewer than 2 bits for hosts (`/31` or `/32` in IPv4).
     pub(super) fn has_others(self) -> bool {
         !self.ip.is_loopback() && !needs_zone(self.ip) && u32::from(self.prefix) + 2 <= bits(self.ip)
     }
@@ -34,7 +36,8 @@ impl Subnet {
         let host_bits = u32::from(self.prefix).min(width).abs_diff(width);
         let host_mask = 1u128.checked_shl(host_bits).map_or(u128::MAX, |bit| bit - 1);
         let host = theirs & host_mask;
-        // All zeros and all ones are broadcast or router addresses.
+        // A host part of all zeros, or in IPv4 of all ones, is a broadcast or router address, unless this
+        // machine itself has that address.
         let is_one = self.ip == ip || (host != 0 && (width == 128 || host != host_mask));
         ours & !host_mask == theirs & !host_mask && is_one
     }

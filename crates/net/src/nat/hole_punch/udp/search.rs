@@ -2,8 +2,9 @@
 //! *block* of ports. The two blocks have `A` and `B` ports.
 //!
 //! Both peers send *probes*, which are small datagrams with a shared token, to the ports of the other's
-//! block. Each probe makes a new NAT mapping, which is one of the `A B` pairs of ports. A path is a pair that
-//! both NATs have: after `N` probes of each peer there is one with the probability `1 - exp(-N² / (A B))`.
+//! block. Each probe makes a new NAT mapping, which is one of the `A * B` pairs of ports. A *path* is a pair
+//! for which both NATs have a mapping. After `N` probes of each peer, a path exists with the probability
+//! `1 - exp(-N² / (A * B))`.
 //!
 //! Several paths may open at once, so the *dialer*, the peer that will start the QUIC connection, chooses:
 //! the other peer answers each probe with a probe, and takes the path on which the dialer's acknowledgement
@@ -38,6 +39,8 @@ pub(super) async fn search(
     let mut sent = 0;
     let probe = packet(PacketType::Probe, token);
     let most = PUNCH_SEARCH.min(*spare).min(ports.len() * PUNCH_SEARCH_SOCKETS);
+    // Each round sends a burst, pauses, and reads the sockets. The last `PUNCH_SEARCH_LINGER` rounds wait for
+    // a slower peer.
     for _ in 0..PUNCH_SEARCH / limits::PUNCH_BURST + PUNCH_SEARCH_LINGER {
         for _ in 0..limits::PUNCH_BURST.min(most - sent) {
             let socket = sent / ports.len();
@@ -68,8 +71,8 @@ fn answer(socket: &UdpSocket, ip: Ipv4Addr, is_dialer: bool, token: PunchToken) 
     if read_packet(&buffer[..len], token)? == PacketType::Ack {
         return Some(from);
     }
-    // Send only one answer per probe, since its source may be forged. The dialer may repeat its answer,
-    // because its search ends here.
+    // Send only one answer per probe, since its source may be forged. The dialer is the exception: its search
+    // ends here, so it sends several acknowledgements in case some are lost.
     let (kind, times) =
         if is_dialer { (PacketType::Ack, limits::PUNCH_ANSWERS) } else { (PacketType::Probe, 1) };
     for _ in 0..times {
