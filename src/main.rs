@@ -13,12 +13,13 @@ use crate::app::process::{children, crash, heap, hidden_arguments, os_text, pagi
 
 fn main() -> ExitCode {
     if cfg!(target_arch = "mips") {
-        // Turn read-ahead off for the program's code, which costs much CPU on a router that is short of
-        // memory.
+        // Turn off the kernel's read-ahead of the program's code. On a router that is short of memory, those
+        // pages are dropped and decompressed from flash again and again, which costs much CPU.
         paging::read_on_demand();
     }
     crash::install_handler();
-    // `is_built` is whether this build has the feature: here the line editor, and below private rooms.
+    // `is_built` is whether this build has a feature. `EDITOR` is the line editor, and `PRIVATE` is private
+    // rooms.
     if EDITOR.is_built {
         time_zone::load_from_openwrt();
         entry::set_offset(time_zone::offset);

@@ -17,5 +17,6 @@ pub const CONFIG_FILE_BYTES: u64 = 256 * 1024;
 /// How long `warren nat` may take. The tests of NAT filtering take 2.5 s.
 pub const NAT_REPORT: Duration = Duration::from_secs(6);
 
-/// How long `warren nat` waits for the prefix of a NAT64. Routers delay an advertisement by up to 3.5 s.
+/// How long `warren nat` waits to learn the IPv6 prefix of a NAT64. A router advertisement can carry that
+/// prefix, and routers delay an advertisement by up to 3.5 s.
 pub const NAT64_REPORT: Duration = Duration::from_secs(4);

@@ -1,7 +1,7 @@
 //! `warren nat`: examines the NATs and the router in front of this machine.
 //!
 //! `examination` runs the tests, and returns a [`NatReport`]. This file formats the report for humans, and
-//! the JSON frontend has its other format.
+//! the JSON frontend formats it for programs.
 
 #[cfg_attr(not(feature = "stun"), path = "nat_report/inert.rs")]
 mod examination;
@@ -33,7 +33,8 @@ pub struct NatReport {
     pub has_no_servers: bool,
     /// The port mapping protocols that the router supports, by IP family.
     pub routers: Vec<RouterReport>,
-    /// Advice for the user, such as that of the node on this machine, or what a relay here would need.
+    /// Advice for the user, such as what a node that runs on this machine advises, or which ports a relay
+    /// here would need.
     pub advice: Option<String>,
 }
 
@@ -73,8 +74,9 @@ impl NatReport {
         let pinholes = match router.external {
             Some(_) => "IPv6: the router opens pinholes, so peers can dial this machine",
             None => "IPv6: the router opens no pinholes; if it has a firewall, peers punch holes",
-            // The router maps ports at its `external` address, whereas STUN servers have seen these addresses.
         };
+        // The router maps ports at its `external` address. `seen` has the addresses that STUN servers have
+        // seen, which may differ.
         let mut seen = self.nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip());
         let mapped = if router.is_ipv6 || router.double_nat { None } else { router.external };
         let has_two_addresses = mapped.is_some_and(|mapped| seen.any(|ip| ip.is_ipv4() && ip != mapped));

@@ -53,8 +53,8 @@ impl Room {
     /// Returns all devices of a private room, including those that are offline, and its open invitations.
     ///
     /// # Errors
-    /// [`Invalid`](crate::ErrorKind::Invalid) for a public room, and [`NoMembers`](crate::ErrorKind::NoMembers) until a
-    /// newcomer has reached a member.
+    /// [`Invalid`](crate::ErrorKind::Invalid) for a public room, and [`NoMembers`](crate::ErrorKind::NoMembers)
+    /// if this node is new in the room and has not reached a member yet.
     pub async fn roster(&self) -> Result<Roster> {
         let roster = self.ask_roster(RosterCommand::List).await?.roster;
         let (removed, devices) =

@@ -64,7 +64,7 @@ pub struct Subscription {
 
 /// The fetch of a large payload, whose message is the next to be returned.
 struct Fetch {
-    /// The lock only keeps the subscription `Sync`.
+    /// The lock is never taken. It only makes the subscription `Sync`, which a boxed future is not.
     future: Mutex<Boxed<Result<Message, Gap>>>,
     /// The position to which the cursor advances when the message is returned.
     position: Option<cursor::Step>,
@@ -192,7 +192,8 @@ impl futures::Stream for Subscription {
                 return Poll::Ready(Some(next));
             }
             let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
-            // `Item::Missed` can be ignored: the node reports a follower's losses as gaps.
+            // `Item::Missed` says that this reader has missed events. It can be ignored, because the node
+            // reports a follower's losses as gaps.
             let Item::Event(event) = item else { continue };
             let Event::At(event, position) = &*event else { continue };
             let next = self.select(event);

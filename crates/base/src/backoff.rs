@@ -25,7 +25,7 @@ impl Backoff {
         std::mem::replace(pause, self.after(*pause))
     }
 
-    /// Returns the pause after `doublings` earlier pauses.
+    /// Returns `first` doubled `doublings` times, but no more than `most`.
     pub fn nth(&self, doublings: u32) -> Duration {
         self.first.saturating_mul(1 << doublings.min(u32::BITS - 1)).min(self.most)
     }

@@ -10,7 +10,7 @@ pub fn encode(bytes: &[u8]) -> String {
 /// Decodes base64 or base64url, with or without padding.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let digits = if text.len().is_multiple_of(4) { text.trim_end_matches('=') } else { text };
-    // At most two of four digits are padding.
+    // Padding is at most two `=`. A text without any passes this test, too.
     let is_padded = text.len() - digits.len() <= 2;
     if is_padded { decode_url(&digits.replace('+', "-").replace('/', "_")) } else { None }
 }

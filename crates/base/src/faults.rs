@@ -36,7 +36,7 @@ pub enum Kind {
     NotListening,
     /// This node cannot use a private room, for example because it was removed or has lost the room's key.
     RoomClosed,
-    /// A private room has no place left for this node, or for the peers that it has invited.
+    /// A private room is at its limit, so it cannot admit this node, or the peers that this node has invited.
     RoomFull,
     /// This node cannot verify the key with which the recovery code of a private room reads that room.
     RecoveryKey,
@@ -190,11 +190,13 @@ impl FaultList {
                 other.probe(Instant::now());
                 other.entries.lock().iter().any(|entry| entry.kind == kind && entry.subject == name)
             };
+            // `shown(true)` logs at the info level, so that the warning is not repeated.
             faults!(self, kind).shown(true).begin_while(&subject, message, is_active);
         }
     }
 
-    /// Runs the probes, and ends the faults that have expired or whose cause is gone.
+    /// Runs the probes, and ends the faults that have expired or whose cause is gone. The callbacks run on
+    /// the background thread, and are skipped while that thread is stuck (`is_behind`).
     pub fn probe(&self, now: Instant) {
         self.end(&|entry| matches!(entry.probe, Some(Probe::Until(end)) if end <= now));
         let probes: Vec<Probe> = self.entries.lock().iter().filter_map(|entry| entry.probe.clone()).collect();

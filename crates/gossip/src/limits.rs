@@ -38,8 +38,8 @@ pub const MESH_DIALLED: usize = 2;
 
 const _: () = assert!(MESH_DIALLED < MESH[1]);
 
-/// Minimum and maximum D that a user of warren may choose. A warren node keeps connections to twelve
-/// subscribers of a topic, its *neighbours*, so it has no use for a larger mesh.
+/// Minimum and maximum D that a user of warren may choose: 2 and 9. A warren node keeps connections to twelve
+/// subscribers of a topic, its *neighbours*, so it has no use for a D_high above 12, which a D of 9 gives.
 pub const MESH_DEGREES: [usize; 2] = [2, served(MESH[0]) - (MESH[2] - MESH[0])];
 
 /// Returns D, D_low and D_high for another D, with the same distances as in [`MESH`].
@@ -59,8 +59,8 @@ pub const fn served(degree: usize) -> usize {
 
 const _: () = assert!(MESH_SOURCES + MESH_DIALLED <= MESH[0]);
 
-/// Maximum delay of the announcement of a periodic message. Sensors that send every 10 s then need no packet
-/// for it.
+/// Maximum time for which the announcement of a periodic message is held back. With sensors that send every
+/// 10 s, it can then share the packet of a later message, and needs none of its own.
 pub(crate) const MAX_NOTE_DEFERRAL: Duration = Duration::from_secs(12);
 
 // When a deferred announcement arrives, the peer must still remember that it has seen the message.
@@ -70,12 +70,13 @@ const _: () = assert!(2 * MAX_NOTE_DEFERRAL.as_secs() < SEEN_TIME.as_secs());
 /// is retransmitted within that time.
 pub(crate) const REQUEST_DELAY: Duration = Duration::from_millis(400);
 
-/// Delay behind another peer at which a parent's copy counts as late: its packet was probably lost once.
-/// Jitter stays below this, and a retransmission on a link of 45 ms is above it. See `router/spares.rs`.
+/// A parent's copy of a message counts as late if it arrives this long after another peer's copy: its packet
+/// was probably lost once. Jitter stays below this, and a retransmission on a link of 45 ms is above it. See
+/// `router/spares.rs`.
 pub const LATE: Duration = Duration::from_millis(75);
 
-/// Delay at which a copy must have waited in a full queue, which spare copies would fill further. Even a
-/// packet that was lost twice arrives sooner.
+/// A copy that is this late must have waited in a full queue, since even a packet that was lost twice arrives
+/// sooner. Spare copies, the second copies that guard against loss, would only fill that queue further.
 pub(crate) const CONGESTED_DELAY: Duration = Duration::from_millis(1500);
 
 /// Interval between heartbeats, which run only while there is work. A heartbeat repairs meshes and offers
@@ -90,8 +91,8 @@ pub const GOSSIP_RPC_BYTES: usize = 64 * 1024;
 /// Default size of the cache of recent messages, for all topics together. Queues share its copy of a message.
 pub const STORE_BYTES: usize = 1024 * 1024;
 
-/// How long a message stays in the cache. Messages are offered for a shorter time, but an idle node has to
-/// wake up to drop them.
+/// How long a message stays in the cache. That is longer than messages are offered, because an idle node has
+/// to wake up to drop them, and should do so rarely.
 pub const STORE_TIME: Duration = Duration::from_secs(120);
 
 /// Maximum number of message IDs in each of the two sets that detect duplicates, at about 10 bytes each. At
@@ -155,9 +156,9 @@ pub(crate) const MIN_RATE: usize = 4 * 1024;
 /// Bytes that a peer has to read, on average, for each heartbeat during which its stream is full.
 pub const STALLED_BYTES: usize = MIN_RATE * GOSSIP_HEARTBEAT.as_secs() as usize;
 
-/// Maximum number of bytes by which a peer can get ahead of [`MIN_RATE`]. A forwarder may read a whole
-/// window at once and then pause. As a result, a peer that sends receipts but reads nothing is waited for
-/// 64 s.
+/// Maximum credit, in bytes, that a peer can earn by reading faster than [`MIN_RATE`]. A forwarder needs it,
+/// since it may read a whole window at once and then pause. As a result, a peer that sends receipts but reads
+/// nothing is waited for 64 s (256 KiB at 4 KiB/s).
 pub(crate) const CREDIT_BYTES: usize = TRANSPORT_WINDOW;
 
 /// Maximum number of receipts for a peer that is not read because its messages wait for a slower peer. The

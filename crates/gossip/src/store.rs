@@ -40,8 +40,8 @@ pub(super) struct StoredMessage {
     /// Whether a second copy is wanted as a guard against lost packets, and has not arrived yet. See
     /// `router/spares.rs`.
     pub(super) wants_copy: bool,
-    /// The number of the *parent*, the peer that normally pushes this author's messages, if the peer that
-    /// sends the second copies has delivered this message first. Otherwise 0.
+    /// Set if the peer that sends the second copies has delivered this message before the *parent*, the peer
+    /// that normally pushes this author's messages. It is then the parent's peer number, and otherwise 0.
     pub(super) overdue_parent: u32,
 }
 
@@ -59,7 +59,7 @@ impl StoredMessage {
         }
     }
 
-    /// See [`TopicId::key`].
+    /// Returns one number that identifies the message together with its topic. See [`TopicId::key`].
     pub(super) fn key(&self) -> u64 {
         self.topic.key(self.short)
     }

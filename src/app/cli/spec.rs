@@ -198,6 +198,7 @@ impl Spec {
 
     /// Normalizes a value: expands `~` in a path, and gives one of the `choices` its canonical spelling.
     pub(super) fn read(&self, value: &str) -> String {
+        // A value is a path if its placeholder in the help, or the name of its operand, says so.
         if matches!(self.value.unwrap_or(self.field), "path" | "dir" | "file") {
             return path(value);
         }
@@ -227,7 +228,7 @@ pub(super) trait Field {
     /// Returns one value for each occurrence. The values of a switch are empty.
     fn values(&self) -> Vec<String>;
 
-    /// Applies the values of a source that has precedence.
+    /// Applies the values of a source that takes precedence, such as the command line over a file.
     fn merge(&mut self, later: Vec<String>) {
         for value in &later {
             self.add(value);

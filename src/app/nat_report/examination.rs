@@ -40,8 +40,8 @@ use crate::{
 /// What STUN has found out about the NAT of each IP family.
 type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 
-/// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without
-/// IPv4.
+/// Examines the network for at most [`limits::NAT_REPORT`]. A machine without IPv4 first waits up to
+/// `limits::NAT64_REPORT` to find a NAT64, the provider's gateway from IPv6 to IPv4.
 ///
 /// # Errors
 /// Fails if no socket can be opened, or the system provides no random numbers. The error is a message for
@@ -79,12 +79,14 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
     let (driver, stun) =
         driver::new(quic.datagrams(DatagramKind::Stun), stun_config).map_err(|e| e.to_string())?;
     let stun_task = task::spawn(executor, driver);
+    // Reporting a change of this machine's addresses makes the STUN driver run its tests.
     stun.addresses_changed();
     let mut verdicts = Verdicts::new();
     let begun = Instant::now();
     if !config.servers.is_empty() {
         timeout(limits::NAT_REPORT, collect_verdicts(&stun.events, &mut verdicts)).await;
     }
+    // The router is asked to map the port of the QUIC socket, which hole punches share.
     let port = quic.datagrams(DatagramKind::Punch).local_addrs().first().map(SocketAddr::port);
     let routers = match port {
         Some(port) if config.portmap => {
@@ -109,7 +111,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
     })
 }
 
-/// Collects verdicts until each IP family has a complete one.
+/// Collects verdicts until each IP family has one that also says how its NAT filters inbound packets.
 async fn collect_verdicts(events: &async_channel::Receiver<Event>, verdicts: &mut Verdicts) {
     while let Ok(event) = events.recv().await {
         let Event::Verdict(verdict) = event else { continue };

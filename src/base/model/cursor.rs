@@ -8,8 +8,8 @@
 //! log, which works for any number of authors. Its *positions* name the latest message read of each author,
 //! which also works at another member, and at a node that has restarted without a disk.
 //!
-//! The text form is a list of *words*. Each word after the start has the four numbers of a position, and the
-//! lowest two bits of the first number tag marks, beginnings and ranges:
+//! The text form is a list of *words*. Each word after the start has four numbers. The lowest two bits of the
+//! first number are a tag: 0 for a position or a floor, 1 for a mark, 2 for a beginning and 3 for a range:
 //!
 //! ```text
 //! cursor    = start (position | floor | mark | beginning | range)*   separated by white space; all numbers are hexadecimal
@@ -33,7 +33,7 @@ pub(crate) use self::skipped::{Skipped, SkippedRange};
 use super::{Timestamp, dating::Steady, limits};
 
 /// While a cursor has fewer positions than this in total, one author may have more than
-/// [`limits::CURSOR_RUNS`] positions. The remaining positions stay free for other authors.
+/// [`limits::CURSOR_RUNS`] positions. The other three quarters of the cursor stay free for other authors.
 const SPARE_POSITIONS: usize = limits::CURSOR_AUTHORS / 4;
 
 /// A short ID of an author: 62 bits of its peer ID, too many to find a second key that matches. The lowest
@@ -92,15 +92,15 @@ pub(crate) struct Cursor {
     /// Lower bounds of the progress in runs without an exact position. They are former positions, which the
     /// client may have passed without reporting it.
     floors: Floors,
-    /// Runs in which messages beyond the mark were read or reported as a gap. Their positions must not be
-    /// evicted, since nothing else prevents a repeat of those messages.
+    /// Runs in which the reader has read, or got a gap for, messages that its mark does not cover yet. Their
+    /// positions must not be evicted, since nothing else prevents a repeat of those messages.
     pinned: Vec<(Author, u64)>,
     /// At most one mark for each log, the most recently added first.
     pub(crate) marks: Vec<Mark>,
     pub(crate) beginning: Option<Beginning>,
     /// Whether a position has been evicted because the cursor was full.
     pub(crate) has_forgotten: bool,
-    /// Whether the client has kept only the last position of each author, as 0.3 does.
+    /// Whether the client has kept only the last position of each author, as clients of warren 0.3 do.
     pub(crate) is_partial: bool,
     /// Whether the reader gets messages that arrive after it has passed them. The client requests this each
     /// time that it follows.
@@ -151,6 +151,7 @@ impl Cursor {
                 continue;
             }
             visit(position);
+            // Split off the word's tag; the module's documentation lists the tags.
             let log = author & !0b11;
             match author - log {
                 1 => cursor.advance_mark(Mark { log, offset: next.run }),
@@ -173,12 +174,13 @@ impl Cursor {
     pub(crate) fn of_client(text: &str) -> Result<Self, CursorError> {
         let mut words = Vec::new();
         let mut cursor = Self::read(text, &mut |word| words.push(word))?;
-        // Only a position that came with an event is followed by a mark.
-        // `appended` yields these positions: the words whose next word has the tag 1 of a mark.
+        // `appended` yields the positions that the client has copied from events. Only those are followed by
+        // a mark, which is a word with the tag 1.
         let appended = || words.windows(2).filter(|pair| pair[1].author & 0b11 == 1).map(|pair| pair[0]);
         for last in cursor.positions.clone() {
             // Whether `last` is the only position of its author that the client has appended.
             let is_alone = appended().filter(|word| word.author == last.author).eq([last]);
+            // The author's words, the latest first. `nth(1)` skips `last`, and gives the word before it.
             let mut before = words.iter().rev().filter(|word| word.author == last.author);
             if is_alone && before.nth(1).is_none_or(|word| word.next.run < last.next.run) {
                 let is_inexact = |read: &mut Position| read.author == last.author && *read != last;
@@ -207,7 +209,7 @@ impl Cursor {
     }
 
     /// Returns the earliest position of an author, if the reader may have read earlier runs that have no
-    /// position.
+    /// position: because the client keeps only last positions, or because the author's may have been evicted.
     pub(crate) fn horizon(&self, author: Author) -> Option<&Position> {
         let earliest = self.of_author(author).filter(|read| read.time > Timestamp::default()).last();
         if self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS { earliest } else { None }

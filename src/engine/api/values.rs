@@ -9,6 +9,7 @@ impl Message {
         let Some(batch) = self.content.batch() else { return visit(self) };
         let mut single = self.clone();
         let is_chat = self.content.is_chat();
+        // `single` is reused for all payloads. While the subject stays the same, only its bytes are replaced.
         for (index, value) in batch.values().enumerate() {
             match &mut single.content {
                 content if is_chat => {
@@ -25,6 +26,7 @@ impl Message {
                 }
             }
             single.id = line_id(self.id, index);
+            // `taken_ms` lists when each payload was first published. Keep only this payload's time.
             single.taken_ms = self.taken_ms.as_ref().and_then(|all| all.get(index..=index)).map(Into::into);
             visit(&single);
         }

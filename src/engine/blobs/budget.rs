@@ -30,6 +30,8 @@ impl Blobs {
         let Some(allowed) = self.share.follow(usage, LARGE_VALUES, &held) else { return };
         self.memory_allowed = allowed.min(self.memory_budget);
 
+        // With a folder on disk, there is too much if bodies could be written and take more than half of the
+        // allowed memory. Without one, the cache's own budget is the memory, so that budget is reduced.
         let has_too_much = match self.folder {
             Some(_) => {
                 self.may_write && self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR
@@ -61,6 +63,7 @@ impl Blobs {
         for at in 0..self.cache.entries.len() {
             if self.cache.entries[at].is_complete() {
                 for (answer, _) in std::mem::take(&mut self.cache.entries[at].waiters) {
+                    // `true` is `may_fetch`: if the file turns out to be unusable, the body is fetched again.
                     self.answer_with_body(at, true, answer, now);
                 }
             }
@@ -82,6 +85,7 @@ impl Blobs {
             self.wake_at(due);
         }
         let stored = self.cache.stored();
+        // `retry` is set after a failed write. New bodies then have only the memory.
         let space = match self.retry {
             Some(_) => stored + self.memory_allowed as u64,
             None => self.surveys.usable_bytes().max(stored),
@@ -103,7 +107,8 @@ impl Blobs {
             return Ok(Vec::new());
         }
         let entries = &self.cache.entries;
-        // `Publishing` has a number other than 0 if the value is retained, as the current one of its subject.
+        // A retained value is the current one of its subject. `Need::Publishing` has a number other than 0
+        // for such a value. Only a retained value may evict other retained values.
         let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Retained;
         let is_evictable = |entry: &Entry| {
             entry.uses_space()

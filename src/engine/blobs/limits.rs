@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-/// One body may use at most the budget divided by this number, so that a value and its successor fit at the
-/// same time. The memory budget equals `--keep-bytes`.
+/// One body may use at most half of the budget for bodies, so that a value and its successor fit at the same
+/// time. In memory, that budget equals `--keep-bytes`.
 pub(crate) const BODY_BUDGET_DIVISOR: usize = 2;
 
 /// The disk budget for bodies if `--keep-disk` is not given.
@@ -23,13 +23,15 @@ pub(crate) const BODY_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// node has published and that no neighbour has yet, while neighbours are fetching other bodies.
 pub(crate) const BODY_SERVING_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
-/// Interval between checks while a node waits for space in the budget, or for a neighbour to have its body.
+/// Interval between checks while a node waits for space in the budget, or for a neighbour to fetch a body
+/// that this node has published.
 pub(crate) const BODY_LOOK: Duration = Duration::from_millis(200);
 
 /// Interval at which expired bodies are dropped, and minimum interval between two warnings of one kind.
 pub(crate) const BODY_CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Timeout for connecting to a peer and getting its answer, and for one piece. A piece then needs 13 kbit/s.
+/// Timeout for connecting to a peer and getting its answer, and also for receiving one piece. A link has to
+/// carry 13 kbit/s to deliver a piece within it.
 pub(crate) const BODY_SILENCE: Duration = Duration::from_secs(10);
 
 /// How long a node pulls from one peer before it tries the next, so that a slow peer cannot hold a body back.

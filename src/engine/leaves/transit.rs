@@ -10,8 +10,8 @@
 
 use crate::base::model::dating::Steady;
 
-/// The two clocks are assumed to drift apart by at most one part in this many. Crystals are ten times better,
-/// and NTP slews by half of that rate.
+/// The two clocks are assumed to drift apart by at most 1 ms in 1000 ms. Crystals drift by a tenth of that,
+/// and NTP adjusts a clock by at most half of it.
 const MAX_DRIFT_DIVISOR: i64 = 1000;
 
 /// The timing of the quickest frame so far, which counts as having no delay.
@@ -30,7 +30,8 @@ impl Transit {
         Transit { clock_offset_ms: arrived.saturating_sub(sent), arrived }
     }
 
-    /// Returns the milliseconds by which a frame was certainly slower than the quickest one.
+    /// Returns the milliseconds by which a frame was certainly slower than the quickest one, after allowing
+    /// for drift. A frame without such a delay becomes the new quickest one.
     pub(super) fn delay_ms(&mut self, sent: Steady, arrived: Steady) -> u64 {
         let frame = Transit::new(sent, arrived);
         let drift = (arrived - self.arrived) / MAX_DRIFT_DIVISOR;

@@ -12,8 +12,8 @@
 //! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256, keyed with the code, of the sender's role,
 //! both peer IDs and both nonces. So it is useless in another exchange, or between other peers. The contacts'
 //! permanent secret is derived in the same way, and only the two ends have seen the nonces. A stranger that
-//! poses as the guest gets a nonce. One that poses as the host gets a proof, against which it would have to
-//! try 2⁷⁵ codes in ten minutes.
+//! poses as the guest gets only a nonce. One that poses as the host gets a proof, but to find the code from
+//! it, it would have to try 2⁷⁵ codes in the ten minutes for which a code is valid.
 //!
 //! A greeting is a length-prefixed protobuf string, with a line each for the sender's name, the permissions
 //! that it grants, an invitation, and the word `receipt`. Further lines are ignored. A guest of version 0.3
@@ -112,6 +112,7 @@ pub(super) async fn exchange(
     stream.read_exact(&mut peer_nonce).await?;
     let mut parts =
         [[local.to_bytes(), own_nonce.into()].concat(), [peer.to_bytes(), peer_nonce.into()].concat()];
+    // Both ends need the same transcript, so the host's part comes first.
     if !is_host {
         parts.reverse();
     }

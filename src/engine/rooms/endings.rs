@@ -1,9 +1,9 @@
 //! Records how this node's latest runs have ended. The node sends these *endings* to the other members, so
 //! that they notice if the last lines of a run never reached them.
 //!
-//! A *run* is the sequence of lines that an author numbers from 0 in a room. Each start of the node begins a
-//! new run, so not even a restored backup uses a number twice. A run is *cut* if its author cannot know how
-//! many lines it had, as after a crash.
+//! A *run* is the sequence of messages (*lines*) that an author numbers from 0 in a room. Each start of the
+//! node begins a new run, so not even a restored backup uses a number twice. A run is *cut* if its author
+//! cannot know how many lines it had, as after a crash.
 //!
 //! ```text
 //! Header::endings = ending*                          the earliest run first
@@ -14,9 +14,6 @@
 //!
 //! A restored node cannot know what it has sent since its backup. It reports an empty, cut run to each room,
 //! which members show as a gap of unknown size.
-//!
-//! A *line* is one message. A *post* is a validated message on its way to the readers. `Steady` is a time by
-//! this node's count of the milliseconds for which it has been running.
 
 use std::{path::Path, time::Duration};
 
@@ -35,7 +32,7 @@ use crate::base::{
     store::StateFile,
 };
 
-/// Number of earlier runs in a room that an announcement lists, at about 16 bytes each.
+/// Number of earlier runs in a room that a message's `Header::endings` lists, at about 16 bytes each.
 const ENDINGS_PER_ROOM: usize = 8;
 
 /// Maximum number of endings in all rooms together. Their file is rewritten at the start of each run, so it
@@ -79,7 +76,7 @@ struct Ending {
     /// Number of lines that the run is known to have had.
     lines: u64,
     flags: u64,
-    /// When the first line was written.
+    /// When the first line was written. A `Steady` time counts the milliseconds for which this node has run.
     began: Steady,
 }
 
@@ -104,7 +101,8 @@ impl Endings {
     }
 
     /// Handles the opening of the history on disk. If the history `is_cut`, it no longer shows how many
-    /// lines a crashed run had. Only this start can detect that, so the file records it.
+    /// lines a crashed run had. A later start could not tell that any more, so all runs lose their flag
+    /// `STORED` in the file.
     pub(super) fn on_history_opened(&mut self, is_cut: bool, now: Steady) {
         if is_cut {
             for ending in &mut self.runs {
@@ -133,8 +131,9 @@ impl Endings {
     /// Handles this node joining a room. Any run that is still open there has crashed, and is closed.
     /// `stored` looks up what the history on disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
-        // A disk that has the previous non-empty run is the right disk. If that disk lacks a run, the run had
-        // no acknowledged line.
+        // The disk shows the length of a crashed run that was `STORED`, unless the disk has been replaced.
+        // `has_previous` rules that out: the disk has the previous run that had lines or was cut. If such a
+        // disk lacks the crashed run, that run had no acknowledged line.
         let mut has_previous = false;
         for ending in self.runs.iter_mut().filter(|ending| ending.room == room_hash(room)) {
             let stored = if features::HISTORY.is_built { stored(ending.run) } else { None };
@@ -161,14 +160,14 @@ impl Endings {
             && self.runs.iter().all(|other| other.room != room)
         {
             // A cursor (a reader's record of how far it has read) uses the ID just after a cut run, so the
-            // next run must not have that ID.
+            // next run must not have that ID. Hence two steps back from `time`, and not one.
             let run = time.previous().previous().bits();
             self.add(Ending { room, run, lines: 0, flags: CUT, began }, now);
         }
     }
 
-    /// Records the beginning of a run, whose first line is `post`. `is_stored` says that the run's lines are
-    /// acknowledged only once they are on disk.
+    /// Records the beginning of a run. `post` is its first line, as a validated message on its way to the
+    /// readers. `is_stored` says that the run's lines are acknowledged only once they are on disk.
     pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
         let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.written.is_dated);
         let began = post.written.at;
@@ -210,6 +209,7 @@ impl Endings {
         let room = room_hash(room);
         let mut bytes = Vec::new();
         for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {
+            // `[1..]` leaves out the room, which the message names anyway.
             write_varints(&mut bytes, &ending.to_varints(now)[1..]);
         }
         bytes
@@ -239,6 +239,8 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     {
         let began = Timestamp::from_bits(run);
         let is_dated = flags & DATED != 0 && post.written.is_dated;
+        // `age` leaves out the time for which the author was off. If the author's clock was confirmed both
+        // then and now, the difference of its readings includes that time, so the greater age is used.
         let wall_age_ms = if is_dated { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
         goodbyes.push(Post {
             written: Dating { at: time_of(age.max(wall_age_ms), post.written.at), is_exact: false, is_dated },

@@ -75,7 +75,8 @@ impl<T> Slots<T> {
     /// `Some(None)` if a slot is free, and `None` to refuse the stream.
     ///
     /// A peer at its own limit loses its oldest slot, which may belong to a dead connection. When all slots
-    /// are taken, the network with the most loses one; failing that, a slow stream does.
+    /// are taken, the IP network that holds the most loses one, if it holds more than the caller's network
+    /// then would, or the caller is exempt. Failing that, a slow stream loses its slot.
     fn find_slot(&self, caller: Caller, now: Instant) -> Option<Option<usize>> {
         let mut own = self.taken.iter().enumerate().filter(|(_, taken)| taken.caller.peer == caller.peer);
         let oldest = own.next();

@@ -10,7 +10,8 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-/// The sizes in bytes of the blocks that are cached: from a packet up to a Noise buffer that has doubled.
+/// The sizes in bytes of the blocks that are cached: from a packet up to 128 KiB, which a 64 KiB buffer of
+/// the Noise encryption reaches when it doubles its capacity.
 const SIZES: RangeInclusive<usize> = 1024..=CACHED_BYTES / 2;
 
 /// Maximum number of cached blocks. Together with [`CACHED_BYTES`], it covers the packets that a socket

@@ -5,9 +5,9 @@ use std::{fmt, str::FromStr};
 
 use crate::base::model::{limits, spelling};
 
-/// Maximum lifetime of an invitation, in years of 365 days. It outlasts a device's system image, and keeps
-/// the expiry within the 32 bits of seconds that the room's notice (its state, signed by an owner) has for
-/// it.
+/// Maximum lifetime of an invitation, in years of 365 days. An invitation that is built into a device's
+/// system image thus outlasts that image. The expiry still fits the 32 bits of seconds that the room's notice
+/// (its state, signed by an owner) has for it.
 const INVITATION_YEARS: u64 = 20;
 
 /// The options of an invitation. By default, it admits any number of devices for [`limits::INVITATION_AGE`].
@@ -42,7 +42,7 @@ impl Terms {
         self != Terms::default()
     }
 
-    /// Whether the invitation lasts longer than nodes before 0.5 allow.
+    /// Whether the invitation lasts longer than the default, which is the most that warren before 0.5 allows.
     pub(crate) fn exceed_default_lifetime(self) -> bool {
         self.lifetime.unwrap_or_default().0 > Lifetime::default().0
     }
@@ -82,6 +82,7 @@ impl FromStr for Lifetime {
 impl InvitationId {
     pub(crate) fn parse(word: &str) -> Option<Self> {
         let id = InvitationId(u32::from_str_radix(word, 16).ok()?);
+        // Comparing with the written form rejects a sign, and any length other than 8 digits.
         id.to_string().eq_ignore_ascii_case(word).then_some(id)
     }
 }

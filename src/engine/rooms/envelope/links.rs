@@ -1,5 +1,5 @@
-//! Encodes and decodes field 22 of a text or an action: its [links](crate::base::model::links) to other
-//! lines.
+//! Encodes and decodes the [links](crate::base::model::links) from one chat message (a *line*) to others.
+//! They are field 22 of the line's *envelope*, the signed message as it travels.
 //!
 //! To edit or delete a line, its author signs a *replacement*: an envelope with the line's timestamp and
 //! number, and a higher revision. Members never fetch a number twice, so the replacement travels inside a
@@ -15,11 +15,11 @@
 //!   repeated bytes replacements = 6;  // of a correction: envelopes, or frames in a private room
 //! }
 //! ```
-//! Numbers within bytes are big-endian. A malformed field counts as absent, because older nodes forward it.
+//! Numbers within bytes are big-endian. A malformed field counts as absent instead of making the line
+//! invalid, because older nodes, which do not know the field, forward such a line.
 //!
-//! A *line* is one chat message, and an *action* is one that was sent with `/me`. An *envelope* is a signed
-//! message as it travels. A line's *place* is its number, with the ID of the series in which its author has
-//! numbered it. Its *lead* is the time by which its timestamp is ahead of the time that readers are shown.
+//! A line's *place* is its number, with the ID of the series (the *run*) in which its author has numbered
+//! it. Its *lead* is the time by which its timestamp is ahead of the time that readers are shown.
 
 use super::{Body, Envelope, Header, Unverified};
 use crate::{
@@ -68,7 +68,8 @@ pub(crate) struct Change {
 type Seal<'a, E> = &'a dyn Fn(&Envelope, &Header) -> Result<Vec<u8>, E>;
 
 impl Header {
-    /// Returns the line's revision, which is 0 for its first version. Only a numbered line can have another.
+    /// Returns the line's revision, which is 0 for its first version. A line without a number (its run is 0)
+    /// cannot be edited, so its revision is always 0.
     pub(crate) fn revision(&self) -> u8 {
         if self.place.run == 0 {
             return 0;
@@ -76,7 +77,8 @@ impl Header {
         Fields(&self.links).number(REVISION).and_then(|number| number.try_into().ok()).unwrap_or(0)
     }
 
-    /// Returns the replacements that a correction carries. They are not validated.
+    /// Returns the replacements that a correction carries. They are not validated. There are at most
+    /// `EDITS + 1`, as many as a deletion needs: one for the line, and one for each edit.
     pub(crate) fn replacements(&self) -> Vec<&[u8]> {
         let mut all = Vec::new();
         for field in Fields(&self.links) {
@@ -106,7 +108,8 @@ impl Header {
 }
 
 impl Unverified {
-    /// Whether the message can be edited or deleted: it is a numbered text, action or attachment.
+    /// Whether the message can be edited or deleted: it is a numbered text, action (`/me`) or attachment.
+    /// Kind 5 is data with a subject, of which only attachments qualify.
     pub(crate) fn may_have_versions(&self) -> bool {
         self.first_line_number().is_some()
             && (self.content.kind != 5 || self.content.text == crate::base::model::large::ATTACHMENT)
@@ -155,8 +158,8 @@ impl Change {
         self.text.is_none() && self.header.revision() != DELETED
     }
 
-    /// Builds the replacement for an edit. It lists the correction that carries it, which has `time` and
-    /// `header`.
+    /// Builds the replacement for an edit. `time` and `header` are those of the correction that will carry
+    /// it. That correction is added to the field `corrections`, so that a later deletion can find it.
     fn edit_replacement(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
         let old_links = Fields(&self.header.links);
         let mut links =
@@ -213,6 +216,7 @@ fn field(tag: u64, bytes: &[u8]) -> Vec<u8> {
 }
 
 fn with_revision(mut links: Vec<u8>, revision: u8) -> Vec<u8> {
+    // `tag << 3` is protobuf's key for a varint field.
     write_varints(&mut links, &[REVISION << 3, revision.into()]);
     links
 }

@@ -2,9 +2,10 @@
 //! neighbours compare their histories. It runs in a task of its own, but the node's loop owns the history. So
 //! the task sends a [`DataRequest`], and `Recovery` answers it with a [`DataResponse`].
 //!
-//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A *request* asks
-//! a peer for its list of runs, and the *wants* are the ranges of lines that a side lacks. `numbers.rs`
-//! describes their encodings. A *window* is the span of timestamps that an exchange compares.
+//! An exchange compares *by numbers* or *by time*. For the first, each side sends a *request* for the other's
+//! *runs*, the series of messages (*lines*) that an author numbers from 0 after a start, and answers those
+//! with its *wants*, the ranges of lines that it lacks. `numbers.rs` describes the encodings. For the second,
+//! the sides compare the messages in a *window*, a span of timestamps.
 
 use std::io;
 
@@ -34,9 +35,9 @@ pub(crate) enum Need {
 pub(crate) struct DataResponse {
     /// The encoded runs or wants.
     pub(crate) bytes: Vec<u8>,
-    /// The wanted lines. For runs, only `next` is set.
+    /// The wanted lines. For `Need::Runs`, only `found.next` is set, which says that the list was cut short.
     pub(crate) found: Found,
-    /// The entries of the window.
+    /// This node's stored messages in the window.
     pub(crate) own: Remembered,
     /// When the answer was made.
     pub(crate) now: Steady,
@@ -56,8 +57,8 @@ pub(crate) struct Link {
     pub(crate) errands: Sender<DataRequest>,
     /// This node's encoded request to compare by numbers. Empty if this node compares by time only.
     pub(crate) request: Vec<u8>,
-    /// Whether the peer has compared by numbers before, so that the first greeting needs no entries of the
-    /// window.
+    /// Whether the peer has compared by numbers before. The greeting that opens the exchange then needs no
+    /// entries of the window, since the sides compare by time only after a second greeting.
     pub(crate) has_compared_by_numbers: bool,
     /// Maximum bytes of messages in a window that this node proposes.
     pub(crate) most: usize,

@@ -1,15 +1,12 @@
 //! Works out the order in which each author has begun its runs, so that the lines of an earlier run are
-//! delivered first. A *run* is the series of lines that an author numbers from 0 after a start, and a *post*
-//! is a validated message. Each ledger has one `RunOrder`.
+//! delivered first. A *run* is the series of messages (*lines*) that an author numbers from 0 after a start,
+//! and a *post* is a validated message. Each room has one `RunOrder`.
 //!
 //! A run's ID is the timestamp of its beginning, so IDs can be in any order once an author's clock or state
 //! was set back. The author's *endings*, in which its posts name the runs that came before, therefore decide
-//! first. Then the ages of the runs decide, and last the IDs. An age is *exact* if no node has restarted
-//! while it held the message.
-//!
-//! A *line* is one message. A *ledger* is a room's record of which lines have arrived. A *goodbye* is a post
-//! without lines that reports the end of a run. `Steady` is a time by this node's count of the milliseconds
-//! for which it has been running.
+//! first. Then the ages of the runs decide, and last the IDs. A message travels with its age, to which each
+//! node adds the time for which it has held the message. The age is *exact* if none of them has restarted
+//! meanwhile.
 
 use std::ops::Range;
 
@@ -26,11 +23,11 @@ use crate::{
 };
 
 /// Maximum number of runs of one author whose order a node knows, at 48 bytes each. Each start of the author
-/// takes two, and its endings name eight.
+/// takes two (an empty run, and the one that its first line begins), and its endings name eight.
 const ORDERED_RUNS: usize = 32;
 
-/// Maximum words of 8 bytes for the stored order of runs whose IDs are misleading. Each commit writes them,
-/// so they take no more than the summary of forgotten runs in `floors.rs` does.
+/// Maximum number of 8-byte words for the stored order of runs whose IDs are misleading. Each commit to the
+/// database writes them, so they are kept no larger than the summary of forgotten runs in `floors.rs`.
 const STORED_ORDER_WORDS: usize = 256;
 
 /// The order of the latest runs of a room's authors.
@@ -42,7 +39,8 @@ pub(crate) struct RunOrder {
     has_changed: bool,
 }
 
-/// The evidence about when one run took place.
+/// The evidence about when one run took place. A `Steady` time counts the milliseconds for which this node
+/// has been running.
 #[derive(Clone, Copy, Debug)]
 struct RunTimes {
     author: Author,
@@ -57,14 +55,14 @@ struct RunTimes {
     active_until: Steady,
     /// The ID of the next run according to the author's endings, or 0.
     successor: u64,
-    /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed
-    /// that one.
+    /// When the run began by the author's clock, in milliseconds since 1970. `None` unless another clock has
+    /// confirmed the author's.
     began_by_author_ms: Option<i64>,
     /// Whether the run was restored from the disk. This node has then been off since `began`, so the run is
     /// older than it seems.
     is_stored: bool,
-    /// Whether this node has received posts of the run live. It would then probably have met an older run by
-    /// that time.
+    /// Whether this node has received posts of the run live, and not from a history. If so, it would probably
+    /// have heard of any older run by then, so a run that turns up later is likely to be newer.
     was_live: bool,
 }
 
@@ -87,7 +85,8 @@ impl RunOrder {
         let mut order = RunOrder::default();
         for &(id, began) in stored {
             let known = order.indices_of(id.0);
-            // 0.4 stored no order, so the order of IDs is trusted only as far as the ages agree with it.
+            // warren 0.4 stored no order, so the order of IDs is trusted only as far as the ages agree with
+            // it. Where they disagree, the author's runs with lower IDs are left out.
             if order.runs[known.clone()].last().is_some_and(|last| last.began > began) {
                 order.runs.drain(known);
             }
@@ -139,8 +138,8 @@ impl RunOrder {
         self.sort_if_contradicted((new.author, new.run));
     }
 
-    /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest
-    /// first.
+    /// Links each run that a post names as ended to its successor. `goodbyes` has a post without lines for
+    /// each of those runs, the earliest first.
     pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
         let author = author_of(&post.author);
         let mut successor = post.place.run;
@@ -149,8 +148,8 @@ impl RunOrder {
             self.note(goodbye);
             let run = goodbye.place.run;
             let Some(at) = self.position((author, run)) else { return };
-            // An author's first line begins a new run, so a post from before that line names a successor that
-            // stays empty.
+            // An author's first line begins a new run, so a post from before that line is in a run that stays
+            // empty. Such a run does not replace a known successor that has lines.
             let is_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
             let known = self.position((author, self.runs[at].successor));
             if !is_empty || known.is_none_or(|known| self.runs[known].active_until == Steady::MIN) {
@@ -219,7 +218,7 @@ impl RunOrder {
     pub(crate) fn rank(&self, (author, run): RunId) -> (u64, isize) {
         let onwards = self.runs[self.indices_of(author)].iter().skip_while(|known| known.run != run);
         // A run ranks by the lowest ID among itself and the later runs, and then by its distance before that
-        // run.
+        // run. For example, runs with the IDs 9, 4 and 5, in that order, rank (4, -1), (4, 0) and (5, 0).
         let lowest = onwards.zip(0..).map(|(known, distance): (_, isize)| (known.run, -distance)).min();
         lowest.unwrap_or((run, 0))
     }
@@ -329,8 +328,9 @@ impl RunTimes {
 
     /// Whether this run is older than another by their ages, and the ages are more trustworthy than the IDs.
     fn seems_older(&self, other: &RunTimes) -> bool {
-        // An inexact age may be too low, since the member that reported it may have been off. Such an age
-        // still counts if the IDs are days apart, because those IDs are even less reliable.
+        // `other` may be older than it seems: if it comes from the disk, or if only its age is inexact, since
+        // the member that reported it may have been off. The inexact age still counts if this run `was_live`,
+        // or if the IDs are days apart, because such IDs are even less reliable.
         let are_near =
             Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), CLOCK_SET_BACK);
         let is_doubtful = other.is_stored || (self.is_exact && !other.is_exact && !self.was_live && are_near);
@@ -339,7 +339,8 @@ impl RunTimes {
             && !self.shares_clock(other)
     }
 
-    /// Whether both runs were dated by a confirmed clock that was not set in between.
+    /// Whether both runs were dated by a confirmed clock that was not set in between: the author's clock
+    /// differs from this node's steady time by about the same offset in both.
     fn shares_clock(&self, other: &RunTimes) -> bool {
         let offset = |run: &RunTimes| Some(run.began_by_author_ms? - run.began);
         offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
@@ -377,7 +378,7 @@ impl RunTimes {
             (false, true) => false,
             (false, false) if self.seems_older(other) => true,
             (false, false) if other.seems_older(self) => false,
-            // After a crash, IDs are ahead of the clock for a while.
+            // The author's clock is preferred to the IDs, which run ahead of it for a while after a crash.
             _ if self.shares_clock(other) => {
                 (self.began_by_author_ms, self.run) < (other.began_by_author_ms, other.run)
             }

@@ -33,9 +33,11 @@ pub(super) struct Round {
     pub(super) began: Instant,
     /// When an exchange last succeeded.
     pub(super) last_success: Instant,
-    /// Whether messages are still spreading, so that the next round may bring more.
+    /// Whether an exchange has brought messages, or its neighbour was still fetching from others. Messages
+    /// are then still spreading, so the next round may bring more.
     pub(super) is_spreading: bool,
-    /// Whether a neighbour has answered while it was still fetching messages itself.
+    /// Whether a neighbour has finished its answer while it was still fetching messages itself, so that it
+    /// may soon have what it lacked. Unlike `is_spreading`, this is not set just because messages arrived.
     pub(super) has_early_answer: bool,
     /// Whether a neighbour is waiting for messages of an author that it can ask directly.
     pub(super) neighbour_awaits_author: bool,
@@ -53,15 +55,17 @@ pub(super) struct Round {
 pub(super) struct RoundState {
     /// Whether no connected neighbour's answer is pending, or the round has timed out.
     pub(super) has_ended: bool,
-    /// Whether the round has lasted long enough to release posts before which nothing is known to be missing.
+    /// Whether the round has lasted long enough to release the first posts of an author, which wait only in
+    /// case earlier ones exist: `ORDER_SETTLE` with at least one answer, or that long without a success.
     pub(super) may_release_first_posts: bool,
-    /// Whether every listed member and every neighbour has answered, and none of them without its disk.
+    /// Whether all `Neighbours::holders` and all neighbours have answered, and none of them while its history
+    /// on disk was unavailable.
     pub(super) has_all_answers: bool,
 }
 
 impl Neighbours {
     /// Chooses the neighbours to ask. The `authors` of the missing messages come first, since they know best.
-    /// The others are chosen at random.
+    /// The others follow in the order of `peers`, beginning at a random place.
     pub(super) fn choose(&self, authors: &[PeerId]) -> Vec<PeerId> {
         let (before, behind) = self.peers.split_at(fastrand::usize(..=self.peers.len()));
         let mut chosen = Vec::new();

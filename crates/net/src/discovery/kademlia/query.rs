@@ -15,7 +15,8 @@ use super::{
 };
 use crate::{discovery::dht_query::DhtQuery, limits::PENDING_OUTBOUND};
 
-/// Maximum number of nodes that one path of a query knows and has not asked yet. Half of them may be gone.
+/// Maximum number of nodes that one path of a query knows and has not asked yet. It is twice the size of a
+/// response, since half of the nodes may be offline.
 const DHT_KNOWN: usize = 2 * limits::DHT_CLOSER;
 
 /// Maximum number of requests that one path of a query waits for at once.
@@ -113,7 +114,8 @@ impl Query {
         };
         for contact in contacts {
             if let Some(node) = self.find(&contact.0) {
-                // Another path may have been told wrong addresses.
+                // If the node is new to this path, add its addresses: the path that knew it first may have
+                // been told wrong ones.
                 if node.paths & paths == 0 {
                     for addr in contact.1 {
                         if !node.contact.1.contains(&addr) {
@@ -130,6 +132,8 @@ impl Query {
                 Candidate { contact, state: State::Known, distance, paths, asker: 0, late_at: self.deadline };
             self.nodes.insert(at, node);
         }
+        // These paths forget their unasked nodes beyond the closest `DHT_KNOWN`. A node that no path knows
+        // any more is dropped.
         let mut count = 0;
         self.nodes.retain_mut(|node| {
             if node.state == State::Known && node.paths & paths != 0 {
@@ -146,6 +150,8 @@ impl Query {
     /// it does until the `k` closest nodes of each path have answered.
     pub(super) fn choose(&mut self, k: usize, now: Instant) -> bool {
         let is_awaited = |node: &Candidate| node.is_pending() && now < node.late_at;
+        // While a record is being stored, no more nodes are chosen. Late nodes are waited for only until one
+        // node has stored it.
         if self.request.kind == wire::ADD_PROVIDER {
             let is_stored = self.has_answer();
             return self
@@ -153,6 +159,8 @@ impl Query {
                 .iter()
                 .any(|node| if is_stored { is_awaited(node) } else { node.is_pending() });
         }
+        // In each turn, one path walks its nodes from the closest and chooses at most one. A late node does
+        // not count towards `k`, and keeps the query open only if the path has fewer than `k` other nodes.
         let mut is_open = false;
         for turn in 0..limits::DHT_PATHS * DHT_PATH_REQUESTS {
             let path = 1 << (turn % limits::DHT_PATHS);

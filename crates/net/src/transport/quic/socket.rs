@@ -85,8 +85,8 @@ impl Socket {
             // `::` means all IPv6 addresses and leaves the IPv4 port to another listener.
             socket.set_only_v6(true)?;
         }
-        // The kernel grants at most `net.core.rmem_max`. An error is ignored, since a smaller buffer only
-        // loses more packets.
+        // A small memory budget lowers the size, and the kernel grants at most `net.core.rmem_max`. An error
+        // is ignored, since a smaller buffer only loses more packets.
         let _ = socket
             .set_recv_buffer_size(QUIC_SOCKET_BYTES.min(memory::budget() / memory::limits::BUFFER_PART));
         socket.bind(&addr.into())?;
@@ -130,8 +130,8 @@ impl Socket {
             segment_size: transmit.segment_size,
             src_ip: transmit.src_ip,
         };
-        // A nudge, the one-byte keep-alive, is never answered, so it must not count as a sign of a dead
-        // uplink.
+        // An uplink counts as dead if nothing comes back after sending. A nudge, the one-byte keep-alive, is
+        // never answered, so it is not recorded as sent.
         if transmit.contents.len() > limits::QUIC_NUDGE_BYTES {
             self.uplinks.on_sent(transmit.destination.ip());
         }
@@ -158,8 +158,8 @@ impl Socket {
         self.try_send(&transmit)
     }
 
-    /// Sends a datagram that opens this node's NAT and expires after `hops` routers. It leaves by the same
-    /// way as QUIC. See [`egress::send_opener`].
+    /// Sends a datagram that opens this node's NAT and expires after `hops` routers. It leaves through the
+    /// same uplink or NAT64 as QUIC's datagrams to that address. See [`egress::send_opener`].
     pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
         let is_wildcard = self.local.ip().is_unspecified();
         let (socket, exit, to) = match (self.uplinks.lookup(to.ip(), None), to.ip()) {
@@ -260,6 +260,7 @@ impl Receiver {
         cx: &mut Context<'_>,
         mut take: impl FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
+        // Only a build that chooses the egress itself can open a NAT64 socket, and needs to be woken for it.
         if egress::IS_BUILT {
             socket.receiver.register(cx.waker());
         }
@@ -300,14 +301,15 @@ impl Receiver {
             socket.uplinks.on_received(from.ip(), local_ip);
             meter::count(Direction::In, from.ip(), meter::UDP, meta.len, meta.stride);
             let meta_of_each = Meta { from, local_ip, ecn };
-            // An empty datagram has no stride, and is ignored.
+            // GRO may have merged several datagrams of `stride` bytes each. An empty datagram has a stride of
+            // 0, and is ignored.
             for datagram in buffer[..meta.len.min(self.each)].chunks(meta.stride.max(1)) {
                 take(meta_of_each, datagram);
             }
         }
         self.calls_until_all_buffers = self.calls_until_all_buffers.saturating_sub(1);
         if self.calls_until_all_buffers == 0 && buffers == 1 {
-            // The kernel allocates zeroed pages when they are touched.
+            // Unused buffers cost no memory, since the kernel allocates zeroed pages on first use.
             self.buffers = vec![0; self.each * limits::QUIC_RECEIVE_BUFFERS].into();
         }
         Poll::Ready(Ok(()))

@@ -38,7 +38,8 @@ pub(super) fn describe(client: &mut ControlClient, kept: Option<&Kept>) -> Resul
     Ok(lines)
 }
 
-/// Returns whether an owner has listed this node, which is when the node gets its name.
+/// Returns whether an owner has listed this node, which is when the node gets its name. In a roster's JSON,
+/// the flag `local` marks this node's own entry.
 pub(super) fn is_listed(roster: &JsonValue) -> bool {
     roster.list("devices").iter().any(|device| device.has("local"))
 }
@@ -59,6 +60,7 @@ fn in_roster(roster: &JsonValue, nick: &str) -> Option<String> {
     };
     let is_taken = devices.iter().any(|device| !device.has("local") && has_nick(device));
     let remedy = format!("another member goes by '{nick}', which an owner can remove or rename");
+    // The remedy is shown if another member uses the nickname, unless this node's roster name has it too.
     match (own.text("name"), is_taken && !(own.has("name") && has_nick(own))) {
         ("", false) => None,
         ("", true) => Some(format!("in '{room}', this node is {}; {remedy}", own.text("peerId"))),

@@ -113,6 +113,8 @@ impl Broker {
     /// protocol version has a way to report it.
     pub(in crate::app::frontend::mqtt) fn close(&mut self, connection: &mut Connection, reason: Reason) {
         let out = &mut connection.output;
+        // The bytes of a CONNACK are the flags and the reason. In MQTT 5, both packets end with a 0 for the
+        // length of their properties.
         match (connection.session, connection.is_v5, reason.return_code()) {
             _ if reason == Reason::Closed => {}
             (Some(_), true, _) => packet::write(out, DISCONNECT, &[&[reason as u8, 0]]),
@@ -128,6 +130,8 @@ impl Broker {
         }
         self.work += 1;
         self.uploads.abandon(connection);
+        // Publishers were waiting for this client. For a while they wait for no new connection, so that a
+        // slow client cannot hold them up again by reconnecting.
         if connection.congested_until.is_some() {
             self.no_waiting_until = self.now.after(limits::MQTT_IMPATIENT);
         }
@@ -143,6 +147,7 @@ impl Broker {
         let protocol = body.text()?;
         let level = body.byte()?;
         from.is_bridge = level & BRIDGE != 0;
+        // The protocol level is 3 for MQTT 3.1, whose name is `MQIsdp`, 4 for MQTT 3.1.1, and 5 for MQTT 5.
         (from.is_v31, from.is_v5) = match (protocol, level & !BRIDGE) {
             ("MQIsdp", 3) => (true, false),
             ("MQTT", version @ (4 | 5)) => (false, version == 5),
@@ -153,10 +158,12 @@ impl Broker {
             Connect::read(body, from)?;
         let default_expiry = if from.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
         let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(default_expiry);
+        // While the stored sessions cannot be read (`lacks_sessions`), persistent clients are refused.
         if self.room != RoomState::Open || self.lacks_sessions && expiry > 0 {
             return Err(Reason::Unavailable);
         }
-        // A takeover waits until the previous connection's pending packets are handled.
+        // A client that takes over a session waits, for at most `MQTT_TAKEOVER`, until the pending packets of
+        // the session's previous connection are handled.
         from.is_paused = self.now < from.last_packet_at.after(limits::MQTT_TAKEOVER)
             && self.sessions.iter().any(|other| other.has_input_backlog && other.name == name);
         if from.is_paused {
@@ -234,6 +241,7 @@ impl Broker {
             return Err(Reason::Protocol);
         }
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
+        // Only a normal disconnection, reason code 0, discards the will.
         if code == 0 {
             session.will = None;
         }

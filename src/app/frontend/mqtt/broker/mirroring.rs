@@ -49,13 +49,15 @@ impl Mirror {
         broker: &mut Broker,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        // Envelopes that are waiting for a busy broker come first.
+        // A broker that has used up its turn sends no request, so that waiting envelopes come first. The
+        // exception is an *overfull* copy: it has outgrown its budget, so the room may have evicted messages.
         if !broker.is_ready() && !broker.retained.is_overfull() {
             return Ok(());
         }
         if self.request.is_none() {
-            // Without a walk, the request asks only which subjects the room still has. A walk's `bookmark` is
-            // set in the middle of a pass.
+            // For an overfull copy, the request has no walk, and asks only which subjects the room still has.
+            // Otherwise it asks for messages: during the first pass, in the middle of a later one (when
+            // `bookmark` is set), or to begin a new pass.
             let walk = if broker.retained.is_overfull() {
                 None
             } else if !self.is_loaded() || self.walk.bookmark.is_some() || std::mem::take(&mut self.is_stale)
@@ -70,6 +72,7 @@ impl Mirror {
         let Some((request, serial)) = &mut self.request else { return Ok(()) };
         let (Poll::Ready(answer), serial) = (request.as_mut().poll(cx), *serial) else { return Ok(()) };
         self.request = None;
+        // Any `work` makes the server run another turn, in which the next request can be sent.
         broker.work += 1;
         match answer.inspect_err(|_| self.walk = Walk::default())? {
             Retained::Values(messages, walk) => {
@@ -100,11 +103,13 @@ impl Broker {
     ) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
-        // An envelope in this broker's own series has the messages of its own clients.
+        // Each broker publishes its clients' messages in a numbered *series* of envelopes. If the series is
+        // this broker's, the message came from one of its own clients.
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
         } else if self.changes_retained(message, rank) {
-            // Subscribers get a deletion only if they may have got a message that it deletes.
+            // A deletion has an empty payload. Subscribers get it only if they may have got a message that it
+            // deletes.
             let is_delivered = !data.bytes.is_empty()
                 || self.retained.may_lack_delivered
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));

@@ -12,9 +12,10 @@ use crate::{
 pub(super) struct MemoryAllowance {
     /// Computes from each measurement of the memory usage how much the queues may hold.
     share: Share,
-    /// Limit on the sum of all [`backlog`]s. `None` if the queues' fixed limit is lower.
+    /// The memory budget's limit on the sum of all [`backlog`]s. `None` if `MQTT_QUEUE_BYTES_ALL` is lower.
     backlog_bytes: Option<usize>,
-    /// The size that the queues may keep under memory pressure.
+    /// The total size that the queues may keep under all but the highest memory pressure. `None` before the
+    /// first measurement.
     floor_bytes: Option<usize>,
     /// Whether memory is short. Large payloads are then read one at a time.
     pub(super) is_memory_short: bool,
@@ -70,8 +71,10 @@ impl Broker {
     }
 }
 
-/// Returns the bytes of a queue that may be dropped for the memory budget. A connected client that keeps
-/// reading never has any, because publishers wait for it.
+/// Returns the bytes of a queue that may be dropped for the memory budget: all of them for an offline client,
+/// and only those above `spared` for a connected one. A client that keeps reading stays below that, because
+/// publishers wait for it once its queue has `MQTT_CONGESTED_BYTES`. The rest of `spared` is a margin of two
+/// turns (polls of the server's task), in each of which `MQTT_TURN_BYTES` can be queued.
 fn backlog(session: &Session) -> usize {
     let spared = limits::MQTT_CONGESTED_BYTES + 2 * limits::MQTT_TURN_BYTES;
     session.queue.bytes.saturating_sub(if session.offline_since.is_none() { spared } else { 0 })

@@ -29,24 +29,27 @@ impl Broker {
         let has_moved = self.has_moved(slot);
         let session = &mut self.sessions[slot];
         let Some(will) = session.will.take() else { return false };
+        // The journal, which stores sessions on disk, has to record that the will is gone.
         session.journal_state.is_head_changed = true;
         let Device { id, last_packet_at, published_elsewhere_at, .. } = std::mem::take(&mut session.device);
         if !has_moved && self.may_publish(slot, &will.topic) {
-            // If a packet has arrived here after the ID was seen elsewhere, two devices have this ID. A mark
-            // would then make the other broker dispute the will.
+            // If a packet has arrived here after the ID was seen elsewhere, two devices have this ID. The
+            // will then gets no mark, or the other broker would take it for the will of its own device, which
+            // is still connected, and suppress it.
             let is_id_shared = published_elsewhere_at
                 .is_some_and(|published_elsewhere_at| published_elsewhere_at < last_packet_at);
             let id = if is_id_shared { None } else { id };
             // The will's expiry counts from now on.
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
             let will = id.and_then(|id| self.marked(&will, MarkKind::Gone, &id)).unwrap_or_else(plain);
+            // The last argument counts the bytes added to the retained messages, which is not needed here.
             self.publish(will, slot, &mut 0);
         }
         true
     }
 
     /// Drops a will that is waiting for its delay if the device has moved, since a restart would forget the
-    /// move.
+    /// move. For such a device, `publish_will` only takes the will away.
     pub(super) fn drop_will_if_moved(&mut self, slot: usize) {
         if self.sessions[slot].offline_since.is_some() && self.has_moved(slot) {
             self.publish_will(slot);
@@ -66,6 +69,8 @@ impl Broker {
         let Some(will) = &session.will else { return message.clone() };
         let Some(id) = &session.device.id else { return message.clone() };
         let is_state = will.topic == message.topic;
+        // No mark is needed if the device has sent one already and this is not its state, or if its will
+        // could never be published: because this node is a leaf that may not use the topic, or by the ACL.
         if !is_state && session.device.is_announced
             || self.leaf_refusal(&will.topic).is_some()
             || !session.queue.permissions.may_write(&will.topic)
@@ -82,8 +87,8 @@ impl Broker {
         message
     }
 
-    /// Handles the mark on another broker's message. `is_superseded` is true if a later message is retained on
-    /// the topic.
+    /// Handles the mark on another broker's message: `Alive` on a device's own message, or `Gone` on its
+    /// will. `is_superseded` is true if a later message is retained on the topic.
     ///
     /// Returns whether the message is the will of a device that is connected here. Subscribers do not get
     /// such a will.
@@ -119,7 +124,8 @@ impl Broker {
 
     /// Whether a device has published at another broker since its last packet here.
     ///
-    /// Two brokers whose marks have crossed would both believe that. So the answer is no if the state that
+    /// If the device has published at two brokers at about the same time, each may get the other's mark after
+    /// its own last packet, and both would believe that it has moved. So the answer is no if the state that
     /// the device published here is the retained message.
     fn has_moved(&self, slot: usize) -> bool {
         let Device { last_packet_at, published_elsewhere_at, state, .. } = &self.sessions[slot].device;

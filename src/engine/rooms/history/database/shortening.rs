@@ -18,7 +18,7 @@ pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<S
 }
 
 /// Returns a warning if the age limit was shortened, and more than half of the messages exceed it. The count
-/// uses their timestamps, since their arrival times have no index.
+/// goes by the messages' timestamps and not by their arrival times, on which the database has no index.
 pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp) -> Option<String> {
     if !books.is_age_limit_lowered {
         return None;

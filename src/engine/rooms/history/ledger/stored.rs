@@ -3,9 +3,7 @@
 //!
 //! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A room's *ledger*
 //! records which lines of each run have arrived. It counts those arrivals (its *changes*), and the *offsets*
-//! of the room's *log*, which has the lines in the order of their delivery. A *cursor* is a reader's position
-//! in that log, and a *checkpoint* is a position in a ledger. Both name a *start* of the node by its ID. The
-//! *steady time* is this node's count of the milliseconds for which it has been running.
+//! of the room's *log*, which has the lines in the order of their delivery.
 
 use prost::Message as _;
 
@@ -20,8 +18,9 @@ use crate::{
     },
 };
 
-/// The number of earlier starts for which cursors and checkpoints stay valid, at 20 bytes each in every
-/// commit.
+/// The number of this node's earlier starts that are remembered, at 20 bytes each in every commit. A *cursor*
+/// (a reader's position in the log) and a *checkpoint* (a neighbour's position in the ledger) name a start by
+/// its ID, and stay valid for as long as that start is remembered.
 const REMEMBERED_STARTS: usize = 64;
 
 /// The stored form of a ledger, without its runs. Most fields are those of [`Ledger`].
@@ -69,9 +68,11 @@ impl Ledger {
         let mut ledger = Ledger::new();
         let (starts, _) = state.starts.as_chunks::<3>();
         let old = starts.len().saturating_sub(REMEMBERED_STARTS);
+        // An older start is kept only while the progress of a link between a hub and a leaf refers to it.
         let needed = starts[..old].iter().filter(|[id, ..]| state.crossings.needs_start(*id));
         for [id, length, changes] in needed.chain(&starts[old..]) {
             ledger.starts.push((*id, Counts { length: *length, changes: *changes }));
+            // All starts share the upper 32 bits of their IDs. The lower half of the new ID stays random.
             ledger.id = *id >> 32 << 32 | u64::from(ledger.id as u32);
         }
         for [peer, id, changes] in state.checkpoints.as_chunks().0 {
@@ -79,6 +80,7 @@ impl Ledger {
                 .checkpoints
                 .push((*peer, Checkpoint { id: *id, changes: *changes, ..Checkpoint::default() }));
         }
+        // If the table of runs is full, the disk may have older runs that were not loaded.
         if runs.len() >= limits::RUNS {
             ledger.forgotten_end = runs.iter().map(|run| run.end_offset).min().unwrap_or_default().max(1);
         }
@@ -111,7 +113,8 @@ impl Ledger {
         State::decode(state).is_ok_and(|state| state.is_public)
     }
 
-    /// Converts a stored state to a steady clock that is `by` milliseconds ahead.
+    /// Converts a stored state to a steady clock that is `by` milliseconds ahead. A *steady* clock counts the
+    /// milliseconds for which a node has been running.
     pub(crate) fn shift_state(bytes: &mut Vec<u8>, by: Steady) {
         if by != 0
             && let Ok(state) = State::decode(&bytes[..])
@@ -146,8 +149,9 @@ impl Ledger {
         }
         self.floors.clone_from(&later.floors);
         self.queued += later.queued;
-        // No link to a leaf (a device that reaches the room through this node) runs without the disk, so the
-        // later lines were never searched for commands, the messages that go to leaves.
+        // `crossings` tracks the links to leaves, the devices that reach the room through this node. No such
+        // link runs without the disk, so the later lines were never searched for commands, the messages that
+        // go to leaves. Assume an uncounted command (`false`) for all leaves (`None`) at the first such line.
         self.crossings.on_command(length, None, false);
         if let Some(late) = &mut self.crossings.late {
             late.on_timely();

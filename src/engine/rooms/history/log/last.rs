@@ -1,14 +1,13 @@
 //! The retained values in memory. Each subject has at most one, its *last value*. Only a budget in bytes
 //! limits them.
 //!
-//! When that budget is used up, the largest room evicts its deletions, and then the oldest values of its
-//! largest authors. Exchanges report up to which timestamp each author's values were evicted, so that
-//! neighbours do not send them again.
+//! When that budget is used up, the largest room evicts its deletions, and then the oldest values of the
+//! authors that use the most bytes. When two neighbours compare their histories, each reports up to which
+//! timestamp it has evicted each author's values, so that the other does not send them again.
 //!
 //! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
 //! `kitchen/temp`. Subjects are identified by their hashes. A *deletion* is an empty retained value. Of two
-//! values, the one with the greater *version* wins. An *exchange* is one stream on which two neighbours
-//! compare their histories of a room.
+//! values, the one with the greater *version* wins.
 
 use std::collections::vec_deque::Iter;
 
@@ -61,12 +60,14 @@ impl History {
 
     /// Returns how the value with this ID ranks against the subject's current retained value.
     pub(crate) fn standing(&self, room: &Room, subject: u64, id: &MessageId) -> Standing {
+        // Each stored value gets the next serial, which wraps at 32 bits and is widened to 64 here. The rank
+        // is `2 * serial + 1` for the current value, and one less for a value that has lost against it.
         let next_serial = u64::from(self.serial_wraps) << 32 | u64::from(self.serial);
         let Some(current) = self.retained_value(room, subject) else {
             return Standing { rank: 2 * next_serial, winner_offset: None };
         };
         let serial = next_serial - u64::from(self.serial.wrapping_sub(current.serial));
-        // Readers never get a winner without data.
+        // Readers never get an entry without data, so no value counts as having lost against such an entry.
         let has_lost = current.id != *id && current.data.is_some();
         let winner_offset = if has_lost { current.offset.map(|(offset, _)| offset) } else { None };
         Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset }
@@ -90,7 +91,9 @@ impl History {
             log.remove(at);
         }
         // An author's floor is the timestamp up to which its values were evicted. A value at or below it
-        // counts as evicted, unless the author's timestamps have gone back since.
+        // counts as evicted and is refused, unless it is known to be new: it has just beaten a stored value,
+        // or the author's timestamps have gone back. The sign of that is a timestamp more than
+        // `CLOCK_FOLLOWED` below the floor, on a value that has an exact age or is dated about now.
         let floor = log.floor(entry.author);
         let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
             && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
@@ -111,6 +114,7 @@ impl History {
         while self.retained_cost() > self.keep.retained_bytes()
             && let Some((room, largest)) = self.retained.iter_mut().max_by_key(|(_, log)| log.cost())
         {
+            // Evict a fraction (1/32) of the room at once, since each eviction scans all its values.
             let max_bytes = largest.cost() - largest.cost().div_ceil(limits::EVICTION_DIVISOR);
             largest.evict(Measure::Deletions, max_bytes);
             let before = largest.entries.len();
@@ -148,7 +152,8 @@ impl Log {
         Some(from + same_time.position(|entry| entry.subject == subject)?)
     }
 
-    /// Forgets the subjects whose value has been removed, and adds them to `released`.
+    /// Forgets the subjects whose value has been removed, and adds them to `released`, the list of subjects
+    /// that have yet to be removed from the disk.
     fn prune_subjects(&mut self, room: &Room, released: &mut Vec<(Room, u64)>) {
         let mut subjects = std::mem::take(&mut self.subjects);
         subjects.retain(|subject, time| {

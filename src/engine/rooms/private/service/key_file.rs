@@ -39,25 +39,26 @@ pub(super) struct KeyFile {
     read_failure: Option<String>,
     /// Advice for the user, if the file is damaged.
     damage_advice: Option<String>,
-    /// The room within whose record the file was truncated.
+    /// If the file was cut off in the middle of a room's record, that room.
     truncated_room: Option<Room>,
 }
 
 impl KeyFile {
     /// Reads the file. A damaged file is rewritten with the rooms that could be read.
     pub(super) fn open(settings: &Settings<'_>, own: &Identity) -> (Self, KnownRooms) {
+        // A `plain` node sends bare text instead of warren's signed messages, so it has no private rooms.
         if !features::PRIVATE.is_built || settings.plain {
             return Default::default();
         }
         let Some(path) = settings.private_file else { return Default::default() };
-        // Even a node with another identity reads the file. It cannot open this user's rooms, but must not
-        // mistake them for public ones.
+        // Even if the file belongs to another identity (`owns_files` is false), this node reads it.
+        // It cannot open those rooms, but must not mistake them for public ones. It never writes the file.
         let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES, &settings.faults);
         let read_failure = file.obstacle();
         if !settings.owns_files {
             file = match settings.state_key {
-                // The identity is temporary only because its key file cannot be opened, so writes fail with
-                // that reason.
+                // This node has a temporary identity only because the file with its own key cannot be opened.
+                // Writes then fail with that reason, instead of being skipped silently.
                 Some(key) if files::open(key).is_err() => {
                     StateFile::refusing(format!("this node cannot keep its key in '{}'", key.display()))
                 }
@@ -75,8 +76,8 @@ impl KeyFile {
         (KeyFile { file, read_failure, damage_advice, truncated_room, ..KeyFile::default() }, rooms)
     }
 
-    /// Loads the file if it has just become readable, and returns whether it has. Its rooms replace those
-    /// with the same names or IDs.
+    /// Loads the file if it could not be read before and now can, and returns whether it has done so. The
+    /// file's rooms replace those in `known_rooms` that have the same names or IDs.
     pub(super) fn take_recovered(&mut self, known_rooms: &mut KnownRooms, own: &Identity) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
         let (rooms, is_intact, truncated_room) =

@@ -7,7 +7,7 @@ use crate::nat::limits;
 
 /// A start tag or an end tag.
 struct Tag {
-    /// In lower case, without its prefix.
+    /// In lower case, without its namespace prefix.
     name: String,
     is_start: bool,
     /// The text up to the next tag, without blanks around it.
@@ -22,6 +22,7 @@ fn tags(document: &str) -> impl Iterator<Item = Tag> {
     config.allow_dangling_amp = true;
     config.allow_unmatched_ends = true;
     config.check_end_names = false;
+    // A tag's text follows it, so each tag waits in `last` until the next tag has been read.
     let mut last = None;
     let mut text = String::new();
     std::iter::from_fn(move || {

@@ -59,7 +59,8 @@ pub(in crate::transport::quic) struct ConnectionState {
     close: Close,
     /// Whether it is in the core's queue of connections that may send.
     pub(super) is_ready: bool,
-    /// Whether there is something to send since the core's last check.
+    /// Whether something new to send has come up since the core last called `take_dirty`. Unlike `is_ready`,
+    /// this is set by the connection, to ask the core for a place in that queue.
     is_dirty: bool,
     /// Whether quinn-proto's endpoint has forgotten the connection.
     pub(super) is_drained: bool,
@@ -206,6 +207,7 @@ impl ConnectionState {
         cx: &mut Context<'_>,
     ) -> Poll<Result<StreamId, ConnectionError>> {
         if let Some(stream) = self.quic.streams().accept(Dir::Bi) {
+            // `take` returns `None` if the peer has no token left for another stream.
             self.stream_rate = STREAM_PACE.take(self.stream_rate, self.received);
             if self.stream_rate.is_some() {
                 return Poll::Ready(Ok(stream));
@@ -251,13 +253,14 @@ impl ConnectionState {
 
     /// Returns an upper bound for the bytes that this node has not read.
     pub(in crate::transport::quic) fn unread(&self) -> usize {
-        // The result is capped because, with a large window, the overestimates for several streams would add
-        // up to the whole budget.
+        // `self.unread` overestimates each stream. The result is capped because, with a large window, the
+        // overestimates for several streams would add up to the whole budget.
         self.unread.sum().max(self.bulk.backlog).min(BULK_WINDOW)
     }
 
     /// Resets the stream with the most unread data, and discards that data. If no stream has any, falls back
-    /// to [`Self::end_backlog`]. Returns `false` if there was nothing to free.
+    /// to [`Self::end_backlog`], which closes a connection that has a backlog. Returns `false` if there was
+    /// nothing to free.
     pub(in crate::transport::quic) fn end_largest_stream(&mut self) -> bool {
         let Some(stream) = self.unread.largest() else { return self.end_backlog() };
         self.clear_unread(stream);
@@ -296,6 +299,7 @@ impl ConnectionState {
             return Poll::Ready(Err(reset("the stream was not read in time")));
         }
         let mut recv = self.quic.recv_stream(stream);
+        // `true` asks for the data in order.
         let mut chunks = match recv.read(true) {
             Ok(chunks) => chunks,
             Err(ReadableError::ClosedStream | ReadableError::IllegalOrderedRead) => {
@@ -317,6 +321,7 @@ impl ConnectionState {
             }
         };
         self.is_dirty |= chunks.finalize().should_transmit();
+        // A short read has emptied the stream, so the estimate of its unread bytes can return to zero.
         if count < buf.len() {
             self.unread.clear(stream);
         } else {
@@ -518,7 +523,8 @@ impl ConnectionState {
     /// Handles that the owner has dropped the connection, and closes it if it is still open.
     pub(super) fn release(&mut self) {
         self.is_released = true;
-        // The budget can no longer reach these streams, so their data is discarded here if memory is scarce.
+        // Once the owner is gone, nobody can reset these streams to meet the budget. So their data is
+        // discarded now if more than half of the budget is used.
         if self.share.as_ref().is_some_and(|share| share.budget().is_crowded()) {
             while self.end_largest_stream() {}
         }

@@ -111,7 +111,8 @@ impl<'a> Certificate<'a> {
 
     fn host_key(&self) -> Result<PublicKey, CertificateError> {
         PublicKey::try_decode_protobuf(self.host.key).map_err(|_| match self.host.key {
-            // The key type comes first, as field 1.
+            // The protobuf begins with the key type: 0x08 is the tag of field 1, 0 is RSA, and 3 is ECDSA.
+            // libp2p's support for these two is compiled in only with the feature `web`.
             [0x08, 0, ..] if !features::WEB => CertificateError::HostKeyType("RSA"),
             [0x08, 3, ..] if !features::WEB => CertificateError::HostKeyType("ECDSA"),
             _ => CertificateError::HostKey,
@@ -127,6 +128,7 @@ impl<'a> Certificate<'a> {
         if instant > until {
             return Err(CertificateError::Expired { until, now });
         }
+        // A clock before `CLOCK_FLOOR` has evidently not been set, so it cannot show that it is too early.
         if instant < from && now >= limits::CLOCK_FLOOR {
             return Err(CertificateError::NotYetValid { from, now });
         }
@@ -273,7 +275,8 @@ fn number(digits: &[u8]) -> Option<i64> {
 }
 
 /// Converts a date of the proleptic Gregorian calendar to days since 1970. The calculation lets the year
-/// begin in March, so that a leap day is its last day; from there on, any five months have 153 days.
+/// begin in March, so that a leap day is its last day; from there on, any five months have 153 days. 719,468
+/// is the number of days from 1 March of the year 0 to 1 January 1970.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let months = (month + 9) % 12;
     let years = year - i64::from(month <= 2);
