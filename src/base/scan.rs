@@ -10,15 +10,19 @@ pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> u
     let b = EACH_BYTE * u64::from(b);
     let c = EACH_BYTE * u64::from(c);
     let mut rest = bytes;
+    // With `is_word`, this mask lets a byte's own high bit mark it as special: the byte is not ASCII.
     let high = if is_word { u64::MAX } else { 0 };
     loop {
-        // Zeros follow the last byte, and end the search.
+        // `word` is the next eight bytes, and has nothing to do with `is_word`. If fewer are left, it is
+        // padded with zeros, which are special and so end the search.
         let (word, later) = match rest.split_first_chunk() {
             Some((word, later)) => (u64::from_le_bytes(*word), later),
             None => (rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)), rest),
         };
         // Sets the high bit of the first byte that is below `bound`, and of no earlier byte.
         let below = |word: u64, bound: u64| word.wrapping_sub(EACH_BYTE * bound) & !word;
+        // `word ^ a` has a zero byte wherever a byte equals `a`. Only the high bit of each byte of `found`
+        // counts, and `EACH_BYTE << 7` selects those bits.
         let found = below(word, 0x20 + u64::from(is_word))
             | below(word ^ a, 1)
             | below(word ^ b, 1)

@@ -61,7 +61,7 @@ const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const _: () = assert!(2 * EXCHANGE_TIMEOUT.as_secs() + RETRY_PAUSE.as_secs() < RECEIPT_TIMEOUT.as_secs());
 
-/// Maximum number of exchanges that a node starts at once, and of those that it serves.
+/// Maximum number of exchanges that this node runs at once as a guest. As a host, it serves as many.
 const MAX_EXCHANGES: usize = 16;
 
 /// Maximum number of peers that a guest asks without any sign that they have the code. That is more than a
@@ -98,11 +98,11 @@ pub(crate) struct Open {
     end: Arc<LocalEnd>,
     /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
     deadline: (Instant, SystemTime),
-    /// Peers that may be the host, and when to ask each. `None`: the peer is being asked, or has no such
-    /// code.
+    /// Peers that may be the host, and when to ask each. `None` means that the peer is being asked, or has
+    /// been asked and need not be asked again.
     peers: FlatMap<PeerId, Option<Instant>>,
-    /// The other end's greeting in the first exchange. It is kept so that a guest that repeats the exchange
-    /// cannot name another room.
+    /// The other end's greeting in the first exchange. A greeting can contain an invitation to a room. The
+    /// first one is kept so that a guest that repeats the exchange cannot name another room.
     greeting: Option<String>,
     /// Cancels the task that confirms the latest exchange.
     cancel_confirmation: Option<Sender<()>>,
@@ -152,6 +152,7 @@ pub(crate) fn new_code() -> Option<Code> {
 
 impl Pairing {
     pub(crate) fn new(local: PeerId, streams: &Streams) -> Self {
+        // `false`: the protocol is not offered until this node hosts a pairing.
         let protocol = Protocol::new(streams, PROTOCOL, MAX_EXCHANGES, false);
         Pairing {
             local,
@@ -180,8 +181,9 @@ impl Pairing {
         (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
-    /// Opens a pairing. `greeting` has the three lines that the other end receives once it has proved the
-    /// code.
+    /// Opens a pairing. `greeting` has three lines: this node's name, the permissions that it grants, and an
+    /// invitation, if any. The other end receives it after proving that it knows the code. A fourth line is
+    /// added here, which announces that this version sends receipts.
     pub(crate) fn open(
         &mut self,
         code: &Code,
@@ -234,8 +236,9 @@ impl Pairing {
         !self.open.iter().all(Open::is_host)
     }
 
-    /// Adds a peer to those that may be the host: of the pairing with the meeting point `point`, or else of
-    /// any.
+    /// Adds a peer to those that may be the host. A peer that was found under the meeting point `point` is
+    /// added only to that point's pairing, and may exceed `MAX_ASKED_PEERS` by up to `CANDIDATES`. With
+    /// `None`, the peer is added to every pairing in which this node is the guest.
     pub(crate) fn add_possible_host(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
             let max_peers = MAX_ASKED_PEERS + point.map_or(0, |_| CANDIDATES);
@@ -267,6 +270,7 @@ impl Pairing {
                 let ends = vec![end.clone()];
                 let peers = [self.local, peer];
                 self.protocol.spawn(async move {
+                    // `false`: this end is the guest.
                     let ask = async { meet(lease.open(PROTOCOL).await?, false, peers, ends).await };
                     io_timeout(EXCHANGE_TIMEOUT, ask).await.unwrap_or_else(|e| match e.kind() {
                         io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => TaskResult::Nothing,
@@ -284,6 +288,7 @@ impl Pairing {
             StreamEvent::Inbound(caller, stream) => {
                 let hosts = self.open.iter().filter(|open| open.is_host());
                 let ends = hosts.map(|open| Arc::downgrade(&open.end)).collect();
+                // `true`: this end is the host.
                 let answer = meet(*stream, true, [self.local, caller.peer], ends);
                 let answer =
                     async { io_timeout(EXCHANGE_TIMEOUT, answer).await.unwrap_or(TaskResult::Nothing) };
@@ -312,8 +317,9 @@ impl Pairing {
         }
     }
 
-    /// Waits until the contact is `stored` and, at a host, until the guest has acknowledged that. Only then
-    /// is the outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
+    /// Starts a task that waits until the contact is `stored`. A host then tells the guest whether it has
+    /// accepted it as a contact (the *verdict*), and waits for the guest's acknowledgement (the *receipt*).
+    /// Only then is the outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
     pub(crate) fn confirm(
         &mut self,
         mut partner: Box<Partner>,
@@ -344,6 +350,9 @@ impl Pairing {
             }
             if is_host {
                 let confirmation = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
+                // The fourth line of the greeting says whether the guest's version sends receipts. If one is
+                // due but missing, wait until the deadline: the guest may repeat the exchange, which cancels
+                // this task.
                 let has_receipts = partner.greeting.split('\n').nth(3) == Some(wire::RECEIPT);
                 if io_timeout(EXCHANGE_TIMEOUT, confirmation).await.is_err() && has_receipts {
                     Delay::new(deadline.saturating_duration_since(Instant::now())).await;
@@ -395,8 +404,9 @@ fn meeting_secret(end: &LocalEnd) -> [u8; 32] {
     end.derive("meeting", &[])
 }
 
-/// Runs the exchange with one peer. `peers` are this node and that peer. A guest also waits for the host's
-/// verdict.
+/// Runs the exchange with one peer. `peers` are this node and that peer. `ends` are the pairings whose codes
+/// may match: all hosted ones at a host, and one at a guest. A guest also waits to hear whether the host has
+/// stored it as a contact.
 async fn meet(
     mut stream: Stream,
     is_host: bool,

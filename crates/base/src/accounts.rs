@@ -2,7 +2,8 @@
 //!
 //! Each thread has a current [`Account`], and the program's allocator charges each block to that account
 //! until the block is freed. A block that changes hands thus stays with the subsystem that allocated it.
-//! Nothing is counted in a build without the feature `metrics`, or in a program that embeds a node.
+//! Nothing is counted in a build without this crate's feature `accounts`, which warren's feature `metrics`
+//! enables, or in a program that embeds a node.
 
 use std::{
     cell::Cell,

@@ -1,4 +1,4 @@
-//! Runs *errands*: short blocking jobs that can hang if a disk or the reader of the log does.
+//! Runs *errands*: short blocking jobs that can hang, because a disk hangs or nobody reads the log output.
 //!
 //! One background thread runs the errands in order. The caller waits for each, so on a healthy machine an
 //! errand behaves like a function call. Once an errand exceeds a timeout, the *patience*, callers stop
@@ -68,7 +68,8 @@ impl Errands {
         let shared = self.clone();
         if !queue.has_thread && on_thread::detach(move || shared.work()).is_err() {
             drop(queue);
-            // Without a thread, run the errand here: blocking the node is better than losing the work.
+            // No thread can be spawned, so run the errand here: blocking the node is better than losing the
+            // work.
             errand();
             return true;
         }

@@ -162,8 +162,8 @@ pub fn replace_with(
     })
 }
 
-/// Removes the temporary files that interrupted writes of `path` have left, since flash is small. Call this
-/// only while no other process writes `path`.
+/// Removes the temporary files that interrupted writes of `path` have left, since a small device has little
+/// storage. Call this only while no other process writes `path`.
 pub fn remove_leftovers(path: &Path) {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name().map(os_text::encode)) else {
         return;

@@ -15,8 +15,8 @@ pub const CONTROL_LOCK: Duration = Duration::from_millis(50);
 /// secret.
 pub const PIPE_WAIT: Duration = Duration::from_secs(10);
 
-/// How long the node waits for a background job that syncs nothing: enough for a thread to be scheduled on a
-/// busy machine.
+/// How long the node waits for a background job that does not sync a file to disk: enough for a thread to be
+/// scheduled on a busy machine.
 pub const ERRAND_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Maximum number of listed faults of one kind, which exceeds the number of rooms. Further faults, as for
@@ -30,7 +30,8 @@ pub const FAULT_LAPSE: Duration = Duration::from_secs(60 * 60);
 /// Default time for which a room's messages are kept.
 pub const HISTORY_AGE: Duration = Duration::from_secs(72 * 60 * 60);
 
-/// The time within which a failed write is stored, once its disk works again.
+/// Upper bound on the time from a disk's recovery until a write that had failed is stored. Despite the name,
+/// it holds for all state files, since `STORE_RETRY_MOST` is derived from it.
 pub const PRIVATE_SAVE_RETRY: Duration = Duration::from_secs(60);
 
 /// Initial pause before a failed write is retried. It doubles with each failure.
@@ -40,11 +41,12 @@ pub const STORE_RETRY: Duration = Duration::from_secs(2);
 pub const STORE_RETRY_MOST: Duration = Duration::from_secs(PRIVATE_SAVE_RETRY.as_secs() / 2);
 
 /// How long an operation on a state file may take before the disk counts as failed. An SD card can stall for
-/// a few seconds, and a stopping node needs some of its 10 s for other disks and for its goodbye messages.
+/// a few seconds. But a node has only 10 s to stop, and needs some of them for other disks and for its
+/// goodbye messages.
 pub const DISK_SILENCE: Duration = Duration::from_secs(6);
 
-/// Interval between checks of the operations that wait for a disk. On an unresponsive disk, each further
-/// write fails after this time.
+/// Interval at which a watchdog checks the operations that wait for a disk. Once a disk counts as failed,
+/// each further write to it fails at the next check, without waiting for `DISK_SILENCE` again.
 pub const DISK_LOOK: Duration = Duration::from_millis(100);
 
 /// How long the node's event loop waits for a file to be written before it continues. Flash may take a

@@ -64,19 +64,20 @@ impl Rate {
 }
 
 /// Whether one IP network, with the bucket `own`, may take a token from the bucket `all` that all networks
-/// share. The network may do so only while more tokens are left in `all` than it has used of `own`. So when
-/// few are left, the networks that have used least come first. `shares::has_slot` in `warren-net` applies
-/// this rule to slots.
+/// share. The rule is: tokens used of `own` must be fewer than tokens left in `all`. A network that has used
+/// 3 is thus refused once only 3 are left, which keeps the last tokens for the networks that have used least.
+/// `shares::has_slot` in `warren-net` applies this rule to slots.
 pub fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket>), now: Instant) -> bool {
     own.0.used(own.1, now) < all.0.burst.saturating_sub(all.0.used(all.1, now))
 }
 
-/// How long a table of rate limits keeps a key whose bucket is full. No bucket takes more than hours to
-/// refill.
+/// How long a table of rate limits keeps a key whose bucket has refilled. Any time far above the longest
+/// refill, which takes hours, will do. The value is borrowed from the history, which is otherwise unrelated.
 const BUCKET_AGE: Duration = limits::HISTORY_AGE;
 
-/// Stores the bucket of a key. For a new key, a table that has `most` keys evicts the bucket that refills
-/// first, which loses the least. A smaller table evicts the buckets that have been full for a long time.
+/// Stores the bucket of a key. Before a new key is added, a table that already has `most` keys evicts the
+/// bucket that refills first, since forgetting it gives away the fewest tokens. A table with fewer keys
+/// evicts only the buckets that refilled long ago.
 pub fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, most: usize, key: K, bucket: Bucket) {
     if !table.contains_key(&key) {
         let is_full = table.len() >= most;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Maximum number of inbound handshakes. A further one evicts the youngest handshake of the network that has
-/// the most.
+/// Maximum number of inbound handshakes. A further one evicts the youngest handshake of the remote IP network
+/// that has the most handshakes.
 pub const PENDING_INBOUND: u32 = 32;
 
 /// Maximum number of outbound handshakes.
@@ -55,9 +55,9 @@ pub const STUN_TURNS: usize = 8;
 
 /// Memory budget for data that peers have sent and this node has not read yet, over all connections.
 ///
-/// Honest traffic is read at once and hardly uses the budget. Including the incomplete messages held by Noise
-/// (64 KiB for each of `CONNECTIONS`), a node grows by at most 12 MB, apart from Noise's buffers. When half
-/// of the budget is used, windows shrink to `YAMUX_WINDOW_CROWDED`.
+/// Honest traffic is read at once and hardly uses the budget. Together with the incomplete messages that
+/// Noise holds (64 KiB for each of `CONNECTIONS`), unread data makes a node grow by at most 12 MB, not
+/// counting Noise's other buffers. When half of the budget is used, windows shrink to `YAMUX_WINDOW_CROWDED`.
 pub const UNREAD_BYTES: usize = 6 * 1024 * 1024;
 
 /// Bytes added to [`UNREAD_BYTES`] for each circuit that this node relays.
@@ -69,7 +69,8 @@ pub const UNREAD_BYTES_OF_CIRCUIT: usize = 2 * YAMUX_WINDOW as usize;
 /// carries one message.
 pub const UNREAD_BYTES_BESIDE: usize = 1024 * 1024;
 
-/// Maximum window of a connection's bulk streams, in bytes. It allows 200 Mbit/s at 100 ms.
+/// Maximum window of a connection's *bulk* streams, those marked as carrying much data, in bytes. It allows
+/// 200 Mbit/s at a round trip of 100 ms.
 pub(crate) const BULK_WINDOW: usize = UNREAD_BYTES / 2;
 
 /// Maximum number of bytes of one yamux stream that are in flight or unread.

@@ -2,7 +2,7 @@
 //!
 //! An *inner* address is a private one that is not the source address of traffic to the Internet, such as the
 //! address of a bridge. All other addresses are *outer*. On a container host, inner addresses change all the
-//! time, and these changes must not cause traffic.
+//! time, and these changes must not make the node send anything to its peers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -20,7 +20,9 @@ pub(crate) struct OuterAddresses(Vec<Multiaddr>);
 impl Outward {
     /// Queries the kernel's current routes. No packet is sent.
     pub(crate) fn now() -> Self {
-        // Documentation networks (RFC 5737, RFC 3849).
+        // Connecting a UDP socket makes the kernel choose a source address. The destinations are in the
+        // documentation networks (RFC 5737, RFC 3849), and stand for any host on the Internet. The port is
+        // arbitrary.
         let far: [IpAddr; 2] =
             [Ipv4Addr::new(192, 0, 2, 1).into(), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into()];
         Outward(far.map(|ip| Some(super::connect_udp(SocketAddr::new(ip, 9)).ok()?.local_addr().ok()?.ip())))

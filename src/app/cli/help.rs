@@ -5,7 +5,7 @@
 //! options, and points to `--help-all`.
 //!
 //! A grammar lists a command's options, operands (positional arguments) and subcommands, with one `Spec` for
-//! each argument. Its field `missing` is set if this build lacks the command.
+//! each argument. `Grammar::missing` is set if this build lacks the command.
 
 use argh::{CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo, SubCommandInfo};
 
@@ -109,9 +109,11 @@ fn page(name: &str, grammar: &Grammar, is_full_help: bool) -> String {
     wrap(&mut text, "", grammar.about, 0);
     let mut heading = "Arguments";
     for operand in grammar.operands() {
+        // The parser also accepts a `room` operand in the form of an option.
         let term = if operand.field == "room" { "room, --room <name>" } else { operand.field };
         row(&mut text, &mut heading, term, operand.help);
     }
+    // Only the grammar of `warren` itself, without a subcommand, has no name.
     let is_program = grammar.name.is_empty();
     if is_program && !is_full_help {
         list_everyday_commands(&mut text, &commands);
@@ -190,7 +192,8 @@ pub(super) fn brief(about: &str) -> &str {
     about[..about.as_bytes().windows(2).position(is_aside).unwrap_or(about.len())].trim_end_matches('.')
 }
 
-/// Appends a row of a list. A pending `heading` is written first, and then cleared.
+/// Appends a row of a list. If `heading` is not empty, it is written first and then emptied, so that it
+/// appears once, and only above a list that has rows.
 fn row(text: &mut String, heading: &mut &str, term: &str, description: &str) {
     if !heading.is_empty() {
         *text += &format!("\n{}:\n", std::mem::take(heading));
@@ -201,7 +204,7 @@ fn row(text: &mut String, heading: &mut &str, term: &str, description: &str) {
 /// Appends a term and its description, whose lines begin at column `indent`.
 fn wrap(text: &mut String, term: &str, description: &str, indent: usize) {
     text.push_str(term);
-    // A long term has a line of its own.
+    // A long term has a line of its own: treating that line as full makes the loop begin a new one.
     let mut column = if term.is_empty() || term.len() + 2 <= indent { term.len() } else { WIDTH };
     for word in description.split(' ') {
         if column + word.len() >= WIDTH {

@@ -3,8 +3,7 @@
 //! This module finds the node's files from the options, opens the backup file or stream, and prints a
 //! summary. `engine::backup` reads and writes the backup itself.
 //!
-//! `Kept` has the paths of a node's state files. The *history* is the node's database of earlier messages. A
-//! *hub* is a node through which small devices, its *leaves*, take part in a room.
+//! `Kept` has the paths of a node's state files. The *history* is the node's database of earlier messages.
 
 use std::{
     fs::{self, File},
@@ -53,6 +52,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     }
     logs::set(LogConfig::default());
     let key = path("identity", args.identity)?;
+    // With `--identity` but no `--state-dir`, the state files are beside the key file.
     let beside_key = if args.state_dir.is_none() { key.clone() } else { None };
     let source = Source {
         kept: match beside_key.and_then(|key| Kept::new(&IdentitySource::File(key), None)) {
@@ -137,7 +137,8 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         may_replace: args.replace,
     };
     let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
-    // Permanent files are those with data that a node never deletes.
+    // Permanent files are the state files with data that a node never deletes. The file `leaves` shows that
+    // the node is a *hub*, through which small devices, its *leaves*, take part in a room.
     if contents.permanent_files.contains(&"leaves") {
         print_error(
             "this hub may repeat lines of its leaves, and has forgotten the removals since the backup; repeat those",
@@ -178,6 +179,8 @@ fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents
     let target = path.canonicalize().unwrap_or_else(|_| dir.join(path.file_name().unwrap_or_default()));
     // If another backup to the same file is in progress, this makes it fail at its end.
     files::remove_leftovers(&target);
+    // `replace_with` passes on only I/O errors. So `write` leaves its real result in `taken`, and returns a
+    // dummy error to prevent the replacement.
     let mut taken = Ok(Contents::default());
     let mut write = |file: &mut File, temporary: &Path| {
         taken = backup::take(source, file).and_then(|contents| {
@@ -202,7 +205,7 @@ fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents
 /// Verifies a new backup by reading it back from the disk.
 fn verify(file: &File, path: &Path) -> io::Result<()> {
     durable::sync(file)?;
-    // If this fails, the bytes come from the cache.
+    // Drop the file from the page cache. If this fails, the check reads the cache instead of the disk.
     let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
     let read = backup::examine(&mut BufReader::new(files::open(path)?));
     read.map(drop)
@@ -260,10 +263,12 @@ fn check_history(is_named: bool, is_left_out: bool) -> Result<(), ConfigError> {
     if is_named && is_left_out { Err(ConfigError::Conflict("history", "no-history")) } else { Ok(()) }
 }
 
+/// Returns an error that ends the program with exit code 1.
 fn failure(why: String) -> Fault {
     Fault::Ctl { code: 1, why }
 }
 
+/// Returns an error for a wrong command line, which ends the program with exit code 2.
 fn usage(why: &str) -> Fault {
     Fault::Ctl { code: 2, why: why.into() }
 }

@@ -37,7 +37,8 @@ impl<T: Send + 'static> PendingServer<T> {
         Self { opened, open: Box::new(open) }
     }
 
-    /// Makes the first attempt to open the server. While attempts fail, a fault for `option` is active.
+    /// Makes the first attempt to open the server. `option` names the setting that asks for the server, for
+    /// use in messages. While attempts fail, a fault for that setting is active.
     ///
     /// # Errors
     /// Returns the error of the first attempt if `is_permanent` is true for it.
@@ -78,7 +79,8 @@ async fn retry(attempt: Box<dyn FnMut() -> bool + Send>, node: &Handle) {
     let succeeded = async {
         loop {
             Delay::new(RETRY.advance(&mut delay)).await;
-            // Use a thread, since a socket may be on a disk that hangs. If no thread starts, try again later.
+            // Use a thread, since a Unix socket's path may be on a disk that hangs. If no thread can be
+            // spawned, the attempt counts as failed.
             let attempt = attempt.clone();
             if on_thread::run(move || attempt.lock()()).await.unwrap_or(false) {
                 return;

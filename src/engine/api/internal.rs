@@ -27,7 +27,8 @@ use crate::{
     engine::settings::{Grantee, Service, naming::Naming},
 };
 
-/// A request with the channel for its result. The method of [`Handle`] with the same name describes it.
+/// A request with the sender for its result. A variant without a comment is described at the method of
+/// [`Handle`] with the same name.
 ///
 /// A request has an [`AnswerSender`] if the node handles it with the same code as some command.
 #[derive(Debug)]
@@ -56,7 +57,7 @@ pub(crate) enum InternalRequest {
     Ready(Responder<()>),
 }
 
-/// The channel for the result of one [`InternalRequest`].
+/// The sender for the result of one [`InternalRequest`].
 #[derive(Debug)]
 pub(crate) struct Responder<T>(oneshot::Sender<Result<T, Refusal>>);
 
@@ -66,8 +67,8 @@ pub(crate) struct StreamService {
     pub(crate) service: Service,
     /// The peers and rooms that may use the service.
     pub(crate) from: Vec<Grantee>,
-    /// The names in the member lists of private rooms by which peers were allowed. Such a peer is served only
-    /// while it has that name.
+    /// For peers that were allowed by their name in a private room's member list, those names. Such a peer is
+    /// served only while it has that name.
     pub(crate) namings: Vec<Naming>,
     /// The receiver of the calls.
     pub(crate) calls: Arc<dyn Calls>,
@@ -76,8 +77,9 @@ pub(crate) struct StreamService {
 /// The result of [`Handle::retained`].
 #[derive(Debug)]
 pub(crate) enum Retained {
-    /// The next retained messages and deletions, the oldest first and each with its rank and age, and the
-    /// walk's progress. Of two messages with the same subject, the one with the higher rank wins.
+    /// The next retained messages and deletions, oldest first, and the walk from which to continue. Each
+    /// entry is a message, its *rank* and its age. Of two messages with the same subject, the one with the
+    /// higher rank wins.
     Values(Vec<(Message, u64, Duration)>, Box<Walk>),
     /// The hashes of the subjects of all retained messages, in ascending order.
     Subjects(Vec<u64>),
@@ -148,7 +150,8 @@ impl Handle {
         self.call(InternalRequest::TakeUnread).await
     }
 
-    /// Returns the next retained messages and deletions of a walk, or without a walk all their subjects.
+    /// Returns the next retained messages and deletions of a walk. If `walk` is `None`, returns the hashes of
+    /// the subjects of all retained messages instead.
     pub(crate) async fn retained(&self, room: Room, walk: Option<Box<Walk>>) -> Result<Retained, Refusal> {
         self.call(|responder| InternalRequest::Retained(room, walk, responder)).await
     }

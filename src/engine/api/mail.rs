@@ -59,7 +59,8 @@ pub enum MailState {
     Held = 4,
     /// The recipient has stored it.
     Delivered = 5,
-    /// Evicted from a full outbox, because it was old or held. A mailbox may still deliver a held message.
+    /// This node has given up on the message: it was old or `Held` when a full outbox needed room, or its
+    /// recipient is a removed device. A mailbox may still deliver a message that it holds.
     Expired = 6,
 }
 

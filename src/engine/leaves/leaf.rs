@@ -39,8 +39,8 @@ const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most:
 
 pub(crate) struct Leaf {
     uplink: Uplink,
-    /// Identifies the hub to the *bridge*, the part of the rooms that a link uses, while this node is in the
-    /// room.
+    /// Identifies the hub to the *bridge*, the part of the rooms subsystem that passes a room's messages to
+    /// and from links. `None` until `poll` has set it.
     far: Option<FarEnd>,
     /// The earliest time for the next call, or `None` while a call is under way.
     next_call: Option<Instant>,
@@ -52,7 +52,8 @@ pub(crate) struct Leaf {
     obstacle: Option<String>,
     /// The name that the hub has just given to this leaf, and that the node should adopt as its nickname.
     new_name: Option<Nick>,
-    /// The enrolled name and the nickname, while a fault reports that they differ.
+    /// The *enrolled name*, under which the hub has accepted this leaf, and the node's nickname. It is set
+    /// only while a fault reports that the two differ.
     name_mismatch: Option<[Nick; 2]>,
     faults: FaultList,
 }
@@ -104,7 +105,8 @@ impl Leaf {
         }
     }
 
-    /// Returns the nickname that this node should adopt, once after its hub has renamed it.
+    /// Returns the nickname that this node should adopt because its hub has renamed it. Each new name is
+    /// returned only once.
     pub(crate) fn take_new_name(&mut self) -> Option<Nick> {
         self.new_name.take()
     }
@@ -163,7 +165,7 @@ impl Leaf {
         self.uplink.has_moved_from(invitation)
     }
 
-    /// Loads the file `hub` if it has become readable since it was opened.
+    /// Loads the leaf's state file, named `hub`, if it could not be read at first and has become readable.
     pub(crate) fn take_recovered(&mut self, links: &mut Links) {
         if let Some(bytes) = self.uplink.file.take_recovered() {
             self.close_link(links);
@@ -173,13 +175,14 @@ impl Leaf {
     }
 
     /// Makes this node a leaf, or moves it to another hub or invitation. The node must already have created
-    /// its own private room of that name.
+    /// its own private room with the name of the invitation's room.
     pub(crate) fn set_hub(&mut self, hub: PeerId, invitation: Invitation, links: &mut Links, now: Instant) {
         if self.hub().is_none_or(|(_, known)| *known != invitation) {
             self.close_link(links);
             self.uplink.set(hub, invitation);
         }
-        // The user may have fixed the cause of a refusal, and waits for the result.
+        // Call at once, unless a call is under way: the user may have fixed the cause of a refusal, and waits
+        // for the result.
         if self.next_call.is_some() {
             self.next_call = Some(now);
         }
@@ -201,7 +204,7 @@ impl Leaf {
     }
 
     /// Passes this leaf's room, name and link state to the rooms, and answers the clients whose messages are
-    /// acknowledged or overdue.
+    /// acknowledged or overdue. The `Option` only serves `?`, for a node that has no hub or no bridge.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, links: &Links, now: Instant) -> Option<()> {
         let (hub, Invitation { room, .. }) = self.uplink.hub.as_ref()?;
         let name = self.uplink.name.as_ref().unwrap_or(rooms.membership().nick()).clone();
@@ -282,6 +285,8 @@ impl Leaf {
         if bridge.obstacle(&far.room).is_some() {
             return None;
         }
+        // A leaf that usually keeps its history on disk must not call without it. It would acknowledge the
+        // hub's messages and then forget them.
         if self.uplink.has_history && !has_disk {
             self.set_obstacle(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
             return None;
@@ -305,6 +310,7 @@ impl Leaf {
         links: &mut Links,
         now: Instant,
     ) -> Option<LinkOutput> {
+        // Assume failure. A success resets the pause below.
         self.back_off(now);
         let answer = answer?;
         let room = self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone();
@@ -318,6 +324,7 @@ impl Leaf {
         let name = answer.name.parse::<Nick>().ok().filter(|name| leaf::check_name(name.as_str()).is_ok())?;
         let far = FarEnd::hub(room, name.as_str());
         if self.uplink.name.as_ref() != Some(&name) {
+            // The hub has given a new name. The nickname follows only if it was the old enrolled name.
             if self.uplink.name.as_ref() == Some(rooms.membership().nick()) {
                 self.new_name = Some(name.clone());
             }

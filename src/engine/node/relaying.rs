@@ -106,8 +106,8 @@ impl Relaying {
     }
 }
 
-/// Relays for a connected peer if it is listed as a member of a private room of this node, and otherwise
-/// stops relaying for it.
+/// Relays for a connected peer if it is a member of a private room of this node, and otherwise stops relaying
+/// for it.
 pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
     if RELAYS_FOR_MEMBERS {
         behaviour.set_private_member(peer, rooms.membership().lists(&peer));
@@ -136,6 +136,7 @@ pub(super) fn on_relay_found(
     let networks = connections.book.networks();
     let dialled = connections.table.dialled(&peer);
     if features::HAS_BROWSERS {
+        // Remember the addresses at which browsers can reach this relay.
         behaviour.upkeep.browsers.on_dialled_relay(peer, &info.listen_addrs, networks, dialled);
     }
     let is_member = is_member_relay(info);
@@ -149,8 +150,8 @@ pub(super) fn on_relay_found(
     }
 }
 
-/// Whether a peer that offers to relay is an ordinary member. Every `warren relay` attests, and no member
-/// does.
+/// Whether a peer that offers to relay is an ordinary member rather than a `warren relay`. Both report
+/// warren's agent name, but only a `warren relay` offers the attestation protocol.
 fn is_member_relay(info: &Introduction) -> bool {
     features::PRIVATE.is_built
         && info.agent_version.starts_with(AGENT)
@@ -165,8 +166,8 @@ fn relay_address<'a>(
     is_member: bool,
     networks: &Networks,
 ) -> Option<&'a Multiaddr> {
-    // A member's public address comes first. The member may have dialled this node from a home network that
-    // has the same private addresses as this one.
+    // Among a member's reported addresses, prefer a public one. The member may have dialled this node from a
+    // home network that has the same private addresses as this one, so a private address may lead elsewhere.
     let is_preferred = |addr: &&Multiaddr| {
         is_member && !scope::is_circuit(addr) && scope::ip_of(addr).is_some_and(scope::is_public)
     };

@@ -55,6 +55,8 @@ impl Node {
                 | RosterCommand::Rollout(_)
                 | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
+        // A recovery also joins the room, so its answer waits for the files from which a restart learns the
+        // node's rooms.
         let client = match command {
             RosterCommand::Recover(_) if is_change => self.choices.after_writes(client, &mut self.rooms),
             _ => client,
@@ -112,12 +114,15 @@ impl Node {
             }
         }
         self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
+        // For each removed device, report the contact name and the permissions that it still has here.
         effects.holders = self.with_contacts(|contacts, cx| {
             removed.iter().map(|device| contacts.holder(Grantee::Peer(device.peer), cx)).collect()
         });
         effects
             .holders
             .retain(|one| one.name.is_some() || !one.rights.is_empty() || !one.configured.is_empty());
+        // Report the rooms that still have a removed device, or another device of a person who now has none
+        // left in this room.
         for Roster { room, mut devices, .. } in self.rooms.membership().private().all_rosters() {
             devices.retain(|device| {
                 let is_of_gone_person =
@@ -192,6 +197,8 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
         self.choices.remember_room(&room, self.rooms.membership().room_names());
         let roster = self.rooms.roster(&room)?;
+        // If a name fits both present and removed devices, `remove` means the present ones (`false`), and
+        // `keep` the removed ones (`true`).
         let remove = resolve_names(&self.directory(), &roster, &recovery.remove, false)?;
         let mut keep = resolve_names(&self.directory(), &roster, &recovery.keep, true)?;
         keep.retain(|peer| !remove.contains(peer));
@@ -206,7 +213,8 @@ impl Node {
             return self.devices().roster_after(&room, code.map_or(RosterChange::None, new_code));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
-        // A code that warren 0.4 has made is not bound to the first key of its room.
+        // A code that warren 0.4 has made is not *bound*: it does not depend on the room's first owners' key,
+        // so it cannot expose a peer that claims another first key.
         let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
         Ok(RosterAnswer {
             roster,

@@ -37,8 +37,9 @@ impl Connections {
             }
             if leased.due().is_some_and(|due| due <= now) {
                 let mut addrs = self.addresses_of(leased.peer, now);
-                // The first circuit that succeeds would win, so try only the relays with ample limits first.
-                // If this dial fails, the next one uses all relays.
+                // The first circuit that succeeds would win, even one that its relay cuts off early. So the
+                // first dial leaves out the relays with low limits, if there is one with ample limits. If
+                // this dial fails, the next one uses all relays.
                 let is_ample = |addr: &Multiaddr| self.circuit_limit(addr) == Some(CircuitLimit::Ample);
                 if leased.is_first_dial() && addrs.iter().any(is_ample) {
                     addrs.retain(|addr| self.circuit_limit(addr).unwrap_or_default() == CircuitLimit::Ample);
@@ -94,13 +95,15 @@ impl Connections {
     /// connected relays. So two peers with the same relay find each other without a common room.
     pub(crate) fn addresses_of(&self, peer: PeerId, now: Instant) -> Vec<Multiaddr> {
         let mut addrs = self.book.dialable(peer);
-        // The addresses may be those of third parties, so the unconfirmed ones are subject to a rate limit.
+        // An address that a peer has merely reported may be that of an uninvolved host, so dials of
+        // unconfirmed addresses are subject to a rate limit.
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
         let book_count = addrs.len();
         let max_addrs = addrs.len() + limits::LEASE_RELAYS;
         for (relay, entry) in &self.table.peers {
             let addr = entry.dialled.as_ref().filter(|addr| entry.is_relay && !scope::is_circuit(addr));
             if let Some(Ok(addr)) = addr.map(|addr| addr.clone().with_p2p(*relay)) {
+                // Relays that are bootstrap peers go before the others, so that the truncation keeps them.
                 let at = if self.bootstraps.has(relay) { book_count } else { addrs.len() };
                 addrs.insert(at, addr.with(Protocol::P2pCircuit).with(Protocol::P2p(peer)));
             }

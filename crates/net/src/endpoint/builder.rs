@@ -91,7 +91,7 @@ impl Builder {
     /// Creates an endpoint that also runs a behaviour of the program, such as that of `warren-gossip`.
     ///
     /// The endpoint already speaks identify, ping, circuit relay and DCUtR. The behaviour's streams do not
-    /// keep a relayed connection open once the peer is direct.
+    /// keep a relayed connection open once there is a direct connection to the peer.
     ///
     /// # Errors
     /// As for [`build`](Self::build).
@@ -155,7 +155,8 @@ fn parse_relays(addresses: Vec<Multiaddr>) -> Result<Vec<(PeerId, Multiaddr)>, E
 
 /// Starts to accept inbound streams of one of the program's protocols.
 fn offer(streams: &Streams, name: StreamProtocol) -> Protocol<()> {
-    // The program runs the tasks of its streams, so the limit on tasks is the least possible.
+    // The program runs its own tasks for these streams, so the limit on tasks is the minimum, 1. `false`
+    // delays offering the protocol, because `with_share` has to set the limit per peer first.
     let mut protocol = Protocol::new(streams, name, 1, false).with_share(WAITING_STREAMS);
     protocol.offer(true);
     protocol

@@ -1,4 +1,4 @@
-//! The byte streams of the program's protocols.
+//! The byte streams of the protocols of the program that uses the endpoint.
 
 use std::{
     io,
@@ -12,14 +12,15 @@ use super::peers::CircuitHold;
 
 /// An encrypted, reliable byte stream to a peer.
 ///
-/// A stream stays on the connection on which it was opened. So a relayed stream stays relayed when its peer
-/// becomes direct, and is subject to the relay's limits. The relayed connection is closed some seconds after
-/// its last stream was dropped.
+/// A stream stays on the connection on which it was opened. So a relayed stream stays relayed, and subject to
+/// the relay's limits, even after a direct connection to its peer is made. The relayed connection is then
+/// closed some seconds after its last stream was dropped.
 ///
 /// Flush what the peer has to see at once. Closing the stream ends only the writing direction.
 #[derive(Debug)]
 pub struct Stream {
     inner: libp2p::Stream,
+    /// Keeps the relayed connections to the peer open while this stream exists.
     _circuit: Option<CircuitHold>,
 }
 

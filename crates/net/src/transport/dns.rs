@@ -70,6 +70,7 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Self {
+        // On Android, Termux keeps both files under `$PREFIX`.
         let [resolv_conf, hosts] = system::files(std::env::var_os("PREFIX").unwrap_or_default().as_ref());
         Config { resolv_conf, hosts, port: 53, try_timeout: limits::DNS_TRY_TIMEOUT }
     }
@@ -129,7 +130,7 @@ impl<T> Transport<T> {
     }
 
     fn with_inner<R>(&self, call: impl FnOnce(&mut T) -> R) -> R {
-        // A panic while the lock was held came from `inner`, which may panic again.
+        // A poisoned lock is ignored. Only `inner` can have panicked under it, and at worst it panics again.
         call(&mut self.inner.lock())
     }
 }
@@ -141,7 +142,8 @@ where
     T::Output: Send,
     T::Error: Send,
 {
-    /// Dials an address with a name. See [`Attempt::run`] for `is_wanted`.
+    /// Dials an address with a name. A connection that `is_wanted` rejects is returned only if no other
+    /// address connects; see [`Attempt::run`].
     fn dial_name(
         &self,
         addr: Multiaddr,

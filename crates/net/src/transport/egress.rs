@@ -4,7 +4,7 @@
 //! The TCP and UDP sockets look up each destination in their node's [`UplinkTable`], so everything above them
 //! sees plain IPv4. `nat::uplinks` fills the table, and probes the uplink when the sockets report that
 //! nothing comes back. A lookup only loads an atomic flag, unless a NAT64 is in use or the table lists
-//! several uplinks; then it takes a lock. An uplink that has been removed may still be listed.
+//! several uplinks; then it takes a lock.
 
 use std::{
     io::{self, IoSlice},
@@ -54,7 +54,8 @@ pub(crate) struct Table {
     pub(crate) default: Egress,
     /// This machine's address on the uplink that such packets take.
     pub(crate) active: Option<IpAddr>,
-    /// All uplinks, including at most one that has been removed. Empty unless that makes several.
+    /// All uplinks, and at most one former uplink that has been removed. The list is left empty if it would
+    /// have only one entry, since there is no choice to make then.
     pub(crate) exits: Vec<Exit>,
     /// Destinations with routes of their own, which are left to the kernel.
     pub(crate) routed: Vec<scope::Prefix>,
@@ -85,8 +86,9 @@ struct Silence {
 }
 
 impl Silence {
-    /// Records a sent packet, and returns whether the silence has lasted too long. A packet that is not
-    /// followed by a retransmission was an acknowledgement, and does not count.
+    /// Records a sent packet, and returns whether the silence has lasted too long. If no further packet
+    /// follows within `UPLINK_REPEAT`, the last one is taken to have needed no answer, as an acknowledgement
+    /// does not, and the silence is measured anew.
     fn on_sent(&mut self, now: Instant) -> bool {
         let repeated = self.sent.filter(|(_, latest)| now - *latest < limits::UPLINK_REPEAT);
         let first = repeated.map_or(now, |(first, _)| first);
@@ -121,9 +123,9 @@ struct Shared {
 #[derive(Clone)]
 pub struct UplinkTable(Arc<Shared>);
 
-/// Returns the process-wide table for transports and sockets that are created without a node. Their
-/// constructors were published without a parameter for a table, but their sockets still have to follow the
-/// choice of the program's `Uplinks`.
+/// Returns the process-wide table for transports and sockets that are created without a node. Their public
+/// constructors take no table, and must stay compatible. Sharing this one lets their sockets follow the
+/// egress that the program's `nat::uplinks::Uplinks` chooses.
 impl Default for UplinkTable {
     fn default() -> Self {
         static STANDALONE: LazyLock<UplinkTable> = LazyLock::new(UplinkTable::separate);
@@ -269,6 +271,7 @@ pub(crate) fn send_opener(
 
 /// Appends a `struct cmsghdr` and its data (cmsg(3)).
 pub fn add_control(control: &mut Vec<u8>, level_and_type: [u32; 2], data: &[u8]) {
+    // The header is the total length as a `usize`, and then the level and the type in 4 bytes each.
     control.extend_from_slice(&(size_of::<usize>() + 8 + data.len()).to_ne_bytes());
     control.extend_from_slice(level_and_type.map(u32::to_ne_bytes).as_flattened());
     control.extend_from_slice(data);

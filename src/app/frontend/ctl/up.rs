@@ -6,8 +6,7 @@
 //!
 //! The user may also pass an *invitation*, which lets the node join a private room, or a *pairing code*,
 //! which makes it a contact of another node. A private room has a *roster*, the list of its members, which
-//! its *owners* maintain. An invitation can instead make the node a *leaf*, which takes part in the room only
-//! through one member (its *hub*), or a *keeper*, which stores the room's messages but cannot read them.
+//! its *owners* maintain.
 //!
 //! `Kind` tells the service managers apart: OpenWrt's procd, the system's or the user's systemd, or none.
 
@@ -146,6 +145,7 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
 pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), CtlError> {
     let setup = Setup::new(Up { state_dir, json, ..Up::default() }, spawn)?;
     let service = &setup.service;
+    // Refuse if `--state-dir` names other state files (`kept`) than those of the user's service.
     if let Some(dir) = &setup.args.state_dir
         && service.kind == Kind::User
         && setup.with_file(NodeOptions::default())?.kept != setup.with_file(setup.options())?.kept
@@ -249,7 +249,8 @@ impl Setup {
     fn check_owner(&self, given: Config) -> Result<(), CtlError> {
         let service = &self.service;
         if service.kind != Kind::Procd {
-            // Where there is a service, `--state-dir` is no sign that sudo was deliberate, so ignore it.
+            // `sudo` may have been used by mistake, and `--state-dir` shows that it was meant. That does not
+            // hold on a machine with a service manager, so the options are ignored there.
             let options = if service.kind == Kind::None { self.options() } else { NodeOptions::default() };
             // Ignore an invalid file: `down` has to work despite it, and `up` reports it later.
             service.check_owner(&self.with_file(options).unwrap_or(given))?;
@@ -302,6 +303,7 @@ impl Setup {
         let options = &ReadOptions::of(&config.source).all;
         let socket = match &config.control {
             ControlSocket::At(path) => Some(path.clone()),
+            // The option `control` is given but names no path, so it is `off`.
             _ if options.control.is_some() => None,
             _ if self.service.kind != Kind::None => self.service.socket(),
             ControlSocket::Usual(path) if options.state_dir.is_none() => Some(path.clone()),
@@ -432,14 +434,15 @@ impl Setup {
         if !has(&["remember"]) {
             lines.push("remember".into());
         }
-        // With any of these the node joins no room by default, and the user may have named a public one.
+        // `no-public-rooms` is not added if the file has any of these options. With them, the node joins no
+        // room by default anyway, and the line would forbid a public room that the user may have named.
         if !has(&["public-rooms", "room", "room-file", "mqtt", "plain"]) {
             lines.push("no-public-rooms".into());
         }
         for (name, value) in self.given() {
             let is_there = match name {
-                // Add no line unless the file has another nickname. Without a line the node remembers its
-                // name, and `warren nick` can change it.
+                // A `nick` line is added only to replace another nickname in the file. Without such a line
+                // the node remembers its name itself, and `warren nick` can change it.
                 "nick" => options.nick.as_ref().is_none_or(|nick| nick == value),
                 "bootstrap" => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
                 "mainline-node" => options.mainline_node.iter().any(|node| node == value),
@@ -474,7 +477,8 @@ impl Setup {
             client.ask(&Object::command("nick").text("nick", nick))?;
         } else if is_nameless && let Some(host) = &host {
             match client.ask(&Object::command("nick").text("nick", host)) {
-                // A leaf keeps the name under which it is enrolled.
+                // A *leaf*, which takes part in a room only through one member, keeps the name that this
+                // member has given it. It refuses another nickname with the code `contact`.
                 Err(CtlError::Refused(refusal)) if refusal.is("contact") => {}
                 result => _ = result?,
             }
@@ -540,7 +544,8 @@ impl Setup {
             }
             return Ok(());
         };
-        // This does the same as `warren join INVITATION`. The closure declines to start a temporary node.
+        // This does the same as `warren join INVITATION`: `0` is the index of that command's first argument.
+        // The closure declines to start a temporary node.
         orders::run(
             &Ctl { control, json, ..Ctl::default() },
             "join",
@@ -548,6 +553,7 @@ impl Setup {
             |_| Err(String::new()),
         )?;
         if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf) {
+            // This node has become a *leaf*, which takes part in the room only through one member, its *hub*.
             return hub::await_link(client, &invitation.room);
         }
         let _waiting = waiting(&"a member of the room");
@@ -558,6 +564,7 @@ impl Setup {
             })
         };
         if invitation.secret.as_ref().is_none_or(|secret| secret.role == Role::Keeper) {
+            // A *keeper* stores the room's messages but cannot read them. It does not wait for a member.
             return Ok(());
         }
         if !poll_until(limits::UP_MEETING, is_open) {

@@ -61,7 +61,8 @@ impl Link {
             }
             let Some(head) = &mut self.head else { return Poll::Ready(Ok(count)) };
             head.extend_from_slice(&buffer[..count]);
-            // A client waits for the answer before it sends more (RFC 6455, section 4.1).
+            // The request ends with an empty line. No MQTT bytes can follow it yet, since a client waits for
+            // the answer before it sends more (RFC 6455, section 4.1).
             if (head.ends_with(b"\r\n\r\n") || head.len() >= limits::WEBSOCKET_HEAD_BYTES)
                 && let (Some(io), Some(head)) = (self.io.take(), self.head.take())
             {
@@ -91,7 +92,8 @@ impl Link {
     pub(super) fn close(self, cx: &mut Context<'_>, buffer: &mut [u8]) {
         let Some(mut io) = self.io else { return };
         let _ = Pin::new(&mut io).poll_close(cx);
-        // Unread bytes make the system reset the connection, and the client may then miss the reason.
+        // Read and discard what has arrived. Unread bytes make the system reset the connection, and the
+        // client may then miss the last packet, which says why it was disconnected.
         let _ = Pin::new(&mut io).poll_read(cx, buffer);
     }
 }

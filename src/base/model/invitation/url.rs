@@ -16,7 +16,7 @@ const MAX_ENCODING_LAYERS: usize = 3;
 const ENCODED_PARAMETERS: [&str; 8] =
     ["%3fp%", "%3fp&", "%3fp#", "%3fp=", "%3fa%3d", "%3fa=", "%3fm%3d", "%3fm="];
 
-/// Whether a text begins with `warren:` whose colon is encoded.
+/// Whether a text begins with `warren:` whose colon is encoded once (`%3a`) or repeatedly (`%253a`).
 pub(super) fn has_encoded_scheme(text: &str) -> bool {
     let rest =
         text.split_at_checked("warren%".len()).filter(|(start, _)| start.eq_ignore_ascii_case("warren%"));
@@ -46,6 +46,8 @@ pub(super) fn without_slashes(name: &str, has_parameters: bool) -> &str {
 fn is_encoded(link: &str) -> bool {
     let Some(rest) = link.strip_prefix(SCHEME) else { return has_encoded_scheme(link) };
     let (word, rest_of_link) = split_word(rest);
+    // The scheme is plain, but the parameters may be encoded. If a plain `?` follows, they are not, and any
+    // `%3f` before it belongs to the room's name.
     !rest_of_link.starts_with('?')
         && (word.ends_with("%3fp") || ENCODED_PARAMETERS.iter().any(|start| word.contains(start)))
 }
@@ -54,9 +56,12 @@ fn is_encoded(link: &str) -> bool {
 fn decode_once(link: &str) -> Option<String> {
     let (word, rest_of_link) = split_word(link);
     if rest_of_link.starts_with('?') {
+        // The parameters are plain, so only the scheme and the name are decoded.
         return Some(decode_percent(word)? + rest_of_link);
     }
-    // A link within a link ends where the next parameter of the outer one begins.
+    // The invitation may be a parameter of an outer URL, and then ends at the first plain `&`. That `&`
+    // belongs to the outer URL if the invitation's own ones are encoded (`%26`), or if it does not begin one
+    // of the invitation's parameters.
     let is_outer = |at: &usize| {
         link[..*at].contains("%26") || !["&a=", "&m=", "&amp;"].iter().any(|own| link[*at..].starts_with(own))
     };

@@ -133,8 +133,8 @@ impl Writers {
         self.inquiries.wait().await;
     }
 
-    /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the batch that is
-    /// being sent. Returns whether an answer has come, so that the batch is worth another try.
+    /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the messages that
+    /// this node is trying to send. Returns whether an answer has come, so that sending is worth another try.
     pub(super) fn take_step(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
         match self.inquiries.step.get_mut().take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
@@ -146,6 +146,7 @@ impl Writers {
                 self.inquiries.answer(caller, stream, version.unwrap_or_default());
             }
             Some(Step::Answered(peer, subject, answer)) => {
+                // A version that is impossibly far ahead of the clock is void, and counts as 0.
                 let answer = answer.map(|version| version.unless_void(shared.log.history().now));
                 if let Some(writer) = waiting.and_then(|room| self.rooms.get_mut(room)) {
                     writer.on_answer(peer, subject, answer, shared.clocks.now());
@@ -165,11 +166,17 @@ impl Writers {
         let has_receiver = || {
             shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some())
         };
+        // Values can be learnt from a neighbour that does more than send, or from a *keeper*, which stores
+        // the room's messages without being able to read them. In a room with a keeper, any peer that
+        // receives the room's topic counts.
         let has_peer = shared.membership.receiving_neighbours(room) > 0
             || shared.membership.has_keeper(room) && has_receiver();
         let has_lost_peers = !has_peer && writer.connected_since.is_some();
         let now = shared.clocks.now();
         writer.connected_since = has_peer.then(|| writer.connected_since.unwrap_or(now));
+        // The values count as fetched once this node has compared its history with a neighbour's
+        // (`is_settled`), and either no further comparison is running or planned, or `HISTORY_TIMEOUT` has
+        // passed. They stay so until the node is alone again.
         writer.has_fetched_values = writer.connected_since.is_some_and(|connected_since| {
             writer.has_fetched_values
                 || state.wants_history

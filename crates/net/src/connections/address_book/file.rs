@@ -171,7 +171,8 @@ fn from_line(line: &str) -> Option<(PeerId, Multiaddr, u32)> {
     let addr: Multiaddr = words.next()?.parse().ok()?;
     let missed = words.find_map(|word| word.strip_prefix("missed=")).and_then(|n| n.parse().ok());
     let peer = peer_of(&addr)?;
-    // The limit without the peer ID is checked by the book.
+    // `ADDRESS_BYTES` applies to the address without its peer ID, and the book checks that. This rough check
+    // allows 64 more bytes for the ID.
     (addr.len() <= ADDRESS_BYTES + 64).then_some((peer, addr, missed.unwrap_or(0)))
 }
 

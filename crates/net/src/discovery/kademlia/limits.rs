@@ -11,12 +11,13 @@ use crate::limits::ADDRESS_BYTES;
 
 /// Maximum number of peers in the routing table, at about 1 kB each.
 ///
-/// The table of a network of a million nodes has [`DHT_BUCKET`] peers in about 17 buckets, in the public DHT 20.
+/// In a network of a million nodes, about 17 buckets fill up. Each holds [`DHT_BUCKET`] peers, or 20 peers in
+/// the public DHT.
 pub const DHT_TABLE: usize = 320;
 
 /// Maximum number of peers in the routing table whose public addresses share an IPv4 /24 or an IPv6 /48.
 ///
-/// An attacker has to pay for addresses: to fill a table takes as many prefixes as honest peers have.
+/// Addresses cost money, and this limit makes an attacker need many prefixes to fill a table.
 pub const DHT_PER_PREFIX: usize = 4;
 
 /// Number of consecutive failed dials after which a peer is removed from the routing table.
@@ -24,7 +25,7 @@ pub const DHT_FAILURES: u8 = 2;
 
 /// Maximum number of addresses of a peer in the routing table or in a record.
 ///
-/// QUIC and TCP over IPv4 and IPv6, in the LAN and outside.
+/// That allows for QUIC and TCP, each over IPv4 and IPv6, each in the LAN and outside.
 pub const DHT_ADDRESSES: usize = 8;
 
 /// Maximum number of provider records stored for other nodes. Each has up to 800 bytes, 1.6 MB in total.
@@ -32,8 +33,8 @@ pub const DHT_RECORDS: usize = 2048;
 
 /// Maximum number of providers stored for one key, and accepted from one response.
 ///
-/// A node needs only a few connections in a room (`ROOM_NEIGHBOURS`). The other providers stand in for those
-/// that have left by then.
+/// A node needs only a few connections in a room (`ROOM_NEIGHBOURS`). The other providers are spares, since
+/// some will have left the room by the time they are dialled.
 pub const DHT_PROVIDERS_PER_KEY: usize = 32;
 
 /// Maximum number of keys for which records of one provider are stored: as many as the provider may have
@@ -61,7 +62,8 @@ pub const DHT_QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Number of nodes that store a record.
 ///
-/// libp2p's 20 is for records that have to last 48 h; these are renewed three times before they expire.
+/// libp2p uses 20, for records that have to last 48 h. Fewer suffice here, since a record is renewed three
+/// times before it would expire.
 pub const DHT_REPLICATION: usize = 8;
 
 /// Size of a bucket of the routing table: Kademlia's k. BitTorrent's DHT uses 8 as well.
@@ -112,8 +114,8 @@ pub const DHT_REQUESTS: usize = 32;
 /// peer does not read: 2 MB in total.
 pub const DHT_SERVED: usize = 128;
 
-/// Maximum number of inbound streams served for one peer. In a small DHT all its queries ask this node, and
-/// older nodes do not wait for an announcement to finish.
+/// Maximum number of inbound streams served for one peer. In a small DHT, every query of that peer reaches
+/// this node, and nodes of older versions do not wait for an announcement to finish.
 pub const DHT_SERVED_PER_PEER: usize = 24;
 
 const _: () = assert!(DHT_KEY_BYTES <= ADDRESS_BYTES && DHT_PATHS > 1 && DHT_PATHS < 8);

@@ -11,28 +11,30 @@ pub(crate) const MAINLINE_VALUE_BYTES: usize = 1000;
 /// Number of nodes per IP family that store a value, and that an answer names: `K` of BEP 5.
 pub(crate) const MAINLINE_CLOSEST: usize = 8;
 
-/// Number of nodes that is enough to rely on. A lookup with fewer waits for late nodes, and is repeated
-/// sooner. If this many nodes have an ID that matches their address (BEP 42), at most this many others are
-/// used.
+/// Number of nodes near a slot that is enough to rely on. A lookup that has found fewer waits for overdue
+/// answers (see `MAINLINE_LATE`), and is repeated sooner.
+///
+/// It also limits the nodes whose ID does not match their address (BEP 42): if a lookup knows this many nodes
+/// whose ID does match, it uses at most this many of the others.
 pub(crate) const MAINLINE_ENOUGH: usize = MAINLINE_CLOSEST / 2;
 
 /// Maximum number of nodes per IP family that a lookup has yet to ask.
 pub(crate) const MAINLINE_CANDIDATES: usize = 24;
 
-/// Maximum number of nodes per IP family that a lookup takes from earlier lookups. They may all be dead,
-/// which delays it by three rounds of late queries.
+/// Maximum number of nodes per IP family that a lookup takes from earlier lookups. If they are all dead, the
+/// lookup loses three rounds: it asks four at a time, and moves on when their answers are overdue.
 pub(crate) const MAINLINE_SEEDS: usize = 12;
 
-/// Maximum number of NAT entries up to which a lookup that is not urgent may start. A carrier's NAT may allow
-/// a whole home as few as 1,000.
+/// Limit on the entries that this client's queries occupy in a NAT's table. Above it, only urgent lookups
+/// start. A carrier's NAT may allow a whole home as few as 1,000 entries.
 pub(crate) const MAINLINE_FLOWS: usize = 340;
 
 /// Maximum number of attempts of a get or put that does not get near its slot, or of a put that loses against
 /// another writer.
 pub(crate) const MAINLINE_TRIES: u8 = 3;
 
-/// Bounds on the time after which a query is late, which is twice the average round trip. Other nodes are
-/// then asked.
+/// A query is *late* if it has no answer after twice the average round trip, and other nodes are then asked.
+/// These are the lower and the upper bound on that time.
 pub(crate) const MAINLINE_LATE: [Duration; 2] = [Duration::from_millis(300), Duration::from_millis(1500)];
 
 const _: () = assert!(MAINLINE_SEEDS <= MAINLINE_CANDIDATES);

@@ -101,6 +101,7 @@ impl Query {
         let name = name.to_ascii_lowercase();
         let mut packet = Packet::new_query(id);
         packet.set_flags(PacketFlag::RECURSION_DESIRED);
+        // `false` leaves out mDNS's flag that asks for a unicast response.
         packet.questions.push(Question::new(
             Name::new_unchecked(&name),
             kind.code().into(),
@@ -130,11 +131,13 @@ impl Query {
         const TRUNCATED: u8 = 0x02;
         const CODE: u8 = 0x0f;
 
-        // A reply repeats the query's ID and its question, which an attacker has to guess. Servers may change the case
-        // of the name; no other byte of a question can be mistaken for a letter.
+        // A reply repeats the query's ID and its question, which an attacker has to guess. Servers may change
+        // the case of the name, so case is ignored. That is safe for the whole question, since its length,
+        // type and class bytes never have the value of a letter.
         let Some((head, rest)) = reply.split_first_chunk::<HEADER>() else { return ParsedResponse::Stray };
         let question = &self.bytes[HEADER..];
         let code = head[FLAGS + 1] & CODE;
+        // The first count in the header is the number of questions.
         let fits = match head[COUNTS..COUNTS + 2] {
             [0, 1] => rest.get(..question.len()).is_some_and(|theirs| theirs.eq_ignore_ascii_case(question)),
             // A server that does not understand a query need not repeat it.
@@ -159,11 +162,12 @@ impl Query {
     fn records(&self, reply: &[u8]) -> Option<Vec<Record>> {
         // Work on a copy whose header announces only a limited number of entries.
         let mut reply = dns::bounded(reply)?;
-        // The sections after the answers are not needed, so errors in them are ignored.
+        // The sections after the answers are not needed. Zeroing their counts, which follow the two-byte
+        // counts of questions and answers, makes the parser skip them and any errors in them.
         reply[COUNTS + 4..HEADER].fill(0);
         let Packet { questions, answers, .. } = Packet::parse(&reply).ok()?;
         let mut owner = &questions.first()?.qname;
-        // Each alias is a record of its own, so a longer chain is a cycle.
+        // Each alias is a record of its own, so a chain with more steps than there are answers is a cycle.
         for _ in 0..=answers.len() {
             let mut records = Vec::new();
             let mut alias = None;

@@ -24,8 +24,9 @@ use crate::{
     engine::rooms::series::{BATCH, Value},
 };
 
-/// A session's subscriptions may use the budget for retained messages divided by this, if that is more than
-/// their fixed limit. All sessions together may use twice as much.
+/// Lets the limits on subscriptions grow with the memory budget for retained messages. One session may use
+/// `max(MQTT_SUBSCRIPTION_BYTES, budget / 8)` bytes, and all sessions together
+/// `max(MQTT_SUBSCRIPTION_BYTES_ALL, 2 * budget / 8)`.
 const SUBSCRIPTION_BUDGET_DIVISOR: usize = 8;
 
 // Reason codes that do not end a connection (2.4).
@@ -80,16 +81,18 @@ impl Broker {
         value: &Value<'_>,
         is_retained: bool,
     ) -> Result<Arc<Publication>, Reason> {
-        // As in mosquitto, an expiry of 0 means that the message does not expire.
+        // As in mosquitto, an expiry of 0 means that the message does not expire, so that property is
+        // removed. No property has the identifier 0, so `write_without(0, ..)` copies them all.
         let mut properties = Vec::new();
         let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
         Properties(value.properties)
             .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
-        // A *mark* is a first property by which brokers recognise a client (see `mark.rs`), and clients must
-        // not set one. Remove the will delay before stripping marks. Otherwise a forged mark behind the delay
-        // would become the first property later.
+        // A *mark* is a property in the first position by which brokers recognise a client (see `mark.rs`).
+        // Clients must not set one, so leading marks are stripped. The will delay is removed first: otherwise
+        // a forged mark could hide behind it, and move to the front when the delay is removed later.
         Properties(&std::mem::take(&mut properties)).write_without(packet::WILL_DELAY, &mut properties);
         let value = &Value { properties: mark::strip(&properties), ..*value };
+        // The subject `BATCH` is reserved for the room's messages that hold several values.
         match value.qos {
             3.. => Err(Reason::Malformed),
             _ if !packet::is_topic(value.subject) || value.subject == BATCH => Err(Reason::Topic),
@@ -143,6 +146,8 @@ impl Broker {
                     return Err(Reason::Malformed);
                 }
                 if from.is_bridge {
+                    // The client is a mosquitto bridge: another broker, which must not get its own messages
+                    // back, and needs the retain flag unchanged.
                     options |= NO_LOCAL | RETAIN_AS_PUBLISHED;
                 }
                 wildcards += usize::from(packet::has_wildcard(filter));
@@ -153,6 +158,7 @@ impl Broker {
                     Ok(filter) => self.subscribe(Subscription { filter, options, id }, slot)?,
                     Err(_) => INVALID_FILTER,
                 };
+                // Before MQTT 5, `FAILURE` is the only error code.
                 answer.push(if from.is_v5 { code } else { code.min(FAILURE) });
             } else {
                 let existed = self.sessions[slot].subscriptions.set(filter, None);
@@ -178,6 +184,8 @@ impl Broker {
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
         let share = self.retained.budget / SUBSCRIPTION_BUDGET_DIVISOR;
+        // Once all sessions together have reached their limit, each may use only an equal part of the fixed
+        // total.
         let max = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
             limits::MQTT_SUBSCRIPTION_BYTES.max(share)
         } else {
@@ -197,7 +205,8 @@ impl Broker {
         {
             return Err(Reason::Quota);
         }
-        // Messages that the session has yet to read from the room's log do not count for a new filter.
+        // A session that lags behind reads its messages from the room's log later. A new filter must not
+        // apply to those that are already in the log.
         session.queue.deferred.on_subscribe(new.filter.as_str(), is_new, self.log.end());
         // The option Retain Handling: 0 means always, 1 only for a new subscription, and 2 never.
         let retain_handling = new.options >> 4;

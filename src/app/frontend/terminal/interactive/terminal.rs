@@ -52,7 +52,8 @@ impl Terminal {
         modes.input_modes -= InputModes::ICRNL | InputModes::IXON;
         modes.special_codes[SpecialCodeIndex::VMIN] = 1;
         modes.special_codes[SpecialCodeIndex::VTIME] = 0;
-        // Ctrl-Z is a key, since the terminal has to be restored first. Ctrl-C still is a signal.
+        // Make Ctrl-Z an ordinary key, so that `suspend` can restore the terminal before the process stops.
+        // Ctrl-C still raises a signal.
         modes.special_codes[SpecialCodeIndex::VSUSP] = 0;
         termios::tcsetattr(&self.terminal, OptionalActions::Drain, &modes)?;
         self.write(BRACKETED_PASTE_ON);

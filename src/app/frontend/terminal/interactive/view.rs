@@ -35,7 +35,7 @@ pub(super) struct View<'a> {
     is_asking: bool,
     /// The number of the transfer whose progress bar precedes the prompt, and that bar.
     progress: Option<(u64, String)>,
-    /// The IDs of the messages that wait in the outbox, each with whether it was reported as waiting.
+    /// The IDs of the messages that wait in the outbox, each with whether the user was told why it waits.
     waiting: Vec<(u64, bool)>,
 }
 
@@ -67,7 +67,8 @@ impl<'a> View<'a> {
         match item {
             Item::Event(event) => self.on_event(event),
             Item::Missed(_) => {
-                // The dropped events may include delivery receipts.
+                // This frontend has lagged and lost events. They may have reported deliveries, so the list of
+                // waiting messages can no longer be trusted.
                 self.waiting.clear();
                 Some(format_item(item, self.style))
             }
@@ -92,7 +93,8 @@ impl<'a> View<'a> {
                 render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
             }
             // `is_quiet` means that the terminal hides details. A member announces its name a moment after it
-            // joins, and one line for both events is enough.
+            // joins, and one line for both events is enough. So the nameless join is hidden, the first name
+            // is shown as the join, and a member that leaves without ever having had a name is hidden too.
             Event::MemberJoined { nick: None, .. } if self.style.is_quiet => None,
             Event::MemberRenamed { room, peer, nick }
                 if self.style.is_quiet && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
@@ -122,8 +124,9 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Tracks a message in the outbox, and returns the text to show. The prompt counts all waiting messages,
-    /// but only one that is held up or dropped is reported individually.
+    /// Tracks a message in the outbox, and returns the text to show. The prompt counts all waiting messages.
+    /// A single one is reported only when it first has a reason to wait, when it is delivered after such a
+    /// report, and when it is dropped.
     fn on_line(&mut self, line: &OutboxLine, event: &Event) -> String {
         let known = self.waiting.iter().position(|(id, _)| *id == line.id);
         let was_shown = known.is_some_and(|at| self.waiting.remove(at).1);
@@ -204,7 +207,8 @@ impl<'a> View<'a> {
 /// Whether a text contains a name as a whole word, ignoring case.
 fn mentions(text: &str, name: &str) -> bool {
     let [text, name] = [text, name].map(|text| text.chars().flat_map(char::to_lowercase).collect::<String>());
-    // Scripts without case, such as Chinese, may have no spaces between their words.
+    // Only a letter with case, or a digit, continues a word. Scripts without case, such as Chinese, may have
+    // no spaces between their words.
     let continues = |c: char| c.is_lowercase() || c.is_ascii_digit();
     text.match_indices(&name)
         .any(|(at, _)| !text[..at].ends_with(continues) && !text[at + name.len()..].starts_with(continues))

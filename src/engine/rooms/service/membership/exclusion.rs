@@ -3,8 +3,8 @@
 //! excluded. The reasons for that are also reported as *faults*, the standing problems that the node shows.
 //!
 //! An owner *lists* a member in the *roster*, which is part of the room's signed *notice*. An *ephemeral*
-//! member is never listed, and is a member only until its invitation expires. A *hold* is a state in which
-//! writing is unsafe. A room is *closed* while this node cannot read it.
+//! member is never listed, and is a member only until its invitation expires. A room is *closed* while this
+//! node cannot read it.
 
 use std::time::{Duration, Instant};
 
@@ -35,9 +35,10 @@ pub(crate) enum Exclusion {
     EphemeralExpired,
     /// The roster has no free entry.
     Full,
-    /// Only the entries of removed members are free. Members that run 0.2 or 0.3 count those entries as used.
+    /// Only the entries of removed members are free. Members that run warren 0.2 or 0.3 count those entries
+    /// as used, so this node waits until an owner gives it one.
     AwaitsOwner,
-    /// Writing is unsafe for now, as during a dispute between owners.
+    /// The room is on *hold*: writing is unsafe for now, as during a dispute between owners.
     Held(Hold),
 }
 
@@ -105,6 +106,7 @@ impl Membership {
         self.room_names().iter().filter(|room| self.privacy.is_confidential(room)).any(|room| {
             match self.privacy.keys.get(room) {
                 Some(access) => !access.lists(&self.local) && !access.is_ephemeral(),
+                // The room is still closed, so this node waits to be let in, unless it has been refused.
                 None => self.privacy.keys.why_refused(room).is_none(),
             }
         })
@@ -141,8 +143,8 @@ impl Membership {
         }
     }
 
-    /// Whether an online owner may lift an exclusion in a moment. A message waits only then, since a waiting
-    /// message blocks all rooms.
+    /// Whether an online owner may lift an exclusion in a moment. Only then does an outgoing message wait
+    /// instead of being refused, since a waiting message blocks sending in all rooms.
     pub(crate) fn may_end_soon(&self, room: &Room, exclusion: Exclusion, clocks: &Clocks) -> bool {
         exclusion == Exclusion::AwaitsOwner
             || self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
@@ -244,8 +246,8 @@ impl Membership {
 }
 
 /// Describes the fault of a room whose recovery key is not verified. That key belongs to the *recovery code*,
-/// a secret that makes its holder an owner. `is_sealed` is set if the notice encrypts the room's key to the
-/// unverified key.
+/// a secret that makes its holder an owner. `is_sealed` is set if the notice contains the room's key,
+/// encrypted so that the holder of the unverified key can read it.
 fn describe_unverified_key(room: &Room, is_sealed: bool) -> String {
     let harm = if is_sealed {
         "a stranger may be able to read the room"

@@ -56,6 +56,7 @@ impl<'a> RosterEditor<'a> {
         let roster = self.membership.roster(room, self.clocks)?;
         let device = current_device(&roster, peer)?;
         if device.is_ephemeral {
+            // A node that is no owner gets that refusal instead of the advice below.
             self.membership.privacy.keys.owner_access(room)?;
             return Err(Refusal::Private(format!(
                 "{peer} is an ephemeral member, which has no entry in the roster that could hold the name '{name}'; name all \
@@ -102,6 +103,7 @@ impl<'a> RosterEditor<'a> {
                 }
             }
         }
+        // Fails unless this node is an owner.
         self.membership.privacy.keys.owner_access(room)?;
         if let Some(owner) = peers.iter().find(|peer| access.is_other_owner(peer)) {
             // Removing an owner replaces the owners' shared key, which is possible only a limited number of
@@ -140,8 +142,8 @@ impl<'a> RosterEditor<'a> {
 
     /// Prolongs the invitation that a pairing has delivered, if this node's clock is wrong.
     ///
-    /// Both ends disregard the invitation's date only briefly and in memory, so a power cut before the guest
-    /// is listed would otherwise lock the guest out.
+    /// Right after a pairing, both ends ignore the invitation's expiry, but only briefly and only in memory.
+    /// Without the prolongation, a power cut before the new device is in the roster would lock it out.
     pub(crate) fn secure_paired_invitation(&mut self, name: &Room, id: InvitationId) {
         if self.clocks.hybrid().fault().is_some() {
             self.membership.privacy.keys.prolong_invitation(name, id, self.clocks.tick());
@@ -150,6 +152,7 @@ impl<'a> RosterEditor<'a> {
 
     /// Gives a room its first recovery code, with which its holder can later become an owner.
     pub(crate) fn make_recovery_code(&mut self, room: &Room) -> Result<RecoveryCode, Refusal> {
+        // This call only checks that the room has a roster.
         self.membership.roster(room, self.clocks)?;
         self.membership.privacy.keys.make_code(room, self.clocks.tick())
     }

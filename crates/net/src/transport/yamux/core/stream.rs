@@ -81,9 +81,11 @@ impl StreamState {
         StreamState { opening_flag: ACK, ..StreamState::outbound() }
     }
 
-    /// Returns the bytes of memory that the unread and the unsent data take.
+    /// Returns the bytes of memory that this stream takes from the budget. Despite the name, that includes
+    /// the unsent data as well as the unread.
     pub(super) fn unread(&self) -> usize {
-        // This runs for all streams at each call of any stream, and most have nothing to send.
+        // The check for an empty queue is for speed: every operation on a stream calls this for all streams,
+        // and most have nothing to send.
         self.unread.memory()
             + if self.unsent.is_empty() { 0 } else { self.unsent.iter().map(Vec::capacity).sum() }
     }
