@@ -60,12 +60,14 @@ pub(crate) struct Waiting {
 
 /// Prints what a command is waiting for, if the wait takes long and standard error is a terminal.
 pub(crate) fn waiting(what: &dyn Display) -> Waiting {
+    // The commands that wait are almost all clients of the control socket, so other builds omit the message.
     let alive = (features::CONTROL.is_built && io::stderr().is_terminal()).then(|| Arc::new(()));
     if let Some(alive) = alive.clone() {
         let line = format!("waiting for {what}");
-        // Without a thread the command waits in silence.
+        // If no thread can be started, the command waits without the message.
         let _ = on_thread::detach(move || {
             thread::sleep(limits::SILENT_WAIT);
+            // The other reference is the guard's, so the command is still waiting.
             if Arc::strong_count(&alive) > 1 {
                 print_error(&line);
             }

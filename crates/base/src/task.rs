@@ -12,7 +12,8 @@ pub fn spawn(executor: &Executor<'static>, task: impl Future<Output = ()> + Send
     spawn_boxed(executor, Account::current(), Box::pin(task))
 }
 
-/// Spawns a boxed task whose allocations are charged to `account`.
+/// Spawns a boxed task. In a build with heap accounting (the feature `accounts`), the memory that the task
+/// allocates is counted under `account`.
 pub fn spawn_boxed(executor: &Executor<'static>, account: Account, task: Boxed<()>) -> Task<()> {
     if accounts::IS_BUILT { executor.spawn(account.charging(task)) } else { executor.spawn(task) }
 }

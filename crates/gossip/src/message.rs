@@ -16,7 +16,7 @@ pub type MessageId = [u8; 32];
 #[derive(Debug)]
 pub struct Message {
     id: MessageId,
-    /// A length-prefixed RPC that contains only this message.
+    /// The bytes to write to a peer: a length-prefixed gossipsub packet (an RPC) with only this message.
     frame: Box<[u8]>,
     /// The position of the message's data in `frame`.
     data: Range<usize>,

@@ -51,7 +51,8 @@ pub trait DescribePeer<Nick, Info> {
     fn describe(peer: PeerId, entry: &ConnectedPeer, nick: Option<Nick>) -> Info;
 }
 
-// Callers may rely on deref coercion, which does not apply to a generic parameter.
+// Lets callers pass a reference to an `Arc` or another pointer to the configuration. With the former concrete
+// parameter, deref coercion allowed that, but it does not apply to a generic one.
 impl<P: Deref<Target: NodeConfig>> NodeConfig for P {
     fn access_lists(&self) -> AccessLists {
         (**self).access_lists()

@@ -55,6 +55,7 @@ impl<'a> Line<'a> {
         let name = self.name.as_str();
         let own = row(&self.name);
         let rows = [own, row(&format!("no-{name}"))];
+        // The first element is the option's row if the option takes a value, and `None` for a switch.
         match (own.filter(|at| TABLE[*at].value.is_some()), self.value) {
             _ if name.is_empty() => Err("the name of an option is missing".into()),
             _ if name.starts_with(['[', '-', '*', '{']) => {
@@ -133,9 +134,11 @@ impl<'a> Line<'a> {
         // `check` cannot validate these two options without the other lines, but neither may contain blanks.
         let has_forbidden_blank =
             matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
+        // A comma in an invitation (`warren:...`) does not make a list.
         let is_list = list.is_some()
             || repeats && without_trailers.contains(',') && !without_trailers.contains("warren:");
         if !has_forbidden_blank && add(value).is_ok() {
+            // In `operator room #ops`, the `#` after the word `room` begins a room's name, not a comment.
             let is_ambiguous = is_list || without_trailers != value && !without_trailers.ends_with("room");
             return Ok(is_ambiguous.then_some(value));
         }

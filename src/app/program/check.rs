@@ -104,9 +104,10 @@ impl Findings {
         }
         let names =
             ["contacts", "paired-rooms", "private-rooms.names", "remembered", "runs", "mqtt-sessions"];
+        // State files that have no field in `Kept`, and so are not in `Kept::all`.
         let later = names.map(|name| kept.named(name));
-        // These files are replaced, not modified, so read access is enough. `history` is skipped, since it
-        // may be the directory of `--history`.
+        // These files are replaced, not modified, so read access is enough. `kept.history` is skipped, since
+        // the same path may be the directory of `--history`.
         for path in kept.all().into_iter().chain(&later).filter(|path| **path != kept.history) {
             self.record("the state file", path, check_file(path, Access::READ_OK), is_needed);
         }
@@ -120,6 +121,8 @@ impl Findings {
     /// Checks the history's directory, and warns if a start would delete messages because of `--keep`.
     fn history(&mut self, config: &Config) {
         let kept = config.kept.as_ref();
+        // A node that remembers its rooms across restarts stores their history here, unless `--history` is
+        // given.
         let conversation = if config.remembers { kept.map(|kept| kept.named("conversation")) } else { None };
         let Some(dir) = config.history.as_ref().or(conversation.as_ref()) else { return };
         let may_be_input_history = kept.is_some_and(|kept| kept.history == *dir);
@@ -176,7 +179,8 @@ impl Findings {
 
     /// Runs `examine` on a thread with a time limit, and returns whether the disk responded.
     ///
-    /// A service checks its options before it starts, and must be able to start while such a disk hangs.
+    /// A service checks its options before it starts, so the check must not hang with a disk that the node
+    /// can start without. A disk that does not respond is recorded as a problem.
     fn on_optional_disk(
         &mut self,
         what: &str,

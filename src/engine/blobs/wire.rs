@@ -12,13 +12,15 @@
 //! asker    a piece's number u16          as often as it likes, and without waiting; 65535: it has all
 //! holder   the piece
 //! ```
-//! Each of these messages is prefixed with its length, a u16. Numbers are big-endian, and `body` is a size
-//! u32 and a hash. No body is named until both sides have proved their access to the room.
+//! The *asker* opens the stream, and the *holder* answers. Lines 3 and 4 show the two kinds of question side
+//! by side: 0 requests a body, and 1 is an offer. Each of these messages is prefixed with its length, a u16.
+//! Numbers are big-endian, and `body` is a size u32 and a hash. No body is named until both sides have proved
+//! their access to the room.
 //!
-//! The second kind of question is an offer. A keeper, which stores a private room's history without its key,
-//! cannot read references. It learns from offers what to fetch: the size, the hash of the encrypted pieces,
-//! the time that the frame shows anyway, and whether the value is retained or replaced. Any other peer only
-//! answers, which tells a publisher when it may leave.
+//! An *offer* lists bodies. A keeper, which stores a private room's history without its key, cannot read
+//! references. It learns from offers what to fetch: the size, the hash of the encrypted pieces, the time
+//! (which the encrypted message shows anyway), and whether the value is retained or replaced. Any other peer
+//! only answers with its statuses, which tell a publisher when it may leave.
 
 use std::{
     collections::VecDeque,
@@ -265,6 +267,8 @@ impl Window {
         self.fastest = self.fastest.min(time);
         let micros = |time: Duration| time.as_micros() as u64;
         let allowed = micros(self.fastest + BODY_QUEUE);
+        // `under_way` pieces took `time`, so `fitting` pieces would take `allowed`. The window shrinks to
+        // that at once, but grows by at most one for each piece.
         let fitting = (under_way as u64 * allowed).div_ceil(micros(time).max(1));
         self.size = (self.size + 1).min(fitting.min(BODY_WINDOW as u64) as usize);
     }

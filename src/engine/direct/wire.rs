@@ -9,7 +9,8 @@
 //! | `letter` | `owner` | the request |
 //! |---|---|---|
 //! | an envelope | | delivers a letter of the requesting peer |
-//! | a sealed envelope | a peer ID | deposits a letter in that peer's mailbox; to that peer itself, its mailbox hands it over |
+//! | a sealed envelope | another peer's ID | deposits a letter in that peer's mailbox |
+//! | a sealed envelope | the answering peer's ID | comes from that peer's mailbox, and hands a stored letter over |
 //! | | a peer ID | asks whether this is that peer's mailbox |
 //! | | | says that the requesting peer is typing |
 //!
@@ -131,6 +132,7 @@ pub(super) fn sign_with_header(
     at: (Timestamp, &Header),
     text: String,
 ) -> Option<Vec<u8>> {
+    // `seal_at` only signs. The encryption for a mailbox is in `Card::deposit`.
     envelope::seal_at(key, &to.to_base58().parse().ok()?, nick, at, &Body::Letter(text)).ok()
 }
 

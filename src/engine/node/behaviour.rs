@@ -48,7 +48,8 @@ pub(super) struct Behaviour {
 }
 
 impl Behaviour {
-    /// Changes the limits of the relay, if this node is one.
+    /// Changes the limits of the relay, if this node is a public one. A relay that serves only the members of
+    /// its private rooms has fixed limits.
     pub(super) fn set_relay_limits(&mut self, config: &Config) {
         if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
             relay.set_limits(config.relay_limits);
@@ -105,8 +106,8 @@ impl Behaviour {
         if features::HAS_BROWSERS { self.upkeep.browsers.all(local, &is_used) } else { Vec::new() }
     }
 
-    /// Gives a relay the budget for received data that has not been read yet. Each circuit adds to the
-    /// budget.
+    /// Gives a public relay the memory budget for received data that has not been read yet. The relay raises
+    /// the budget for each circuit.
     pub(super) fn set_unread_budget(&mut self, budget: Arc<Budget>) {
         if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
             relay.set_unread(budget);
@@ -168,7 +169,8 @@ impl Behaviour {
         }
     }
 
-    /// Notifies admission of the peers that gain or lose their reservations and circuits.
+    /// Tells `admission` which peers gain or lose their reservations and circuits at this relay, since it
+    /// exempts one connection of each such peer from its limits.
     pub(super) fn on_relay_server(&mut self, event: relay::server::Event) {
         match event {
             relay::server::Event::Holds(peer) => self.admission.hold(peer),

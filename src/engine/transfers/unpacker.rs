@@ -69,6 +69,8 @@ impl Unpacker {
     /// Unpacks the next bytes of the archive below `root`. `group_mode` is passed to [`apply_traits`].
     pub(super) fn write(&mut self, root: &File, group_mode: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
+            // The length of the head. Until the fixed part is complete, the path counts as empty. The last
+            // two bytes of that part are the path's length, which `number` decodes.
             let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
             if length > FIXED_BYTES + FILE_PATH_BYTES {
                 return Err(malformed());
@@ -87,6 +89,7 @@ impl Unpacker {
             let left = size.checked_sub(self.written).ok_or_else(malformed)?;
             let (part, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
             match entry {
+                // A file. Here `is_archive` means a folder or a bundle.
                 Entry::Present(traits) if !traits.kind.is_archive() => {
                     let open_entry = self.add_to_file(root, &path, part)?;
                     if self.written < size {
@@ -95,13 +98,16 @@ impl Unpacker {
                     }
                     self.end_file(open_entry, &path, traits, group_mode)?;
                 }
+                // Only a file has contents, or can be dropped.
                 _ if size > 0 || self.drop_reason.is_some() => return Err(malformed()),
                 Entry::Present(FileMetadata { kind: Kind::Bundle, .. }) => return Err(malformed()),
-                // A folder's first entry has no time. Its mode is not set until its second entry, because it
-                // has to keep its setgid bit meanwhile.
+                // A folder has two entries. The first has no time, and creates it. The second (the next arm)
+                // sets its time and mode. The mode waits because the folder has to keep its setgid bit
+                // meanwhile.
                 Entry::Present(FileMetadata { modified: None, .. }) => {
                     if !self.is_resuming {
-                        // An archive from another program may name a folder more than once.
+                        // An archive from another program may name a folder more than once. The placer's
+                        // cached directory listings would then lack a folder that it has just created.
                         self.placer.forget_listings();
                     }
                     let open_entry = self.placer.open(root, &path, true, Created::Perhaps)?;
@@ -131,6 +137,7 @@ impl Unpacker {
             Some(open_entry) => open_entry,
             None => self.placer.open(root, path, false, created)?,
         };
+        // The file is shorter than the checkpoint says, so bytes from before the interruption are gone.
         if self.is_resuming && open_entry.file.metadata()?.len() < self.written {
             self.drop_reason.get_or_insert(Reason::Lost);
         }
@@ -175,6 +182,7 @@ impl Unpacker {
 /// Sets the time and the mode of a received file or folder. `group_mode` has the permission bits that its
 /// group may get.
 pub(super) fn apply_traits(file: &File, traits: FileMetadata, group_mode: u32) {
+    // Only folders and executables get the execute bits. Other users get no access.
     let mode_mask = if traits.kind == Kind::File { 0o660 } else { 0o770 };
     // Errors are ignored: FAT has no modes, and the contents matter more.
     let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group_mode) & mode_mask));

@@ -5,10 +5,7 @@
 //! transfer has one job at a time, so its files have one writer. The worker changes its own copy of the
 //! record, and reports that back.
 //!
-//! The *record* is the saved state of a transfer, and its *slot* is its place in the node's list. A *piece*
-//! is a block of the data with a hash of its own. The *verdict* is the receiver's reply. An *upload* is a
-//! file whose bytes a client passes to this node for sending. The *exceptions* of a folder are the entries
-//! that are left out or renamed.
+//! The *record* is the saved state of a transfer. A *piece* is a block of the data with a hash of its own.
 
 use std::{
     fs::{self, File},
@@ -53,14 +50,15 @@ use crate::{
 pub(super) enum Job {
     /// Save the record.
     Save,
-    /// Append these bytes to an upload, and examine the file to send once it is complete. The flag is whether
-    /// more bytes will follow, whatever the size says.
+    /// Append these bytes to an *upload* (a file whose bytes a client passes to this node for sending), and
+    /// examine the file to send once it is complete. The flag is whether the client will pass more bytes. If
+    /// it is set, the upload is incomplete even if it has reached its declared size.
     Prepare(Vec<u8>, bool),
     /// Send or receive pieces.
     MovePieces(Stream, Version),
 }
 
-/// A worker's report on the transfer in a slot.
+/// A worker's report on the transfer in a *slot*, which is the transfer's place in the node's list.
 pub(crate) struct Report {
     pub(super) slot: usize,
     /// The worker's copy of the record, or `None` if the job does not change the record.
@@ -120,7 +118,8 @@ impl Worker {
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
                     self.receive(&mut stream, buffer, version).map(|()| {
-                        // A sender that misses the verdict offers again.
+                        // The *verdict* is the receiver's final reply. A sender that misses it offers the
+                        // transfer again, so a failed write does not matter.
                         let _ = stream.write_all(&self.record.verdict());
                         stream.stream.close().now_or_never();
                     })
@@ -147,6 +146,8 @@ impl Worker {
             [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
         let record = &self.record;
         let has_pieces = if record.transfer.is_inbound {
+            // Both are extensions of hidden files: `part` is the incomplete data, and `hashes` has what is
+            // needed to resume, which for a folder is its checkpoint.
             let progress_file = if record.traits.kind.is_archive() { "hashes" } else { "part" };
             fs::metadata(record.hidden_path(progress_file)).is_ok_and(|part| part.len() > 0)
         } else {
@@ -160,6 +161,7 @@ impl Worker {
         let watch = self.watch();
         let record = &mut self.record;
         let source = record.source();
+        // An empty path means an upload.
         if record.transfer.path.is_empty() {
             if record.transfer.offset == 0 {
                 // Saving creates the directory, and ensures that the upload is removed after a crash.
@@ -181,6 +183,8 @@ impl Worker {
         // Listing a large folder takes long even on a healthy disk, so it is not watched.
         drop(watch);
         let mut notes = Vec::new();
+        // A change of `modified` reveals a changed source. It is the modification time of a file, or a hash
+        // of the list of a folder's entries.
         let (size, modified) = if needs_packing(record) {
             let summary = listing::make(record)?;
             if !summary.exceptions.is_empty() {
@@ -191,7 +195,7 @@ impl Worker {
             // `locked::check` refuses a file that is this node's open history.
             let file = files::open(files::locked::check(&source)?)?;
             let version = size_and_time(&file)?;
-            // Files in /proc claim to be empty.
+            // Try to read past the stated size. Files in /proc claim to be empty, but have contents.
             if file.read_at(&mut [0], version.0)? > 0 {
                 return Err(changed());
             }
@@ -219,6 +223,7 @@ impl Worker {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
         let watch = self.watch();
         let mut source = Source::open(&mut self.record, version)?;
+        // The receiver has `sent` bytes, which may end within a piece. `offset` is the start of that piece.
         let mut offset = sent / PIECE * PIECE;
         drop(watch);
         if let Source::Folder(packer) = &mut source {
@@ -236,6 +241,7 @@ impl Worker {
                 check_exceptions(&packer.exceptions, version)?;
                 // The marks point to the files in this piece that have changed or vanished since the offer.
                 preface.marks = std::mem::take(&mut packer.marks);
+                // A *blank* piece has only zeros, and is sent as its hash alone.
                 preface.is_blank =
                     !preface.marks.is_empty() && piece[HASH_BYTES..].iter().all(|byte| *byte == 0);
             }
@@ -244,7 +250,8 @@ impl Worker {
             }
             let hash = sha256(&piece[HASH_BYTES..]);
             let length = piece.len() - HASH_BYTES;
-            // The hash is put directly before the bytes that the receiver lacks, over bytes that it has.
+            // The buffer is the space for a hash, and then the piece. Send the hash of the whole piece and
+            // only the bytes that the receiver lacks, in one write: the hash overwrites what precedes those.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
             stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(JobError::Interrupted)?;
@@ -382,8 +389,8 @@ fn needs_packing(record: &Record) -> bool {
     record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
 }
 
-/// Fails if entries are left out and the protocol version cannot report that. The receiver would keep zeros
-/// in place of a file.
+/// Fails if a folder has *exceptions* (entries that are left out or renamed) and the protocol version cannot
+/// report them. The receiver would keep zeros in place of a file.
 fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()> {
     if exceptions.is_empty() || version == Version::Three {
         return Ok(());
@@ -437,6 +444,7 @@ impl Write for BlockingStream {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        // The count 1 stands for success, since `wait` takes 0 for the end of the stream.
         self.wait(&mut |stream, cx| stream.poll_flush(cx).map_ok(|()| 1)).map(drop)
     }
 }

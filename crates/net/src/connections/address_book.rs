@@ -132,7 +132,8 @@ impl Book {
         }
         if addrs.len() > limits::BOOK_ADDRESSES {
             logs::debug!("only {} addresses of {peer} are kept", limits::BOOK_ADDRESSES);
-            // Hosts of containers have the same addresses on their bridges.
+            // Drop first the addresses whose IP this machine has too (`rank` is `usize::MAX` for all others).
+            // Machines that run containers have the same addresses on their bridges.
             addrs.sort_by_key(|addr| self.networks.rank(addr) != usize::MAX);
             addrs.truncate(limits::BOOK_ADDRESSES);
         }
@@ -252,6 +253,8 @@ impl Book {
         for addr in tried {
             known.missed_at(&without_peer(addr.clone(), peer));
         }
+        // An absent peer is dialled rarely if dials cost money, or if it will find this node by itself when
+        // it returns (see `on_shared_relay`).
         if self.is_metered || self.is_findable && known.calls_back {
             known.slow_down();
         }
@@ -349,7 +352,8 @@ impl Book {
             if let Some(known) = self.peers.get_mut(&peer) {
                 // `missed` counts this node's starts since the peer was last connected, and this is another.
                 known.missed = missed.saturating_add(1);
-                // This keeps their order when they are saved again.
+                // `saved` sorts by `latest_news`. A nanosecond more for each place nearer the top of the file
+                // keeps the peers in order when they are saved again.
                 known.latest_news = now + Duration::from_nanos(rank);
             }
             // Peers from the file need not be saved again, so undo the change that `learn` has counted.
@@ -361,7 +365,8 @@ impl Book {
     /// or an earlier one, or that were in one of its rooms and reported addresses themselves.
     pub fn saved(&self) -> Vec<SavedPeer> {
         let mut worth: Vec<_> = self.peers.iter().filter(|(_, known)| known.is_worth_saving()).collect();
-        // First by the latest run with a connection, then by the latest successful dial, membership and news.
+        // First come the peers that were connected in the most recent run. Ties go to the latest successful
+        // dial, then to room members, then to the peer of which this node last learnt a new address.
         worth.sort_by_key(|(peer, known)| {
             (
                 known.missed,
@@ -371,6 +376,7 @@ impl Book {
                 **peer,
             )
         });
+        // Peers beyond their owner's quota go last, so they are saved only if there is space left.
         let mut counts_by_owner: FlatMap<Prefix, usize> = FlatMap::default();
         let (first, rest): (Vec<_>, Vec<_>) =
             worth.into_iter().partition(|(_, known)| match known.owner(&self.networks) {
@@ -467,6 +473,7 @@ impl Book {
         };
         let there: Vec<_> = self.peers.iter().filter(|(_, known)| is_there(known)).collect();
         if there.len() > limits::BOOK_PREFIX_PEERS {
+            // A *pinned* peer is connected or being dialled, and is never evicted.
             let worst = there
                 .into_iter()
                 .filter(|(_, known)| !known.is_pinned())
@@ -519,8 +526,8 @@ impl Book {
             (&entry.addr, entry.has_been_reached()).hash(&mut hasher);
             hasher.finish()
         };
-        // `restore` has added one to `missed`. So a value of up to 1 means that the file has 0, which is also
-        // what a connection resets it to.
+        // The hash also covers whether saving would reset `missed` in the file. `restore` has added one to
+        // it, so 1 means that the file has 0. A connection sets it to 0, which is a change only from above 1.
         Some(worth.map(hash).fold(u64::from(known.missed > 1), u64::wrapping_add))
     }
 

@@ -44,7 +44,8 @@ pub struct ConnectionTable {
     pub surplus: Option<Surplus>,
 }
 
-/// A scheduled check for redundant connections to a peer, which this node has to close.
+/// A scheduled check for redundant connections: those to a peer other than its best one. Of the two ends,
+/// the node with the greater peer ID schedules the check, and closes them.
 pub struct Surplus {
     /// When to check whether they can be closed.
     pub due: Instant,
@@ -226,6 +227,7 @@ impl ConnectionTable {
             for connection in peer.connections.values() {
                 let Some(ip) = scope::ip_of(&connection.addr) else { continue };
                 let Some(ServerName { mut port, .. }) = ServerName::at(&connection.addr) else { continue };
+                // A connection that is not QUIC does not reveal the QUIC port, so use the reported one.
                 if !scope::is_quic(&connection.addr)
                     && let Some(reported) = peer.named_quic_port
                 {
@@ -240,8 +242,8 @@ impl ConnectionTable {
         addrs
     }
 
-    /// Describes all connected peers for pruning. `worth` is called with each peer and whether a frontend
-    /// requested it.
+    /// Describes all connected peers for *pruning*, the choice of the connections to close. `worth` rates a
+    /// peer, given its ID and whether a frontend requested the connection.
     pub fn links(&self, worth: impl Fn(&PeerId, bool) -> PeerValue) -> Vec<Link> {
         let link = |(peer, link): (&PeerId, &ConnectedPeer)| Link {
             peer: *peer,
@@ -346,6 +348,7 @@ impl ConnectedPeer {
         };
         let mut ranked: Vec<_> = self.connections.iter().map(ranked).collect();
         ranked.sort();
+        // The boot IDs of the connections that stay. An unknown boot ID counts as equal to any other.
         let mut kept: Vec<Option<u32>> = Vec::new();
         ranked.retain(|(.., boot_id)| {
             let is_same = |other: &Option<u32>| other.is_none() || boot_id.is_none() || other == boot_id;

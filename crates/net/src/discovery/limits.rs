@@ -9,7 +9,7 @@ use std::time::Duration;
 ///
 /// Each dial costs the owner of the network five datagrams of 1,200 bytes and four TCP packets, from every
 /// node that learns of the address. An honest peer that is alone in its network still gets all its
-/// `BOOK_TRIES`.
+/// `BOOK_TRIES`, the failed dials after which the address book forgets an address that never worked.
 pub const HEARSAY_BURST: u32 = 7;
 
 /// Interval between such dials once [`HEARSAY_BURST`] is spent, which makes ten in the first hour.
@@ -104,7 +104,8 @@ pub const MDNS_READ_PACE: Duration = Duration::from_micros(200);
 
 /// How long receiving pauses when that rate is exceeded. Datagrams that the kernel cannot buffer are lost.
 ///
-/// The kernel's buffer holds about 200 datagrams, fewer than are allowed after the pause, so the rate is kept.
+/// The kernel's buffer holds about 200 datagrams, and the pause earns 250 at `MDNS_READ_PACE`. So the backlog
+/// can be read at once afterwards, within the rate.
 pub const MDNS_READ_REST: Duration = Duration::from_millis(50);
 
 /// Maximum number of datagrams queued for sending: one query, one answer and the unicast answers for each

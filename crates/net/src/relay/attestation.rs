@@ -11,7 +11,7 @@
 //!     1: the peer's ID, 2: an IP address ──▶
 //!     ◀──────────────────────────── 1: seen
 //! ```
-//! Each message is a protobuf, prefixed with its length as a varint.
+//! Each message is a protobuf, prefixed with its length as a varint. The numbers above are its field tags.
 
 use std::{io, net::IpAddr};
 

@@ -34,7 +34,7 @@ pub const PUNCH_QUEUED_SOCKETS: usize = 4;
 /// Maximum number of IPv4 routes. With more, the choice of the uplink is left to the kernel.
 ///
 /// A route takes 18 bytes, and a machine with two uplinks searches the list for each packet. A home has about
-/// twenty routes, and mwan3 copies them for each uplink.
+/// twenty routes, and mwan3 (OpenWrt's manager of several uplinks) copies them for each uplink.
 pub const UPLINK_ROUTES: usize = 256;
 
 /// How long packets may go out without any coming in before the uplink is probed. It covers several round
@@ -120,10 +120,10 @@ pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
 
 /// Replaces [`QUIC_IDLE`] at a listener, whose client may be a browser.
 ///
-/// The shorter timeout of the two ends applies, so nothing changes between warren nodes. Chromium gives up a
-/// second early, which with [`QUIC_IDLE`] would be before [`QUIC_KEEP_ALIVE_ACCEPTED`]. A dead link to a
-/// browser, or to another program that offers as long a timeout, can take longer than `DEAD_LINK` (30 s) to
-/// be noticed.
+/// The shorter timeout of the two ends applies, so nothing changes between warren nodes. Chromium times out a
+/// second before the agreed time. With [`QUIC_IDLE`] that would be after 14 s, before this node's keep-alive
+/// ([`QUIC_KEEP_ALIVE_ACCEPTED`]). The price: a dead link to a browser, or to another program that offers as
+/// long a timeout, can take longer than `DEAD_LINK` (30 s) to be noticed.
 pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
 
 /// Number of days for which one WebTransport certificate is used. With a day of margin at each end, this
@@ -426,7 +426,7 @@ pub(crate) const QUIC_KNOCK_BYTES: usize = 24;
 /// Timeout for a QUIC handshake, dialled or accepted. It equals the timeout of a TCP dial.
 pub const QUIC_HANDSHAKE_TIMEOUT: Duration = TCP_DIAL_TIMEOUT;
 
-/// Number of pending inbound handshakes on a socket from which a new client must prove its address.
+/// While at least this many inbound handshakes are pending on a socket, a new client must prove its address.
 ///
 /// The proof (Retry) costs an honest peer a round trip, so a lab that starts together is spared.
 pub const QUIC_RETRY_ABOVE: usize = 12;

@@ -15,10 +15,10 @@ use crate::{
 
 /// Asks the question at a terminal, unless the user has answered before. Returns whether the DHT is on.
 ///
-/// `why` is a sentence that explains the need, and names "BitTorrent's DHT". `required_field` is a field that
-/// the node's answer to `mainline` must have for the question to be asked. Pass `unasked` for no further
-/// condition, or an empty name to never ask. Before an invitation, pass `localOnly`, which the node sets if
-/// only the local network can reach it.
+/// `why` is a sentence that explains the need, and names "BitTorrent's DHT". The user is asked only if the
+/// node's reply to the command `mainline` has both the field `unasked` and `required_field`. So pass
+/// `unasked` for no further condition, or an empty name to never ask. Before an invitation, pass `localOnly`,
+/// which the node sets if only the local network can reach it.
 pub(super) fn offer(client: &mut ControlClient, why: &str, required_field: &str) -> Result<bool, CtlError> {
     if !features::MAINLINE.is_built {
         return Ok(false);

@@ -1,11 +1,11 @@
 //! The queue of client messages on their way into the room. The broker adds messages, and `room.rs` passes
 //! them to the node.
 //!
-//! Messages are grouped into batches, each of which becomes one envelope (a signed message of the room).
-//! Messages that arrive while the node signs and stores one envelope share the next one. Closed batches do
-//! not wait for each other, so that they can share a *commit*: one write to the *journal*, the file in which
-//! sessions survive a crash. Envelopes are numbered within a *series*, which is new at each start of the
-//! broker. The series and the number form an envelope's *position*.
+//! Messages are grouped into batches, each of which becomes one envelope (a signed message of the room). The
+//! node *answers for* an envelope by reporting whether the room has accepted it. Messages that arrive until
+//! then share the next envelope. Batches that take no more messages (*closed* ones) do not wait for each
+//! other, so that they can share a *commit*: one write to the *journal*, the file in which sessions survive a
+//! crash.
 //!
 //! A publisher that waits for each acknowledgement would pay for two signatures a message. So if messages
 //! need not be on disk first, those that follow an envelope within the same millisecond *linger*: they are
@@ -29,7 +29,8 @@ use crate::{
 };
 
 pub(super) struct Outbox {
-    /// The series and number of the first batch. The node has answered for all earlier envelopes.
+    /// The *position* of the first batch: its number, and the *series* within which envelopes are numbered,
+    /// which is new at each start of the broker. The node has answered for all earlier envelopes.
     pub(super) position: Position,
     batches: Vec<Batch>,
     /// Number of batches that were given to the node, and that it has not answered for.
@@ -103,6 +104,7 @@ impl Outbox {
     /// Adds a message to the last batch, or to a new one. A retained or large message gets a batch of its
     /// own.
     pub(super) fn push(&mut self, value: &Value<'_>, is_retained: bool) {
+        // The space for records: an envelope's text less the header and the subject of a batch.
         let max = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
         let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= max;
         let is_single = is_retained || reference_in(value.bytes).is_some();
@@ -148,7 +150,8 @@ impl Outbox {
         SeriesPosition { envelope: Position { number: self.latest_number(), ..self.position }, index }
     }
 
-    /// Whether the node has answered for an envelope.
+    /// Whether the node has answered for an envelope, which is then no longer among the batches. A number
+    /// before the first batch wraps around to a large difference.
     pub(super) fn is_answered(&self, number: u32) -> bool {
         number.wrapping_sub(self.position.number) as usize >= self.batches.len()
     }
@@ -160,6 +163,8 @@ impl Outbox {
     /// Returns the next envelope to give to the node, if one is ready. `released_commit` is the latest
     /// journal commit that nothing has to wait for.
     pub(super) fn next(&mut self, released_commit: u64) -> Option<Data> {
+        // An open batch keeps gathering messages if it is the last and the node is busy with earlier ones, or
+        // if it lingers.
         let is_gathering = self.unanswered_batches > 0 && self.unanswered_batches + 1 == self.batches.len()
             || self.lingers_until().is_some();
         let batch = self.batches.get(self.unanswered_batches)?;
@@ -218,7 +223,7 @@ impl Outbox {
         }
         self.bytes += batch.cost();
         self.batches.push(batch);
-        // Keep the numbers of new envelopes beginning at 0.
+        // Restored batches take the numbers below 0, which wrap around, so that new envelopes begin at 0.
         self.position.number = self.position.number.wrapping_sub(1);
     }
 

@@ -17,7 +17,8 @@ pub(super) struct Users {
     pub(super) known: Vec<MqttUser>,
     /// The lines of `--mqtt-acl`. With `None`, clients may use all topics.
     pub(super) acl: Option<Vec<AclLine>>,
-    /// Addresses that gave a wrong password, and may not try again before `blocked_until`.
+    /// Addresses that gave a wrong password, and may not try again before `blocked_until`. `None` stands for
+    /// all clients whose socket has no IP address.
     blocked: Vec<Option<IpAddr>>,
     /// Addresses that gave a right password, the latest last. They are not blocked for the guesses of others.
     authenticated: Vec<Option<IpAddr>>,

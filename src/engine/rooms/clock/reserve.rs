@@ -13,8 +13,9 @@
 //! 1799978400000 1000 ID    optional: a `Lead`, and the boot ID of the kernel
 //! passed 1799978400000     optional: the latest time that the node has known
 //! ```
-//! After a crash or a power cut, that bound is hours ahead. The lead lets the node continue from the real
-//! time instead, if it learns that time before its first message.
+//! After a crash or a power cut, that bound is hours ahead. The *lead* says how far the timestamps were at
+//! most ahead of the system clock. With it the node can continue from the real time plus the lead instead, if
+//! it learns that time before its first message.
 
 use std::{
     path::Path,
@@ -67,8 +68,9 @@ pub(super) struct Lead {
 }
 
 impl Lead {
-    /// Returns the lead of the latest timestamp, rounded up so that it seldom has to be written again.
-    /// Returns `None` if the lead is too large or the system clock is implausible.
+    /// Returns how far `latest` is ahead of the system clock `wall`, rounded up to one of `CLOCK_LEADS` so
+    /// that it seldom has to be written again. Returns `None` if the lead exceeds them all, or the system
+    /// clock is implausible.
     pub(super) fn of(latest: Timestamp, wall: Timestamp) -> Option<Self> {
         let max_ahead =
             limits::CLOCK_LEADS.into_iter().find(|max_ahead| latest.ms() <= wall.ahead(*max_ahead).ms())?;
@@ -80,8 +82,9 @@ impl Lead {
 #[derive(Debug)]
 pub(super) struct UpperBound {
     persisted: Bound,
-    /// The first timestamp after the start, if the system clock was behind it. While the clock only counts up
-    /// from there, it uses little of the reserved range.
+    /// The first timestamp after the start, if the system clock was behind it. The clock is then *counting*:
+    /// it adds one for each timestamp instead of following the time. A millisecond has 65,536 timestamps, so
+    /// a small reserve lasts long.
     counting_from: Option<Timestamp>,
     /// The number of writes that are allowed now, and when that number was last updated.
     write_budget: (u32, Instant),
@@ -119,8 +122,8 @@ impl UpperBound {
         let is_far_ahead = old.until > until.ahead(limits::CLOCK_AHEAD);
         let is_due =
             latest.ahead(margin) >= old.until || is_far_ahead || old.lead.is_none() && lead.is_some();
-        // If the persisted lead is exceeded, the write cannot wait for the rate limit. That happens at most
-        // once for each possible lead until the next allowed write.
+        // If the timestamps are further ahead than the file promises, the write ignores the rate limit. Such
+        // writes are few: between two ordinary writes, each of `CLOCK_LEADS` can be exceeded only once.
         let is_lead_exceeded =
             old.lead.is_some_and(|old| lead.is_none_or(|new| new.max_ahead > old.max_ahead));
         let is_urgent = is_lead_exceeded || latest >= old.until;
@@ -212,6 +215,7 @@ pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(
     if lines.next()?.trim_end() != HEADER {
         return None;
     }
+    // A larger number of milliseconds is implausible, and is treated like a missing one.
     let latest = LAST_PLAUSIBLE_MS + 2 * limits::CLOCK_AHEAD.as_millis() as u64;
     let ms = |word: Option<&str>| word?.trim().parse().ok().filter(|ms| *ms <= latest);
     let until = Timestamp::from_ms(ms(lines.find(|line| !line.starts_with('#')))?);

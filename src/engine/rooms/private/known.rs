@@ -3,10 +3,7 @@
 //! A room is *open* if the node has a notice (the room's signed state) that admits it. It is *closed* while
 //! the node has only an invitation or a recovery code, and after the node was removed.
 //!
-//! A *revision* is the version of a notice. The *lineage* is the chain of the owners' keys, and a *fork* is a
-//! notice that has lost against a concurrent one. A *ticket* is the part of an invitation that opens notices.
-//! A *keeper* stores the room's messages but cannot read them. An *ephemeral* member is one only until its
-//! invitation expires.
+//! A *revision* is the version of a notice. A *keeper* stores the room's messages but cannot read them.
 
 use std::{sync::Arc, time::Instant};
 
@@ -24,7 +21,8 @@ use crate::{
     engine::api::roster::{Device, Roster},
 };
 
-/// A value for the issue date of a secret, which marks the secret as that of a recovery code.
+/// The `issued` date that marks a `Secret` as that of a recovery code. An invitation has its real date there,
+/// and the secret of a removed member has 0.
 const RECOVERY_CODE_MARKER: u32 = 1;
 
 /// A private room that this node knows.
@@ -100,7 +98,8 @@ impl ClosedRoom {
         self.secret.issued == RECOVERY_CODE_MARKER
     }
 
-    /// Creates the state of a stored room of which this node can use nothing but the name.
+    /// Creates the state of a stored room of which this node can use nothing but the name. The room ID of all
+    /// zeros makes `is_lost` true, and the revision with the time 1 makes `is_refused` true.
     pub(super) fn lost(stored: StoredRoom) -> Self {
         let secret = Secret::new(Role::Member, 0, [0; 16], [0; 16], &[]);
         ClosedRoom {
@@ -190,7 +189,8 @@ impl KnownRoom {
     }
 
     /// Records an invitation as the user's choice, if the recovery code is disputed and the invitation is
-    /// from one side. An invitation from before the dispute may still be in the configuration, and must not
+    /// from one side: its key is not in the part of the *lineage* (the chain of the owners' keys) that the
+    /// sides share. An invitation from before the dispute may still be in the configuration, and must not
     /// decide anything at the next start.
     pub(super) fn choose(&mut self, secret: &Secret) {
         if let Some(Access { lineage, .. }) = self.last_access()
@@ -248,8 +248,8 @@ impl KnownRoom {
         self.lists(peer) || self.sightings.has(peer)
     }
 
-    /// Returns the last roster that this node could read. No notice lists an ephemeral node, so such a node
-    /// adds itself.
+    /// Returns the last roster that this node could read. No notice lists an *ephemeral* node, which is a
+    /// member only until its invitation expires, so such a node adds itself.
     pub(super) fn roster(&self, name: &Room, own: PeerId) -> Option<Roster> {
         let access = self.last_access()?;
         let mut roster = access.roster(name, &self.sightings)?;
@@ -291,7 +291,8 @@ pub(super) struct StoredRoom {
     pub(super) name: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(super) notice: Vec<u8>,
-    /// This field and the next are the ticket of this node's invitation, if it has one.
+    /// This field and the next are the *ticket* of this node's invitation, if it has one: the part that opens
+    /// notices.
     #[prost(uint32, tag = "3")]
     pub(super) role: u32,
     #[prost(bytes = "vec", tag = "4")]
@@ -313,7 +314,8 @@ pub(super) struct StoredRoom {
     pub(super) old_secrets: Vec<u8>,
     #[prost(bytes = "vec", tag = "11")]
     pub(super) lineage: Vec<u8>,
-    /// For each fork, the secret of its epoch followed by its notice.
+    /// For each *fork* (a notice that has lost against a concurrent one), the secret of its epoch followed by
+    /// the notice.
     #[prost(bytes = "vec", repeated, tag = "12")]
     pub(super) forks: Vec<Vec<u8>>,
     #[prost(message, repeated, tag = "13")]

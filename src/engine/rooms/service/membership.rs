@@ -1,7 +1,7 @@
 //! `Membership` knows the joined rooms, who is in them, and who may speak there. This file enters and leaves
-//! rooms, and answers the other parts' questions about them.
+//! rooms, and answers questions about them from the other *parts* of the room service, `Rooms`.
 //!
-//! The state belongs to these owners, which get what else they need as arguments:
+//! The state is divided among these components, which get what else they need as arguments:
 //!
 //! - [`JoinedRooms`]: each room's gossip topics and online members.
 //! - [`Visits`]: the rooms that this node is in only for a client.
@@ -12,7 +12,8 @@
 //! - [`Codecs`]: how connections shorten the messages of each topic.
 //! - [`Outlet`]: the events for the frontends and the rest of the node.
 //!
-//! The methods of `Membership` pass each event to the owners that it concerns, and report what has changed.
+//! The methods of `Membership` pass each event to the components that it concerns, and report what has
+//! changed.
 //!
 //! A *neighbour* is a connected member. A *roster* lists the devices of a private room, and such a room is
 //! *closed* while this node cannot read it. A *line* is one message, and an *envelope* is its signed form.
@@ -206,8 +207,8 @@ impl Membership {
         self.report_room_list();
     }
 
-    /// Remembers that a room is public, unless it is private. Call it when the user has joined the room, and
-    /// not for a visit.
+    /// Remembers that a room is public. Does nothing for a private room. Call it when the user has joined the
+    /// room, and not for a visit.
     pub(crate) fn note_public(&mut self, room: &Room) {
         self.privacy.note_public(room);
     }
@@ -376,8 +377,8 @@ impl Membership {
         format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
     }
 
-    /// Returns this node's proof for a peer that it may share a room's messages, with the check for the
-    /// peer's proof.
+    /// Returns this node's proof to `peer` that this node may exchange a room's messages, together with the
+    /// means to check the peer's proof.
     pub(crate) fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
         self.privacy
             .keys

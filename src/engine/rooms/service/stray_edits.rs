@@ -91,8 +91,8 @@ impl StrayEdits {
             .map(|search| (search.room.clone(), Query::Page { before: search.before, is_chat: true }))
     }
 
-    /// Examines a message of this node. An edit is collected, and a deleted line gets a new deletion for its
-    /// collected edits.
+    /// Examines a message of this node. The search runs backwards, so it meets edits before their line, and
+    /// collects them. At a line that is deleted, it queues a repeated deletion that lists the line's edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
         let search = self.search.as_mut()?;
         let links = header.decode_links()?;
@@ -126,8 +126,8 @@ impl StrayEdits {
         }
     }
 
-    /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among
-    /// them.
+    /// Whether [`Self::poll`] has something to do. It waits while messages fetched from peers have not been
+    /// validated, since a deletion may be among them.
     pub(super) fn is_due(&self, sending: &Sending, recovery: &Recovery, shared: &Shared) -> bool {
         features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_unvalidated()
     }

@@ -47,6 +47,7 @@ impl Records {
 
     /// Evicts one of the records that match `of` for a new one from `origin`, if there are `most` of them.
     fn make_room(&mut self, most: usize, origin: Origin, of: &dyn Fn(&Record) -> bool) {
+        // The index, the origin and the size of each matching record. All records count as size 1.
         let all =
             self.0.iter().enumerate().filter(|(_, kept)| of(kept)).map(|(at, kept)| (at, kept.origin, 1));
         if all.clone().count() < most {
@@ -55,6 +56,8 @@ impl Records {
         let owner = origin.map(Prefix::of_owner);
         let own = all.clone().find(|(_, other, _)| other.map(Prefix::of_owner) == owner);
         let oldest = own.or(all.clone().next()).map(|(at, _, _)| at);
+        // `displaced` picks a record of the network with the most, if that has more than the newcomer's
+        // network would have with the new record.
         if let Some(at) = displaced((origin, 1), all).or(oldest) {
             let (peer, _) = self.0.remove(at).provider;
             logs::debug!("a record of {peer} in the DHT makes way for a newer one");
@@ -69,6 +72,7 @@ impl Records {
         for kept in self.0.iter().rev().filter(|kept| kept.key == key && kept.expires > now) {
             let owner = kept.origin.map(Prefix::of_owner);
             let same = in_turn.iter().filter(|(_, newer)| newer.origin.map(Prefix::of_owner) == owner);
+            // A record without an origin, as from a local network, is exempt: it is in the first round.
             in_turn.push((if owner.is_some() { same.count() } else { 0 }, kept));
         }
         in_turn.sort_by_key(|(turn, _)| *turn);

@@ -29,7 +29,8 @@ pub(super) struct Item<'a> {
 }
 
 impl Slot {
-    /// The slot that `signer` writes. A key of another type than Ed25519 writes none: nodes refuse its puts.
+    /// The slot that `signer` writes. If `signer` is not an Ed25519 key, the slot's key is all zeros, and DHT
+    /// nodes refuse to store values there.
     pub(crate) fn of(signer: &Keypair, salt: &[u8]) -> Self {
         Slot { key: public_ed25519(signer).unwrap_or_default(), salt: salt.to_vec() }
     }
@@ -53,7 +54,7 @@ impl Slot {
         bytes
     }
 
-    /// Appends the keys `salt` and `seq`.
+    /// Appends the bencoded dictionary entries `salt`, unless that is empty, and `seq`.
     pub(super) fn put_version(&self, out: &mut Vec<u8>, seq: i64) {
         if !self.salt.is_empty() {
             put_string(out, "4:salt", &self.salt);

@@ -119,6 +119,8 @@ impl Mapping {
 
 impl Verdict {
     /// Whether it is certain that the NAT admits packets only from IP addresses that this node has sent to.
+    /// `filtering` alone may be an assumption. The proof is that a response from another IP address and port
+    /// (`ChangeRequest::BOTH`) was requested and did not arrive.
     pub fn is_address_dependent(&self) -> bool {
         let is_unanswered = |test: &FilterTest| test.change == ChangeRequest::BOTH && !test.is_answered;
         self.filtering == Filtering::AddressDependent && self.tests.iter().any(is_unanswered)
@@ -330,7 +332,8 @@ fn allocation(observations: &[Observation]) -> Allocation {
     }
     let steps: Vec<i32> = ports.windows(2).map(|pair| i32::from(pair[1]) - i32::from(pair[0])).collect();
     let count = |step: &i32| steps.iter().filter(|other| *other == step).count();
-    // Of two equally common steps, take the smaller: the larger one includes the mapping of another host.
+    // Of two equally common steps, take the smaller: the larger one skips a port that the NAT has given to
+    // another host in between.
     let step = steps.iter().max_by_key(|step| (count(step), -step.abs()));
     Allocation::Sequential { step: step.copied().unwrap_or(1), spread }
 }

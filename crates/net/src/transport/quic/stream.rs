@@ -144,6 +144,7 @@ impl Drop for Stream {
         // A connection that is gone has no streams.
         let _ = self.with(|state| state.drop_stream(self.id, reading && lingering.is_none(), writing));
         if let Some(lingering) = lingering {
+            // A second handle takes over the reading direction, which was left open above.
             let mut rest = Stream::new(self.connection.clone(), self.id);
             rest.is_written = true;
             lingering.add(rest);
@@ -157,8 +158,8 @@ impl fmt::Debug for Stream {
     }
 }
 
-/// The header of each WebTransport stream: the signal 0x41 and the session's ID. That is the ID of the
-/// request's stream, which is the first one.
+/// The header of each WebTransport stream, as two QUIC varints: the signal 0x41, which takes two bytes, and
+/// the session's ID. That is 0, because the browser requests the session on its first stream.
 pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
 
 /// Dropped streams that the browser has not finished yet.

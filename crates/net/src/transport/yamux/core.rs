@@ -55,7 +55,7 @@ pub(super) struct Core {
     is_closed: bool,
     /// Whether a GoAway frame has to be sent after all other frames.
     must_send_go_away: bool,
-    /// Whether the budget of unread bytes is scarce.
+    /// Whether the budget of unread bytes is scarce. Streams then have smaller windows and send queues.
     pub(super) is_crowded: bool,
     /// The bytes that the budget allows for the windows of all bulk streams together.
     pub(super) bulk_room: usize,
@@ -235,6 +235,7 @@ impl Core {
     }
 
     fn on_syn(&mut self, now: Instant, id: u32) -> Result<(), Error> {
+        // The client opens the streams with odd IDs, and the server those with even ones.
         let is_theirs = id != 0 && id.is_multiple_of(2) == self.is_client;
         if !is_theirs || self.streams.contains_key(&id) {
             return Err(Error::Stream(id));
@@ -403,6 +404,7 @@ impl Core {
         if buf.is_empty() {
             return Poll::Ready(Ok(0));
         }
+        // What the other streams' windows have grown by is not available to this stream.
         let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
         let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.excess_window()).sum());
         let Some(stream) = self.streams.get_mut(&id) else { return Poll::Ready(Ok(0)) };

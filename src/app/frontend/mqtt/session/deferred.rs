@@ -35,8 +35,8 @@ use crate::{app::frontend::mqtt::publication::Publication, engine::rooms::series
 /// that follow.
 const MAX_SPANS: usize = 128;
 
-/// Maximum number of retained messages that a session gets again after its backlog. They share their memory
-/// with the broker's retained messages.
+/// Maximum length of `Deferred::overtaking`. Those messages share their memory with the broker's retained
+/// messages.
 const MAX_OVERTAKING: usize = 1024;
 
 /// The position of a message in the room's log: the offset of its envelope, and its index in the envelope.
@@ -82,7 +82,8 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     subscribe_offset: u64,
     /// The end of the log at the latest CONNECT. Messages with QoS 0 before this offset are dropped.
     connect_offset: u64,
-    /// Retained messages that have overtaken the spans, which may have older messages on the same topics.
+    /// Retained messages that were queued ahead of the spans. The spans may have older messages on the same
+    /// topics, so these are sent again after the spans, if they are still the retained ones.
     overtaking: Vec<Arc<Publication>>,
     /// Whether the record differs from the one in the journal, the file in which sessions survive a crash.
     is_changed: bool,
@@ -110,8 +111,8 @@ impl Deferred {
         self.spans.front().map(|span| (span.start, span.end))
     }
 
-    /// Returns the offsets to read next. Their span stops growing, so that its losses are reported when it is
-    /// read.
+    /// Returns the offsets of the first span, which are read next. That span stops growing: its losses are
+    /// reported only at its end, which it might otherwise never reach.
     pub(in crate::app::frontend::mqtt) fn begin_reading(&mut self) -> Option<Range<u64>> {
         self.is_open &= self.spans.len() > 1;
         self.next().map(|(start, end)| start.offset..end)
@@ -219,8 +220,8 @@ impl Deferred {
         }
     }
 
-    /// Whether the session has yet to get a message of this node's clients. A different series belongs to a
-    /// later start of the broker.
+    /// Whether the session has yet to get the message of this node's clients at `position`: that is
+    /// `first_own` or a later one. A different series belongs to a later start of the broker.
     pub(in crate::app::frontend::mqtt) fn awaits_own_message(&self, position: SeriesPosition) -> bool {
         self.first_own.is_some_and(|first| {
             let envelopes_later = position.envelope.number.wrapping_sub(first.envelope.number).cast_signed();

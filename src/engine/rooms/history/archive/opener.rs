@@ -157,6 +157,7 @@ impl Opener {
 
     /// Opens the database, unless that needs the keys of rooms. See [`Attempt::result`].
     fn open_without_keys(&mut self, now: Timestamp) -> Option<io::Result<(Database, Opened)>> {
+        // Numbered files are those of 0.2 and 0.3, which need an import.
         if disk::has_numbered_files(&self.dir) {
             return None;
         }
@@ -173,13 +174,15 @@ impl Opener {
     ) -> io::Result<(Database, Opened)> {
         self.check_may_create()?;
         let path = self.dir.join("history.db");
+        // The note shows that there was a database here before this start.
         if !store::exists(&path) && self.note.has(&self.dir) && !self.has_opened && !is_in_memory(&self.dir) {
             logs::warn!("the history '{}' was removed, so a new one begins", path.display());
-            // An empty file is set aside below, which reports the loss and protects the backup. If this
-            // fails, so does opening.
+            // Create an empty file for the next step to set aside as damaged. That reports the loss and
+            // protects the backup. An error is ignored, since opening then fails too.
             let _ = files::write_atomically(&path, &[]);
         }
-        // If the disk is not mounted, an empty file is the user's request for a new history, and stays.
+        // Set an empty database aside, unless its disk is not mounted. In that case the user has made the
+        // empty file to request a new history (see `check_may_create`), and it stays.
         if is_empty(&path) && !self.has_opened && matches!(self.note.missing_disk(&self.dir), Ok(None)) {
             // If this fails, so does opening.
             let _ = store::set_aside(&path);

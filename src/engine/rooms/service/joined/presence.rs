@@ -2,8 +2,7 @@
 //!
 //! An *announcement* is the message by which a member says that it is online. A *neighbour* is a member to
 //! which this node is connected. A member has a *pulse* if both it and this node run with `--offline-after`,
-//! and so use heartbeats. A *mark* is a message that is never stored: its author is typing, or asks whether
-//! some members are still online. A *doubted* member has to answer that question in time, or is removed.
+//! and so use heartbeats.
 //!
 //! `Membership` feeds [`Presence`] with subscriptions, messages and lost connections, and reports the
 //! resulting changes. `rooms/members/suspicion.rs` decides when a silent member is gone. This module does no
@@ -30,7 +29,7 @@ pub(crate) struct Presence {
     /// The neighbours that are in the room only to send. Peers that have left are removed when the next
     /// neighbour is added.
     senders: Vec<PeerId>,
-    /// When this node last sent a typing mark.
+    /// When this node last sent a typing *mark*. A mark is a message that is never stored.
     last_typing_mark: Option<Instant>,
     /// This node's `--offline-after`.
     offline_after: Option<OfflineAfter>,
@@ -48,7 +47,8 @@ pub(crate) enum Neighbour {
     Spare,
 }
 
-/// A mark by which a member asks whether other members are still online.
+/// A mark (a message that is never stored) by which a member asks whether other members are still online.
+/// Those are then *doubted*: they have to answer in time, or are removed.
 pub(crate) struct MissingMark<'a> {
     pub(crate) author: &'a PeerId,
     /// When the mark was written, by its author's clock.
@@ -110,7 +110,8 @@ impl Presence {
         };
         // A new member gets an announcement at once, since no other peer may be there to send one. A known
         // member probably knows this node, and is answered only by chance. Answering each would take 38
-        // announcements a second among 1,000 members (`warren-bench sim`).
+        // announcements a second among 1,000 members (`warren-bench sim`). If the table of members was full,
+        // a peer that seems new may only have been evicted, so it is answered by chance too.
         if neighbour == Neighbour::New && !was_full
             || neighbour != Neighbour::Spare && self.is_chosen_to_answer()
         {
@@ -119,7 +120,7 @@ impl Presence {
         neighbour
     }
 
-    /// Records that a member has sent a line or an announcement, and answers the member if it is a newcomer.
+    /// Records that a member has sent a chat message or an announcement, and answers it if it is a newcomer.
     pub(crate) fn on_message(&mut self, author: PeerId, sign: Sign<'_>, now: Instant) -> MemberChange {
         let change = self.members.heard(author, sign, now);
         match change {
@@ -139,6 +140,7 @@ impl Presence {
         let is_numbered = header.place.run != 0;
         self.members.set_older_version(author, !is_numbered);
         if matches!(envelope.body, Body::Here(..)) {
+            // Of the two nodes' values of `--offline-after`, the longer applies.
             let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
             let shown = header.shown_time(envelope.time);
             self.members.compare_clock(author, shown, time);
@@ -172,8 +174,8 @@ impl Presence {
         self.members.expire(now)
     }
 
-    /// Records that this node has announced itself. Returns whether the node was cut off before, and so has
-    /// to ask who is there.
+    /// Records that this node has announced itself. Returns whether it now has to ask who is there, as when
+    /// it may have removed members only because it was cut off from the room itself.
     pub(crate) fn on_announced(&mut self, now: Instant) -> bool {
         self.announcer.done(now);
         self.members.take_cut_off()
@@ -245,8 +247,8 @@ impl Presence {
         self.members.on_typing(author, now)
     }
 
-    /// Answers a mark that misses this node, which is `local`, and begins to doubt the other members that the
-    /// mark names. `time` is the current time by this node's clock.
+    /// Answers a mark that lists this node (`local`) as missing, and begins to doubt the other members that
+    /// the mark lists. `time` is the current time by this node's clock.
     pub(crate) fn on_missing_mark(
         &mut self,
         mark: &MissingMark<'_>,
@@ -316,8 +318,8 @@ impl Presence {
         self.members.take_doubted_neighbours()
     }
 
-    /// Sets the least time that members with a pulse get to answer. This node's own answers become rarer by
-    /// the factor by which that time exceeds `--offline-after`.
+    /// Sets the least time that members with a pulse get to answer, and slows this node's own answers to
+    /// match: with a `patience` of three times `--offline-after`, they become three times rarer.
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
         let factor = patience.seconds() / self.offline_after.unwrap_or(patience).seconds();
         self.members.set_patience(patience);

@@ -1,6 +1,7 @@
 //! Gives a room's retained values to a reader or a client, a bounded part at a time so that the node is not
 //! blocked. A *retained* value is the current one of its subject, and an empty one is a *deletion*. A `Walk`
-//! records how far the recipient has come. A reader follows the room, and its `Feed` is its state there.
+//! records how far the recipient has come. It goes in *passes*: the first covers all values, and each later
+//! one those that have arrived since. A *reader* follows the room, and its `Feed` is its state there.
 
 use crate::{
     base::model::{
@@ -26,8 +27,9 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
     let history = shared.log.history();
     let mut give = |post: Post, entry: &Entry| {
         let data = post.message.as_ref().and_then(|message| message.content.data());
-        // A deletion is only for readers that may have got the value.
-        // The history numbers its changes of retained values by a `serial`, which tells what a walk has seen.
+        // Pass on a value always, but a deletion only if the reader may have got a value to delete. The
+        // history numbers retained values as they arrive, and `first_serial` is the number of this subject's
+        // first value. So the test is whether the subject existed during an earlier pass.
         if data.is_some_and(|data| !data.bytes.is_empty())
             || previous_walk.was_in_earlier_pass(entry.first_serial, history.serial)
         {
@@ -75,6 +77,7 @@ fn continue_walk(
     shared: &Shared,
 ) -> Walk {
     let history = shared.log.history();
+    // Counted in scanned entries. Decoding costs extra, and `FEED_BYTES` of payload use up a whole turn.
     let mut work = 0;
     for entry in history.retained_after(room, &walk.begin(history.serial)) {
         walk.bookmark = Some((entry.time, entry.id));
@@ -97,5 +100,6 @@ fn continue_walk(
             return walk;
         }
     }
+    // The pass is complete. The next one begins with the values that have arrived during this one.
     Walk { bookmark: None, from: Some(walk.until), ..walk }
 }

@@ -45,15 +45,15 @@ impl Sending {
         let (Outbox { trays, questions, .. }, now) = (self.outbox.get_mut()?, shared.clocks.now());
         let tray = trays.get_mut(at)?;
         tray.next_question_at.take_if(|due| *due <= now)?;
-        // The rate limit does not apply while further lines wait for these receipts, or a long paste fills
-        // the tray.
+        // The rate limit does not apply while further lines wait for these receipts (`paused_until`), or the
+        // tray is more than half full, as after a long paste.
         let is_urgent = tray.paused_until.is_some() || tray.lines.len() > limits::LINES / 2;
         if !limits::QUESTIONS.admit(questions, now) && !is_urgent {
             tray.next_question_at = Some(now + limits::RETRY);
             return None;
         }
         tray.questions_asked += 1;
-        // `question` is the time of the next request for receipts. The interval doubles with each request.
+        // A *question* is a request for receipts. The interval between them doubles with each one.
         tray.next_question_at = Some(
             now + limits::FIRST_QUESTION_DELAY
                 * (1 << tray.questions_asked.min(limits::QUESTION_BACKOFF_DOUBLINGS)),
@@ -116,6 +116,7 @@ impl Sending {
             // A neighbour answers at last, and may have just got the lines.
             tray.ask_soon(shared.clocks.now());
         }
+        // Only an exchange that this node began has a `sweep`.
         let state = shared
             .membership
             .joined()
@@ -132,19 +133,24 @@ impl Sending {
         }
         let history = shared.log.history();
         let time = shared.clocks.time();
+        // The earliest timestamp that both sides keep, and that the exchange has therefore compared.
         let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
         apply_findings(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
             if sent.at > ended.began {
                 return Finding::Nothing;
             }
             let is_remembered = shared.log.has_disk() || history.has(room, sent.time, &message_id(envelope));
+            // Whether the exchange could vouch for this line. Without a history, the neighbour has it only if
+            // it was sent while a member was reachable. Otherwise it has to be in the compared history.
             let is_covered =
                 if has_no_history { sent.at >= contact } else { is_remembered && sent.time >= since };
             sent.misses += 1;
+            // A neighbour that compares by numbers confirms lines in `confirm_listed_lines` instead.
             if is_covered && ended.by_numbers.is_none() {
                 Finding::Received
             } else if !is_covered && sent.misses >= limits::EXCHANGES_WITHOUT_RECEIPT && sent.at <= contact {
-                // A line is signed again at most once while a member is online, whatever that member claims.
+                // A lost line is signed and sent again. Its `sent.at` is then after `contact`, so this
+                // happens at most once while a member is online, whatever that member claims.
                 Finding::Lost
             } else {
                 Finding::Nothing

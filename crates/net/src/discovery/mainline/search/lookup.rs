@@ -21,8 +21,9 @@ const MAINLINE_WIDER: usize = 3;
 /// second time.
 const MAINLINE_WITNESSES: usize = 3;
 
-/// How many fewer bits the last of the [`MAINLINE_WITNESSES`] may share with the slot than the eighth closest
-/// named node does. This allows for a DHT in which one node in twenty stores values.
+/// How much further from the slot the last of the [`MAINLINE_WITNESSES`] may be than the eighth closest named
+/// node, in leading bits shared with the slot. If that node shares 20 bits, the witness needs 17. This allows
+/// for a DHT in which one node in twenty stores values.
 const MAINLINE_SLACK_BITS: u32 = 3;
 
 /// A node whose ID shares this many bits with a slot is assumed to have chosen it, and is ignored. Among 16
@@ -36,7 +37,8 @@ const MAINLINE_CHANGED_BITS: u32 = 10;
 impl Search {
     /// Starts a lookup from the current holders, the closest known nodes and the hosts.
     pub(in super::super) fn look_up(&mut self, contacts: &Contacts, now: Instant) {
-        // A late answer has to be compared with the ID under which its node was named.
+        // Keep the holders, which have a write token, and the nodes whose answers are outstanding: a late
+        // answer has to be compared with the ID under which its node was named.
         self.near.retain(|near| near.token.is_some() || matches!(near.state, State::Asked(_)));
         self.begin(Stage::Lookup, now, &|_, _, _| true);
         self.near.retain(|near| near.state != State::Done);
@@ -66,6 +68,7 @@ impl Search {
             return;
         }
         let state = State::Due;
+        // A *guide* is only asked for other nodes, and never for the value.
         let is_guide = id.is_none();
         let near = Candidate {
             distance: FARTHEST,
@@ -108,6 +111,7 @@ impl Search {
     /// Sends `find_node` to the closest nodes whose answers are late. Some nodes ignore a get, but still name
     /// closer nodes.
     pub(super) fn probe(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
+        // For IPv4 and IPv6, the number of closer nodes that have answered. `near` is sorted by distance.
         let mut alive = [0; 2];
         for near in &mut self.near {
             let closer = &mut alive[usize::from(near.addr.is_ipv6())];
@@ -174,9 +178,10 @@ impl Search {
 
     /// Whether the lookup has come near the slot, in each IP family that answers.
     ///
-    /// The number of answers says nothing, since the nodes along the way answer too. But a node that is far from the slot
-    /// names only closer ones, whatever the size of the DHT. So a lookup is near if one of the eight closest nodes that it
-    /// has heard of names a further one, and its closest holders are not much further away than those.
+    /// The number of answers says nothing, since the nodes along the way answer too. But a node that is far
+    /// from the slot names only closer ones, whatever the size of the DHT. So a lookup is near if one of the
+    /// eight closest nodes that it has heard of names a node further away than itself (`is_neighbour`), and
+    /// the closest holders are not much further away than those eight.
     pub(super) fn is_near(&self) -> bool {
         [false, true].into_iter().all(|is_ipv6| {
             let mut named = 0;

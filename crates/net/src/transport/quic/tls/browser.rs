@@ -31,6 +31,7 @@ pub(in crate::transport::quic) fn certificate(
     let key = Keypair::from(SecretKey::try_from_bytes(secret).ok()?);
     let public = key.public().to_bytes();
     let spki = public_key_to_spki(&alg_id::ECDSA_P256, &public);
+    // The first argument is the certificate's serial number.
     let body = own::body(&[1], [&midnight(from), &midnight(until)], &spki, EXTENSION);
     Some(own::signed(&body, &key.sign(&body), own::P256::from_parts(secret, &public)?))
 }
@@ -39,6 +40,7 @@ pub(in crate::transport::quic) fn certificate(
 fn midnight(days: u64) -> Vec<u8> {
     let (year, month, day) = calendar::date(days);
     let time = format!("{year:04}{month:02}{day:02}000000Z");
+    // `UTCTime` has a year of two digits, so the century is skipped.
     let (tag, start) = if year < 2050 { (der::UTC_TIME, 2) } else { (der::GENERALIZED_TIME, 0) };
     der::write(tag, &[&time.as_bytes()[start..]])
 }
