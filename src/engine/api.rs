@@ -5,10 +5,6 @@
 //!
 //! Code that needs the content of an answer calls a typed method of [`Handle`]. The methods for commands are in
 //! [`typed`], and the methods for requests that no user can give are in [`internal`].
-//!
-//! A *body* is the payload of a large message, which peers fetch separately. A *leaf* is a device that takes
-//! part in a room through one member instead of being a member itself. A client *follows* a room if it reads
-//! the room's messages in order, at its own pace. Numbers such as 0.2 are versions of warren.
 
 pub(crate) mod advice;
 mod attachments;
@@ -120,13 +116,14 @@ pub struct Handle {
     is_operator: bool,
     /// Whether the client is a web page that may pair and grant permissions.
     may_grant: bool,
-    /// Whether the client's access may date from 0.2, when it included neither granting permissions nor
-    /// downloading files.
+    /// Whether the client's access may date from warren 0.2, when it included neither granting permissions
+    /// nor downloading files.
     is_limited: bool,
     /// Whether the client may edit, delete and unsend the node's messages. Access from before 0.4 does not
     /// include that.
     may_edit: bool,
-    /// Maximum size of a large payload that the node holds, in bytes.
+    /// Maximum size in bytes of a *body* that the node holds. A body is the payload of a large message, which
+    /// peers fetch separately.
     largest_body: usize,
     /// The address at which the node serves its pages, and the origin of the first `--web-host`.
     pub(crate) pages: Arc<OnceLock<(SocketAddr, Option<String>)>>,
@@ -173,7 +170,7 @@ impl Handle {
         Handle { is_limited, ..self }
     }
 
-    /// Stops the node now. `Command::Quit` waits until earlier commands are done.
+    /// Stops the node now, unlike `Command::Quit`, which waits until earlier commands are done.
     pub fn stop(&self) {
         // A full channel means that the node was stopped before.
         let _ = self.stop.try_send(());
@@ -189,8 +186,8 @@ impl Handle {
         self.event_bus.room(room)
     }
 
-    /// Fails if a command that names no room must not use the first joined room instead. This does not wait
-    /// for the node.
+    /// Checks whether a command that names no room may use the first joined room, and returns the refusal if
+    /// not. This does not wait for the node.
     pub(crate) fn check_default(&self) -> Result<(), Refusal> {
         self.event_bus.check_default()
     }
@@ -200,7 +197,8 @@ impl Handle {
         matches!(self.room(Some(room)), Some((_, true)))
     }
 
-    /// Returns the node's state as a leaf of `room`, if it is one. This does not wait for the node.
+    /// Returns the node's state as a *leaf* of `room`, if it is one: a device that takes part through one
+    /// member instead of being a member itself. This does not wait for the node.
     pub(crate) fn leaf(&self, room: &Room) -> Option<LeafRoom> {
         self.event_bus.leaf().filter(|leaf| leaf.room == *room)
     }
@@ -251,7 +249,8 @@ impl Handle {
     }
 
     /// Creates a new client that is subscribed to the events that `wants` selects. The client receives the
-    /// messages of a room only if it follows that room.
+    /// messages of a room only if it *follows* that room (`Command::Follow`), reading them in order at its
+    /// own pace. Its queue of events has the same limit as that of a client of the control socket.
     pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (Handle, EventReader) {
         let client = self.clone();
         let events = self.event_bus.subscribe_to(CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));

@@ -67,7 +67,7 @@ pub(crate) struct Meeting {
     next_review: Instant,
     /// The relations of the private rooms. They are cached, since they are costly to derive.
     room_relations: Vec<(Room, Relation)>,
-    /// Identifies the state of the rooms from which `room_relations` were derived.
+    /// Identifies the state of the rooms from which `room_relations` were derived, to detect changes.
     relations_stamp: u64,
     /// The peers that invitations to public rooms lead to, the latest first. This node may be among them.
     hosts: Vec<(Room, PeerId)>,
@@ -165,11 +165,13 @@ impl Meeting {
                 // Whether the operation has reached the DHT nodes that other peers find, too.
                 let is_reached = outcome.nodes > 0 && outcome.is_near;
                 schedule.on_done(&outcome.key, is_reached, now);
-                // After a failure, the DHT may be unreachable, or our record may need republishing.
+                // After a failure, the DHT may be unreachable, or our record may need republishing. So only a
+                // success skips the immediate review below.
                 if is_reached {
                     return;
                 }
             }
+            // This node's external address has changed.
             Event::Seen => {}
         }
         self.next_review = now;
@@ -215,6 +217,7 @@ impl Meeting {
     /// Returns the NAT and the external IPv6 address of this node, as the DHT's nodes observe them.
     pub(crate) fn observed_addresses(&self) -> (Option<Nat>, Option<SocketAddr>) {
         let seen = |is_ipv6| self.mainline()?.seen(is_ipv6);
+        // `knows_blocks` is false only for a node of version 0.1, and this describes our own node.
         let nat = seen(false).and_then(|seen| match seen.addr {
             SocketAddr::V4(addr) if seen.is_stable => {
                 Some(Nat::EndpointIndependent { addr, knows_blocks: true })

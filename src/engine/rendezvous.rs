@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// Replaces [`limits::DHT_LOOKUP_MOST`] on a metered uplink, or if the DHT is a single relay at which this
-/// node can be reached.
+/// Replaces [`limits::DHT_LOOKUP_MOST`] on a metered uplink, or if this node knows only one DHT node and has
+/// a reservation at a relay, which is then presumably that node.
 ///
 /// A member that comes later finds this node by its own lookup.
 const DHT_LOOKUP_RARE: Duration = Duration::from_secs(60 * 60);
@@ -51,6 +51,7 @@ pub struct Rendezvous {
     routes: usize,
     /// Announcements wait until this time, because an address at a relay is expected.
     held_until: Option<Instant>,
+    /// How long a satisfied room may wait to repeat a query after addresses or the DHT have changed. It is
     /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay
     /// synchronised.
     steady_interval: Duration,
@@ -189,8 +190,8 @@ impl Rendezvous {
         }
     }
 
-    /// Sets the number of known DHT nodes. Queries from a time with half as many nodes are repeated, since
-    /// other nodes are responsible for the keys now, and the first ones may have been malicious.
+    /// Sets the number of known DHT nodes. A query is repeated if that number has doubled since it started,
+    /// since other nodes are responsible for the keys now, and the first ones may have been malicious.
     pub fn routes(&mut self, routes: usize, now: Instant) {
         if std::mem::replace(&mut self.routes, routes) >= routes {
             return;
@@ -213,8 +214,9 @@ impl Rendezvous {
         }
     }
 
-    /// Sets whether this node has a reservation at a relay. A change resets the longest interval of lookups,
-    /// since members may have missed this node.
+    /// Sets whether this node has a reservation at a relay. After a change, members may have missed this
+    /// node, so rooms that are not satisfied are looked up within `DHT_LOOKUP_MOST` instead of
+    /// `DHT_LOOKUP_RARE`.
     pub(crate) fn set_findable(&mut self, has_reservation: bool, now: Instant) {
         if std::mem::replace(&mut self.has_reservation, has_reservation) != has_reservation {
             for state in self.rooms.values_mut().filter(|state| !state.satisfied) {
@@ -299,6 +301,7 @@ impl Rendezvous {
         if !succeeded {
             task.delay = task.delay.min(limits::DHT_LOOKUP_FIRST * 4);
         }
+        // The delay of an announcement still has its initial value only after the first one.
         let is_first = succeeded && task.delay == limits::DHT_PROVIDE_FIRST;
         task.schedule_next(max_delay, min_interval, now, jitter);
         if is_outgrown {

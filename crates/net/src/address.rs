@@ -1,4 +1,5 @@
-//! Conversion between multiaddresses and socket addresses, including IPv6 zones.
+//! Conversion between multiaddresses and socket addresses, including IPv6 zones. A *zone* names the link
+//! (the network interface) to which a link-local address belongs.
 
 use std::{
     fmt, io,

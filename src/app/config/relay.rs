@@ -55,6 +55,7 @@ fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
     if let Some(Protocol::P2p(_)) = addr.iter().last() {
         addr.pop();
     }
+    // Remove `/wss` or `/tls/ws` from a copy, and check the TCP address that remains.
     let mut below = addr.clone();
     match below.pop() {
         Some(Protocol::Wss(_)) => {}
@@ -71,7 +72,9 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
     // Parses one limit as a number from 1 to `most`, or returns `default` if the option is not set.
     let parse_limit = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
         let Some(value) = value else { return Ok(default) };
-        // The option's name ends with its unit, but the value may be given in another unit.
+        // The option's name ends with its unit, but the value may be given in another unit, as in
+        // `--circuit-minutes 2h`. `amount` and `unit` are in bytes or seconds, but `spelling::time` takes the
+        // unit of a bare number in milliseconds.
         let (amount, unit) = match option.rsplit('-').next() {
             Some("mib") => (spelling::size(value, 1 << 20), 1 << 20),
             Some("minutes") => (spelling::time(value, 60_000).map(|time| time.as_secs()), 60),
@@ -81,6 +84,7 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
         whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
     };
     let max_peers = ports::max_served_peers();
+    // The defaults depend on the machine's memory budget, computed for a `--keep-bytes` of 0.
     let usual = RelayLimits::within(Machine::this().budget(0), max_peers);
     let reservations = parse_limit(
         "max-reservations",

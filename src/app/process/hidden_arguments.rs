@@ -15,14 +15,15 @@ const VARIABLE: &str = "WARREN_HIDDEN_ARGUMENTS";
 /// Separates the arguments in [`VARIABLE`]. It is a control character that ordinary text does not have.
 const SEPARATOR: char = '\u{1e}';
 
-/// Returns the real arguments, with their secrets. If other users could read a secret, it replaces this
-/// process instead, and returns only if that fails.
+/// Returns the real arguments, with their secrets. If `args` still show a secret, it first executes the
+/// program again with masked arguments. This call then returns only if that fails.
 pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
     let show =
         |args: &[String]| -> Vec<String> { args.iter().map(|arg| Invitation::hide_secrets(arg)).collect() };
     if let Some(hidden) = env::var_os(VARIABLE).map(encode) {
         let hidden: Vec<String> = hidden.split(SEPARATOR).map(str::to_owned).collect();
-        // If they do not match, the variable was inherited from another warren that has started this one.
+        // If the masked form of `hidden` differs from `args`, the variable is not meant for this process: it
+        // was inherited from another warren that has started this one.
         if show(&hidden) == args {
             return hidden;
         }
@@ -37,8 +38,8 @@ pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
             .args(shown.iter().map(decode))
             .env(VARIABLE, decode(args.join(&SEPARATOR.to_string())))
             .exec();
-        // SAFETY: this installs no handler. `exec` has restored the default action, which would end warren at
-        // a closed pipe.
+        // SAFETY: this installs no handler. The failed `exec` has reset SIGPIPE to its default action, which
+        // would end warren at a closed pipe.
         unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
         // `exec` returns only if it fails. The invitation still works then.
         log::log!(target: "warren::hidden_arguments", log::Level::Debug, "the arguments are not hidden: {error}");

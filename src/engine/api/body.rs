@@ -59,7 +59,7 @@ pub(crate) enum BodyCommand {
 }
 
 impl Body {
-    /// Creates a body without a key. Only the message that refers to the body has the key.
+    /// Creates a body without its decryption key, which only the message that refers to the body has.
     pub(crate) fn new(pieces: Arc<Pieces>) -> Self {
         Body { pieces, key: None }
     }

@@ -4,11 +4,7 @@
 //! [`Command::is_allowed_remotely`] and [`Command::changes_permissions`] decide which commands remote clients
 //! may give: the web page, and *operators*, which are peers that may control this node.
 //!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. A *roster* is the member
-//! list of a private room. An *envelope* is a signed message as it travels, and a *large payload* is one that
-//! does not fit into an envelope, so that peers fetch it separately. The *outbox* keeps typed chat messages
-//! until another member has them. A *gap* reports lost messages, and a *cursor* records how far a client has
-//! read a room. The *mainline DHT* is BitTorrent's public DHT.
+//! A *leaf* is a device that takes part in a room through one member, its *hub*.
 
 mod mode;
 
@@ -75,8 +71,8 @@ impl Earlier {
 /// [`InternalRequest`](super::internal::InternalRequest).
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
-    /// Send a message to a room, or to the first room joined. Data that does not fit an envelope is sent as a
-    /// large payload.
+    /// Send a message to a room, or to the first room joined. Data that does not fit an *envelope*, the
+    /// signed form in which a message travels, is sent as a *large payload*, which peers fetch separately.
     Send { room: Option<Room>, content: Content },
     /// Send messages that each fit an envelope, and stop at the first that is refused. The command also stops
     /// after [`SEND_LINES_TIME`](crate::engine::api::limits::SEND_LINES_TIME).
@@ -93,7 +89,7 @@ pub(crate) enum Command {
     ClientTask(ClientTask),
     /// Echo the rows of a QR code that the frontend has computed, so that they stay in order with other answers.
     Qr(Vec<String>),
-    /// List the messages that wait in the outbox.
+    /// List the messages in the *outbox*, which keeps typed chat messages until another member has them.
     Outbox,
     /// Remove a message from the outbox: the one with this ID, or else the latest for the room.
     Unsend { room: Option<Room>, id: Option<u64> },
@@ -104,7 +100,8 @@ pub(crate) enum Command {
     /// Join the room of an invitation, and dial the members that it names.
     Accept(Invitation),
     /// Return an invitation to a room, or to the first room joined. With a `role`, the room is private, and is
-    /// created if it does not exist. `name` is the roster name for devices that join by the invitation.
+    /// created if it does not exist. `name` is the name that devices which join by the invitation get in the
+    /// *roster*, the room's member list.
     Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName>, terms: Terms },
     /// Revoke all open invitations to a private room. With `keepers`, dismiss the room's keepers instead: the
     /// nodes that store its messages without being able to read them.
@@ -168,8 +165,8 @@ pub(crate) enum Command {
     Devices(Option<Room>),
     /// Return the latest messages of a room, or of the first room joined. `before` is in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
-    /// Receive the messages and gaps of a room, or of the first room joined, as `Event::At`, at the client's
-    /// own pace.
+    /// Receive the messages and *gaps* (reports of lost messages) of a room, or of the first room joined, as
+    /// `Event::At`, at the client's own pace.
     ///
     /// With `wants_retained`, the client also receives the retained messages from before `start`: first those
     /// that the node has, and others as they arrive. With `joins_batches`, the messages of one envelope may be
@@ -188,7 +185,8 @@ pub(crate) enum Command {
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.
     Nat,
-    /// Turn the mainline DHT on or off, and store that choice. The web page may do this, but operators may not.
+    /// Turn the *mainline DHT*, BitTorrent's public DHT, on or off, and store that choice. The web page may
+    /// do this, but operators may not.
     Mainline(bool),
     /// Return whether the user has turned the mainline DHT on or off.
     MainlineChoice,
@@ -201,7 +199,9 @@ pub(crate) enum Command {
 impl Command {
     /// Whether the command changes contacts, permissions or roster names, which operators may never do.
     ///
-    /// This is true for every removal, because only the node can tell which ones do: the removals of owners.
+    /// Every `Remove` counts, although only the removal of an owner is restricted: the command does not show
+    /// whether its peer is an owner. So `is_allowed_remotely` lets `Remove` pass, and the node refuses it if
+    /// a remote client names another owner.
     pub(crate) fn changes_permissions(&self) -> bool {
         match self {
             Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
@@ -327,7 +327,7 @@ pub(crate) enum Answer {
     History(Room, Vec<Message>),
     /// To `ClientTask::Search` and `InternalRequest::Scan`.
     Search(Box<Search>),
-    /// To `Command::Follow`: the cursor from which the events continue.
+    /// To `Command::Follow`: the *cursor* (the reading position in the room) from which the events continue.
     Following(Room, Cursor),
     /// To `Command::WhoAmI`.
     WhoAmI(WhoAmI),
@@ -426,7 +426,8 @@ pub(crate) enum Start {
     Since(u64),
     /// Where an earlier reader stopped.
     Cursor(Cursor),
-    /// Like the inner start, but the reader also receives messages that arrive after it has passed their place.
+    /// Like the inner start, but the reader also receives late messages: those that arrive when it has
+    /// already read past their place in the room's order.
     WithLate(Box<Start>),
 }
 

@@ -87,7 +87,8 @@ pub struct Stats {
     pub sent: u32,
     /// Messages that were delivered to the frontends.
     pub delivered: u32,
-    /// Duplicates that gossipsub had forgotten and the replay filter found.
+    /// Duplicates that gossipsub let through, since it had forgotten the first copy, but that warren's own
+    /// replay filter caught.
     pub duplicate: u32,
     /// Messages older than the replay window.
     pub stale: u32,

@@ -29,11 +29,11 @@ pub(crate) struct Joined {
 /// The result of [`Handle::send_lines`].
 pub(crate) struct SentLines {
     pub(crate) count: usize,
-    /// Why the next message was not sent.
+    /// Why the message after the first `count` was refused, if it was.
     pub(crate) refusal: Option<Box<Refusal>>,
 }
 
-/// The counters that the snapshot of the metrics lacks. See [`Answer::Stats`].
+/// The counters that a metrics snapshot (`api/snapshot.rs`) does not include. See [`Answer::Stats`].
 pub(crate) struct Counters {
     /// The number of messages that were reported as lost in each room.
     pub(crate) lost: Vec<(Room, u64)>,
@@ -47,7 +47,8 @@ pub(crate) struct Counters {
 pub(crate) struct MainlineChoice {
     /// Whether the DHT is on, or `None` if it is off and the user was never asked.
     pub(crate) choice: Option<bool>,
-    /// Whether a room was joined since the last choice by an invitation that may need the DHT.
+    /// Whether, since the user's last choice, the node has joined a room by an invitation that may need the
+    /// DHT.
     pub(crate) is_wanted: bool,
     /// Whether this node's invitations work only in the local network.
     pub(crate) is_local: bool,

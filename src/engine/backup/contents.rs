@@ -1,7 +1,7 @@
 //! The summary of a backup that is shown to the user.
 //!
-//! The reader and the writer in `format` pass every file through [`Contents`], which picks out the peer ID,
-//! the rooms and the contacts, and notes damaged files. It does no I/O.
+//! While `format` reads or writes a backup, it passes every file through [`Contents`], which picks out the
+//! peer ID, the rooms and the contacts, and notes damaged files. It does no I/O.
 
 use std::path::Path;
 
@@ -125,8 +125,8 @@ impl Contents {
         for (kind, name) in text.lines().filter_map(|line| line.split_once(' ')) {
             let rooms = match kind {
                 "private" => &mut self.private_rooms,
-                // A `public` line only records that a name is not private, and remains after the room is
-                // left.
+                // A joined room has a `room` line. Lines of the kind `public` are skipped: they only record
+                // that a name is not private, and remain after the room is left.
                 "room" => &mut self.public_rooms,
                 _ => continue,
             };
@@ -151,6 +151,7 @@ impl Contents {
 /// Whether a node would find damage in this file. Only state files that a user cannot recreate are checked.
 fn is_damaged(path: &[u8], bytes: &[u8]) -> bool {
     match path {
+        // The second result of `parse` is whether the file is damaged.
         b"state/contacts" => bytes.is_empty() || ContactList::parse(bytes).1,
         b"state/mail" => features::MAIL.is_built && direct::is_damaged(bytes),
         b"state/private-rooms" => features::PRIVATE.is_built && private::is_damaged(bytes),

@@ -2,9 +2,7 @@
 //! It does no I/O and takes the time as an argument.
 //!
 //! A *body* is the payload of a large message, which carries only a *reference* to it. Peers fetch the body
-//! separately, in pieces. A *retained* value is the current one of its subject, and a `Claim` is the message
-//! for whose sake a body is kept. A *keeper* stores a private room's history but cannot read it, so members
-//! *offer* it lists of the bodies to fetch. A *neighbour* is a connected peer in the room.
+//! separately, in pieces. A *retained* value is the current one of its subject.
 //!
 //! Bodies of replaced values are evicted first, and those of current retained values last. Among bodies of
 //! equal [`Rank`], the room that uses the most bytes loses one; within that room, the author who uses the
@@ -33,15 +31,16 @@ use crate::{
     },
 };
 
-/// Bytes of budget for each entry of the cache, within the bounds of [`limits::BODY_ENTRY_BOUNDS`]. An entry takes about
-/// 300 bytes, and at most half of the entries have their bodies stored.
+/// The cache may have `budget / BODY_ENTRY_BYTES` entries, within [`limits::BODY_ENTRY_BOUNDS`]. An entry
+/// takes about 300 bytes, and at most half of the entries have their bodies stored.
 const BODY_ENTRY_BYTES: usize = 8 * 1024;
 
-/// Size from which a body is written soon and requested from each new neighbour, even if it is not retained.
+/// Size from which a body is written to disk soon and requested from each new *neighbour* (connected peer in
+/// the room), even if it is not retained.
 const BODY_IMPORTANT_BYTES: usize = 1024 * 1024;
 
-/// How long a file is not verified again as a whole, because clients ask for a body once for each of its
-/// parts.
+/// How long a file counts as intact after it was verified as a whole. Clients ask for a body once for each of
+/// its parts, and the file should not be verified every time.
 const VERIFICATION_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Maximum number of messages with the same body that are tracked, at 16 bytes each. A body that was sent
@@ -84,9 +83,11 @@ pub(super) struct Entry {
     pub(super) is_write_awaited: bool,
     /// Whether this node has queued the value for absent members, none of which has fetched that queue yet.
     pub(super) is_queued: bool,
-    /// The retained values that have this body, for as long as they are current.
+    /// The retained values that have this body, for as long as they are current. A `Claim` is the message for
+    /// whose sake a body is kept.
     pub(super) claims: Vec<Claim>,
-    /// The rank that applies while `claims` is empty. A keeper takes it from the members' offers.
+    /// The rank that applies while `claims` is empty. A *keeper*, which stores a private room's history but
+    /// cannot read it, takes the rank from the members' *offers*: lists of the bodies that it should fetch.
     pub(super) base_rank: Rank,
     /// The messages that refer to the body. A full list may be incomplete, so nothing is ever removed from
     /// it.
@@ -371,6 +372,8 @@ impl Cache {
         let newcomer_share = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
             if at != new && entry.uses_space() {
+                // Whether the newcomer replaces all retained values that have this body, so that they no
+                // longer raise its rank.
                 let is_replaced = entry.room == newcomer.room
                     && entry.claims.iter().all(|claim| need == Need::Publishing(claim.subject));
                 let rank = if is_replaced { entry.base_rank } else { entry.rank() };
@@ -385,6 +388,7 @@ impl Cache {
                 used += self.cost(entry);
             }
         }
+        // The rank with which the newcomer competes. A subject's hash other than 0 means a retained value.
         let rank = match need {
             Need::Keeping => newcomer.rank(),
             Need::Publishing(1..) => Rank::Retained,
@@ -394,6 +398,13 @@ impl Cache {
         // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.
         let mut freeable_bytes = None;
         while used + self.cost(newcomer) > self.usable_bytes() {
+            // A body may be evicted for the newcomer if its rank is:
+            //
+            // - lower: always;
+            // - higher: only for a client, and only from another room that uses more than half of the space;
+            // - equal: if its room (or in a tie its author) uses more than the newcomer's, or a client waits
+            //   to read the newcomer. Otherwise only if it is not retained, and either is older than the
+            //   newcomer or a client publishes the newcomer.
             let is_evictable = |other: &Candidate<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
                 // One room's retained values must not lock out the clients of all other rooms.
@@ -413,6 +424,8 @@ impl Cache {
                         && (need != Need::Keeping || other.entry.recency() < newcomer.recency())
                 }
             };
+            // The smallest key goes first. So retained bodies go last, and a protected body goes only after
+            // the unprotected ones of its group (retained, or not retained).
             let order = |(_, other): &(usize, &Candidate<'_>)| {
                 let share = std::cmp::Reverse(shares.bytes_of(other.share));
                 (other.rank == Rank::Retained, other.is_protected, other.rank, share, other.entry.recency())

@@ -1,15 +1,13 @@
 //! Limits of direct messages, which the code calls letters.
 //!
-//! A peer's *mailbox* is another node, which stores the peer's letters while the peer is offline. The peer
-//! names its mailbox in a *card*, which is part of the *announcement* by which it tells its rooms that it is
-//! online. An *exchange* is one request with its answer, and the *journal* is the state file of the letters.
+//! A peer's *mailbox* is another node, which stores the peer's letters while the peer is offline.
 
 use std::time::Duration;
 
 use crate::engine::{limits::MAILBOX_OWNERS, rooms::limits::ENVELOPE_BYTES};
 
-/// Maximum size of each box of letters: the unread ones, the outbox, and those that a mailbox holds for one
-/// peer.
+/// Maximum size of each *box*, which is a set of letters and not the same as a mailbox. The boxes are the
+/// unread letters, the outbox, and at a mailbox the letters that it holds for one peer.
 pub const MAIL_BOX_BYTES: usize = 256 * 1024;
 
 /// Maximum part of a box that one sender may use, or in the outbox one recipient: 64 short letters, or 3 of
@@ -29,14 +27,15 @@ pub const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
 /// not shown. Each takes 250 bytes.
 pub const MAIL_IDS: usize = 1024;
 
-/// Maximum size of the mailbox card in a member's announcement: a key, a signature and an address.
+/// Maximum size of a *card*, by which a peer names its mailbox: a key, a signature and an address. The card
+/// is part of the *announcement* by which the peer tells its rooms that it is online.
 pub const MAIL_CARD_BYTES: usize = 512;
 
 /// Maximum size of a request: an encrypted letter, a peer ID, and the token that the mailbox demands.
 pub const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
 
-/// Maximum number of concurrent exchanges that this node starts, and of those that it serves. Each holds one
-/// request.
+/// Maximum number of concurrent *exchanges* (a request with its answer) that this node starts, and of those
+/// that it serves. Each holds one request in memory.
 pub const MAIL_EXCHANGES: usize = 8;
 
 /// Maximum number of events and acknowledgements that wait for a slow disk before peers have to wait too.
@@ -74,16 +73,19 @@ pub const MAIL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between two typing notifications to one peer.
 pub const TYPING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Number of bytes that are appended to the journal before it is rewritten without its obsolete records.
+/// Number of bytes that are appended to the *journal*, the state file of the letters, before it is rewritten
+/// without its obsolete records.
 pub const MAIL_JOURNAL_SLACK_BYTES: usize = 128 * 1024;
 
 /// Maximum number of bytes of the journal that are read.
 pub const MAIL_JOURNAL_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Minimum interval between two writes that only announcements cause, because any member can make up
-/// announcements.
+/// Minimum interval between two writes to the journal that only announcements cause, because any member can
+/// make up announcements.
 pub const MAIL_CARD_WRITE: Duration = Duration::from_secs(60 * 60);
 
 const _: () = assert!(MAIL_SHARE_BYTES >= MAIL_REQUEST_BYTES);
 
+// The journal must have space for one box per peer that uses this node as its mailbox, and for the size of
+// six more boxes for everything else.
 const _: () = assert!(MAIL_JOURNAL_BYTES as usize >= (MAILBOX_OWNERS + 6) * MAIL_BOX_BYTES);

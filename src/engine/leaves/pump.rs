@@ -2,7 +2,7 @@
 //!
 //! A *link* connects a *leaf*, a device that is not a member of a room, to its *hub*, the member that carries
 //! its messages. It begins with a *greeting* from each end, and then carries *frames*, which are batches of
-//! messages.
+//! messages (`lines` in the code).
 //!
 //! It also transfers large payloads, which only a hub sends. A frame has just a reference to such a payload,
 //! and the payload's *body* follows the frame in pieces.
@@ -62,7 +62,7 @@ struct PartialBody {
 /// A message from a link's task to the node's loop.
 pub(crate) struct Input {
     pub(super) peer: PeerId,
-    /// The number of the link.
+    /// The number of the link, which tells it apart from earlier links with the same peer.
     pub(super) number: u32,
     /// A frame with the bodies of its large payloads, or `None` if the stream has closed.
     pub(super) frame: Option<(Frame, Vec<Body>)>,
@@ -160,6 +160,8 @@ impl Pumps {
             }
             Some(Err(refusal)) => return Err(io::Error::other(refusal.to_string())),
         };
+        // The leaf's greeting says how much it has of an interrupted download. `take` clears the hash, so
+        // only the first payload that is sent on this stream can be resumed.
         let is_resumed =
             std::mem::take(&mut leaf.partial) == large.hash && leaf.partial_bytes < large.size as u64;
         let start = if is_resumed { leaf.partial_bytes as usize } else { 0 };

@@ -1,12 +1,8 @@
 //! Connects the [`Meeting`], which finds peers through the mainline DHT, to the rest of the node.
 //!
-//! The meeting owns the state. This module works out for it whom the node looks for, and where the node can
-//! be reached, and then dials the peers that it finds. Two ends meet under a shared secret, called a
-//! [`Relation`].
-//!
-//! The *mainline DHT* is BitTorrent's public DHT. A *contact* is a peer that this node has paired with. A
-//! *pairing* is the procedure by which two nodes that share a short code become contacts. Its *host* has made
-//! the code, and its *guest* was given it. The same two words name the ends of an invitation.
+//! The *mainline DHT* is BitTorrent's public DHT. Two ends meet there under a shared secret, called a
+//! [`Relation`]. The meeting owns the state. This module works out for it whom the node looks for, and where
+//! the node can be reached, and then dials the peers that it finds.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -51,8 +47,10 @@ use crate::{
 /// The subsystems that [`poll`] reads, and those with which it dials.
 pub(super) struct Context<'a> {
     pub(super) rooms: &'a Rooms,
+    /// The peers that this node has paired with.
     pub(super) contacts: &'a Paired,
-    /// The open pairings. `None` in a build without pairing.
+    /// The open *pairings*, by which two nodes that share a short code become contacts. `None` in a build
+    /// without pairing.
     pub(super) pairing: Option<&'a Pairing>,
     /// The evidence, apart from AutoNAT's verdict, that peers on the Internet can dial this node.
     pub(super) exposure: &'a Exposure,
@@ -182,8 +180,8 @@ struct TargetList<'a> {
 
 impl TargetList<'_> {
     /// Adds a relation, unless it is listed already. `is_open`: its secret is derived from a peer ID, so
-    /// anybody can know it. `want` is `Missing` for an absent member, which calls by itself when it returns,
-    /// and `Awaited` for a peer that does not know that this node waits for it.
+    /// anybody can know it. `want` is `Missing` for an absent member, which contacts this node by itself when
+    /// it returns, and `Awaited` for a peer that does not know that this node waits for it.
     fn add(&mut self, relation: Relation, is_open: bool, want: Want) {
         if self.targets.iter().any(|target| target.relation == relation) {
             return;
@@ -207,6 +205,9 @@ impl TargetList<'_> {
 
 /// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID
 /// alone.
+///
+/// The *host* of a pairing code or an invitation has made it, and a *guest* was given it. A peer is *leased*
+/// if a subsystem has requested a connection to it.
 fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let connections = &*cx.connections;
     let membership = cx.rooms.membership();
@@ -228,6 +229,7 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
         list.add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
     }
     for (room, relation) in room_relations {
+        // `None` if no member of the room is connected.
         let members = membership.members(room).filter(|members| members.has_neighbour());
         let want = match (relation.with, members) {
             (With::Peer(peer), _) if connections.awaits_leased_peer(&peer) => Want::Awaited,
@@ -249,6 +251,7 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let is_guest = room_relations.iter().any(|(_, relation)| relation.with == With::Host);
     for peer in known_by_id.filter(|peer| *peer != local).take(limits::RELATIONS) {
         // The peers in a private invitation are bootstrap peers too, but the room's own relations find them.
+        // So they are only `Missing`, and the node need not keep looking for them by ID.
         let is_member = room_relations.iter().any(|(_, relation)| relation.with == With::Peer(peer));
         let want = if is_member || is_guest { Want::Missing } else { Want::Awaited };
         list.add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, want);
@@ -268,7 +271,8 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
 fn own_address_info(meeting: &Meeting, cx: &Context<'_>) -> Option<AddressInfo> {
     let (seen, ipv6) = meeting.observed_addresses();
     let ipv6 = ipv6.map(quic_multiaddr);
-    // Only STUN can detect that seemingly random ports come from one block.
+    // Only STUN can detect that seemingly random ports come from one block, a small set of ports. If it has
+    // found one at the same IP address, its result replaces the DHT's.
     let nat = match (seen, cx.traversal.nat()) {
         (Some(Nat::Random { ip }), Some(block @ Nat::Block { .. })) if block.ip() == ip => Some(block),
         (None, _) if ipv6.is_none() => return None,
@@ -290,7 +294,8 @@ fn addresses_to_publish(mut addrs: Vec<Multiaddr>, external: Ipv4Addr, is_dialab
         addrs.retain(|addr| !scope::is_quic(addr) || scope::ip_of(addr) != Some(IpAddr::V4(external)));
         return addrs;
     }
-    // The router keeps forwarding the same ports when its address changes.
+    // The router keeps forwarding the same ports when its address changes. So put two addresses in front: the
+    // first QUIC address and the first other address of IPv4, each with `external` as its IP address.
     let at_external = |addr: &Multiaddr| addr.replace(0, |_| Some(Protocol::Ip4(external)));
     let is_ipv4 = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4());
     let first = |is_quic| addrs.iter().filter(is_ipv4).find(|addr| scope::is_quic(addr) == is_quic);
@@ -305,6 +310,8 @@ fn addresses_to_publish(mut addrs: Vec<Multiaddr>, external: Ipv4Addr, is_dialab
 fn dial_and_punch(request: PunchRequest, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
     let PunchRequest { peer, address_info, stage, token, is_trusted } = request;
     let AddressInfo { nat: other, ipv6, addrs, .. } = address_info;
+    // Port 1 is a placeholder: this address only serves the check below, and the punch gets its ports from
+    // `other`.
     let ipv4 = match other {
         Some(nat) if Nat::can_punch(own, other) == Some(true) => Some(quic_multiaddr((nat.ip(), 1).into())),
         _ => None,

@@ -53,7 +53,8 @@ impl Muted {
             self.file.set_damaged();
         }
         for peer in std::mem::replace(&mut self.peers, stored).iter() {
-            // This fails only if the list is full, and the user already knows that the change was not stored.
+            // `insert` fails only if the list is full. The peer was muted while the file was unreadable, so
+            // the user already knows that the change was not stored.
             let _ = self.insert(*peer);
         }
     }

@@ -49,9 +49,9 @@ pub(crate) trait Options: Any + Send + Sync + RefUnwindSafe {
     /// Reads the files from the disk again. The command line still takes precedence.
     fn read_again(&self) -> Result<Config, ConfigError>;
 
-    /// Returns the options that differ from those `before` the reload. Options that need a restart are
-    /// compared with those of the `start` instead, so that they are reported until they have their original
-    /// values again.
+    /// Returns the names of the options that a reload has changed. `before` has the options from before the
+    /// reload, and `start` those with which the node started. An option that needs a restart is compared with
+    /// `start`, so that every reload reports it until it has its original value again.
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges;
 
     /// Resolves the names of contacts (paired peers) in the options with `list`, and updates `config`.

@@ -8,17 +8,18 @@ use std::time::Duration;
 
 use super::limits::{self, Terms};
 
-/// Divisor of the space below [`limits::FULL_MARK`] that one window or cache may take, since several grow at once.
+/// One window or cache may take a sixth of the bytes that are left below [`limits::FULL_MARK`], and no more,
+/// since several grow at once.
 const WINDOW_PART: usize = 6;
 
 /// Minimum size of a window or cache: 20 Mbit/s at 50 ms.
 const WINDOW_LEAST_BYTES: usize = 128 * 1024;
 
-/// Divisor of its size that a store loses at most in one measurement, since other stores may free enough.
+/// A store has to give up at most an eighth of its size per measurement, since other stores may free enough.
 const SHRINK_PART: usize = 8;
 
-/// Assumed growth of the usage, in bytes per millisecond. Within [`limits::INTERVAL`], the next measurement
-/// comes before this rate can fill the budget.
+/// Assumed growth of the usage, in bytes per millisecond. The next measurement is due when this rate would
+/// reach [`limits::FULL_MARK`], but within the bounds of [`limits::INTERVAL`].
 const GROWTH_RATE: usize = 100_000;
 
 /// One measurement. All sizes are bytes.
@@ -116,6 +117,9 @@ impl Share {
         }
         self.serial = usage.serial;
         let held = held();
+        // Above the mark `shrinks`, the store gives up the excess, up to `held / SHRINK_PART`. Below the mark
+        // `stops`, it may grow by all that is left. It may always hold its floor, or half of that once the
+        // usage has reached `LAST_MARK`.
         let excess = usage.used().saturating_sub(usage.mark(terms.shrinks));
         let kept = held - excess.min(held / SHRINK_PART);
         let floor = usage.floor(terms);

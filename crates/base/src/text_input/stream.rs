@@ -17,13 +17,15 @@ const LINE_SKIP_BYTES: usize = 1 << 31;
 
 /// Reads a stream incrementally and yields its lines. UTF-16 is converted to UTF-8.
 ///
-/// A lone CR ends lines only in a stream that has no LF up to its end, or up to the limit of a line. In any other stream it is a
-/// part of its line, as in the output of a progress bar.
+/// The first line decides whether a lone CR ends lines. It does if that line contains a CR, and either is too
+/// long or reaches the end of the stream without an LF. Otherwise a lone CR is a part of its line, as in the
+/// output of a progress bar.
 #[derive(Default)]
 pub struct Splitter {
     /// Maximum length of a line in bytes.
     most: usize,
-    /// Whether the lines are data for programs. If so, nothing is guessed from zero bytes or a lone CR.
+    /// Whether the lines are data for programs. If so, zero bytes are not taken as a sign of UTF-16, and a
+    /// lone CR never ends a line.
     pub is_data: bool,
     /// Whether a line with a backslash may be four times as long, to allow for escapes such as `\x00`.
     pub is_escaped: bool,
@@ -87,12 +89,13 @@ impl Splitter {
             held.extend_from_slice(bytes);
             bytes = &held;
         }
-        // A short first line is not held back.
+        // Detecting the encoding takes four bytes, but a shorter first line is not held back for that.
         let is_line = bytes.ends_with(b"\n") && !bytes.contains(&0);
         if self.encoding.is_none() && (bytes.len() >= 4 || is_line || self.has_ended) {
             self.encoding = Some(encoding::order(bytes, !self.is_data));
         }
-        // Reserve exactly: doubling the capacity would take 32 MB for a line of 16 MB.
+        // Two bytes of UTF-16 become at most three of UTF-8. Reserve exactly: doubling the capacity would
+        // take 32 MB for a line of 16 MB.
         self.buffer.try_reserve_exact(bytes.len() * 3 / 2).map_err(|_| io::ErrorKind::OutOfMemory)?;
         let used = match self.encoding {
             None => 0,

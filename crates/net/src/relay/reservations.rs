@@ -7,7 +7,7 @@
 //! relay in use is of that kind, since other peers cannot use such a relay.
 //!
 //! Renewals are timed by a monotonic clock, from the reservation's lifetime if that is known, and otherwise
-//! from the usual lifetime.
+//! from the usual lifetime, `limits::RELAY_RESERVATION`.
 
 use std::time::{Duration, Instant};
 
@@ -183,7 +183,7 @@ impl Reservations {
         self.known.get(peer).is_some_and(|relay| !relay.is_idle())
     }
 
-    /// Whether the first reservation may be made soon.
+    /// Whether this node needs a reservation and knows a relay, but has no reservation yet.
     pub fn is_awaited(&self) -> bool {
         self.wanted > 0 && !self.known.is_empty() && self.held().next().is_none()
     }
@@ -322,6 +322,8 @@ impl Reservations {
             };
             let addr = relay.named.as_ref()?.to_string();
             let mut host = relay.health.report(HostKind::Relay, addr, due, now);
+            // An idle relay is shown as unused if no further reservation is needed. But one that is down
+            // stays shown as down, unless the node wants no reservation at all.
             let is_idle = relay.is_idle() && !is_needed;
             if is_idle && (self.wanted == 0 || !relay.health.is_down()) {
                 host.state = HostState::Unused;

@@ -61,9 +61,11 @@ pub(super) struct ControlClient {
     stream: BufReader<UnixStream>,
     /// The number of commands sent so far, which is also the ID of the latest one.
     pub(super) sent_commands: u32,
-    /// The node's socket. It is `None` for a node in this process, and after the first exchange.
+    /// The path of the node's socket, for reconnecting during the first exchange (a command and its answer).
+    /// It is `None` after that exchange, and for a node in this process.
     path: Option<PathBuf>,
-    /// Whether the socket's path is one that the packages for Debian and OpenWrt use.
+    /// Whether the node seems to be a system service, since its socket is where the packages for Debian and
+    /// OpenWrt put it.
     is_service: bool,
     /// The room that this client has joined, in quotes. The node's warnings about it go to standard error.
     room: Option<String>,
@@ -162,7 +164,8 @@ impl ControlClient {
         }
     }
 
-    /// Warns, after joining a public room, that the service of a package will not rejoin it after a restart.
+    /// Warns, after joining a public room, that a node which is a system service will not rejoin it after a
+    /// restart.
     pub(super) fn warn_of_restart(&self, room: &str) {
         if self.is_service && super::is_terminal() {
             print_error(&format!(
@@ -201,7 +204,7 @@ impl ControlClient {
     }
 
     /// Waits for the answer to a further command of [`Self::ask_together`]. `after` is the number of commands
-    /// that were sent after it.
+    /// that were sent after that command, so 0 means the last one.
     pub(super) fn answer_before(&mut self, after: u32) -> Result<ReceivedLine, CtlError> {
         self.answer(self.sent_commands - after, Instant::now())
     }
@@ -214,7 +217,7 @@ impl ControlClient {
             .map_err(|e| connection_error(e, self.answer_timeout))
     }
 
-    /// Waits for the next answer to a command that was [sent](Self::tell) with the ID 0.
+    /// Waits for the next answer to a command that [`Self::send_without_waiting`] has sent with the ID 0.
     pub(super) fn next_answer(&mut self) -> Result<ReceivedLine, CtlError> {
         self.answer(0, Instant::now())
     }
@@ -303,7 +306,8 @@ impl ControlClient {
     fn exchange(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let path = self.path.take();
         let answer_timeout = self.answer_timeout;
-        // Upgrades are exempt from the limit, since their answer may have to wait for a peer.
+        // `path` is set only in the first exchange. Upgrades (ID 0) are exempt from the limit, since their
+        // answer may have to wait for a peer.
         if let Some(limit) = FIRST_ANSWER_TIMEOUT.get()
             && path.is_some()
             && id != 0
@@ -320,8 +324,9 @@ impl ControlClient {
         }
     }
 
-    /// Sends `line` and waits for its answer. Reconnects to `path` for a while if the node has too many
-    /// clients.
+    /// Sends `line` and waits for its answer. If the node has too many clients, reconnects to `path` for up
+    /// to `CONTROL_PAUSE` (1 s), with growing pauses of at most `CONTROL_LOCK` (50 ms). Only the values of
+    /// these constants matter here: no lock is involved.
     fn exchange_at(&mut self, path: Option<PathBuf>, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let began = Instant::now();
         loop {
@@ -401,6 +406,8 @@ impl ControlClient {
         output: BorrowedFd<'_>,
         deadline: Option<Instant>,
     ) -> Result<bool, CtlError> {
+        // The entries watch for a closed output, for the awaited condition, and for a signal. If no signal is
+        // to interrupt the wait, the third entry just repeats the first.
         let mut fds = [
             // poll(2) always reports a closed reader.
             PollFd::from_borrowed_fd(output, PollFlags::empty()),
@@ -465,6 +472,7 @@ impl ControlClient {
                 && let Some(value) = json::read(&line)
             {
                 let message = || value.text("message");
+                // The error `trouble` is a warning of the node (`Event::Problem`), not a refusal.
                 if let Some(room) = &self.room
                     && value.text("error") == "trouble"
                     && message().contains(room.as_str())

@@ -33,6 +33,7 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     match answer {
         Answer::Line(one) => line(ok, one),
         Answer::Outbox(all) if features::OUTBOX.is_built => {
+            // The function `line` adds a message to an object. The method `line` encodes the object as JSON.
             ok.array("lines", all.iter().map(|one| line(Object::new(), one).line()))
         }
         _ => ok,

@@ -44,7 +44,8 @@ pub(super) const USER_PROPERTY: u8 = 0x26;
 pub(super) const MAXIMUM_PACKET: u8 = 0x27;
 pub(super) const SHARED_AVAILABLE: u8 = 0x2a;
 
-// The properties that each kind of packet may have, apart from user properties.
+// The properties that each kind of packet may have, apart from user properties. PUBLISH has those of a will
+// except the first, `WILL_DELAY`.
 pub(super) const PUBLISH_PROPERTIES: &[u8] = WILL_PROPERTIES.split_at(1).1;
 pub(super) const WILL_PROPERTIES: &[u8] =
     &[WILL_DELAY, PAYLOAD_FORMAT, MESSAGE_EXPIRY, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA];
@@ -275,8 +276,8 @@ impl<'a> Properties<'a> {
     }
 }
 
-/// Whether a topic is valid in MQTT, is short enough for a subject (the room's name for a topic), and is
-/// accepted by every client.
+/// Whether a topic is valid in MQTT, is short enough for a *subject* (warren's term for a topic within a
+/// room), and is accepted by every client.
 pub(super) fn is_topic(topic: &str) -> bool {
     topic.len() <= SUBJECT_BYTES && is_topic_name(topic)
 }
@@ -298,7 +299,7 @@ fn is_printable(text: &str) -> bool {
         .any(|c| matches!(c, ..0x20 | 0x7f..0xa0 | 0xfdd0..0xfdf0) || c & 0xfffe == 0xfffe)
 }
 
-/// Appends a packet.
+/// Appends a packet with the first byte `first` (its type and flags), whose body is the concatenated `parts`.
 pub(super) fn write(out: &mut Vec<u8>, first: u8, parts: &[&[u8]]) {
     write_head(out, first, parts, 0);
 }

@@ -26,7 +26,8 @@ type Reply = Sender<Result<Answer, Refusal>>;
 pub(crate) struct Lookup {
     request: ReviseRequest,
     answer: Reply,
-    /// The key of the entry before which the search continues.
+    /// The `page_key` (shown time in milliseconds, timestamp and ID) of the entry before which the search
+    /// continues. It starts after all entries.
     before: (u64, Timestamp, MessageId),
     /// Whether a line has matched, but is by another author. That decides which refusal the user gets.
     has_matched_other_author: bool,
@@ -48,6 +49,7 @@ pub(super) fn look_up(request: ReviseRequest, corrections: u32, answer: Reply, s
         return shared.log.query(&room, lookup.query(), Requester::Lookup(lookup));
     }
     loop {
+        // With `Steady::MIN`, no entry is left out for having arrived too early.
         let found = shared.log.history().answer(&room, &lookup.query(), Steady::MIN);
         if search_page(&room, &mut lookup, &found, shared) {
             return;
@@ -75,6 +77,7 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
         if matches!(name, MessageSelector::Id(id) if !may_contain_line(entry, id)) {
             continue;
         }
+        // `true` includes attachments as well as chat messages.
         let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared).into_iter();
         let Some(message) = lines.rfind(|line| name.fits(line)) else { continue };
         let is_own = message.author == Some(shared.membership.local());

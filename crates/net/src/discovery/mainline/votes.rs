@@ -47,6 +47,8 @@ impl Votes {
             self.latest.remove(0);
         }
         self.latest.push(Vote { voter, addr, at: now });
+        // `of_ip` counts the votes for the IP address of `addr`. Among them, `best` is the most frequent
+        // address with port, and `most` is its number of votes.
         let mut of_ip = 0;
         let mut most = 0;
         let mut best = addr;
@@ -58,7 +60,9 @@ impl Votes {
                 best = vote.addr;
             }
         }
-        // Two equal ports decide nothing: the others may be lies, or from before a change.
+        // The IP address needs a majority. Then three equal ports mean a stable port, and ports that all
+        // differ mean an unstable one. Two equal ports decide nothing: the others may be lies, or from before
+        // a change.
         if of_ip <= MAINLINE_VOTERS / 2 || most == 2 {
             return false;
         }

@@ -67,7 +67,7 @@ struct Candidate {
     addr: Multiaddr,
     /// Whether peers can dial the address, according to the rounds so far. `None` before the first result.
     reachable: Option<bool>,
-    /// The highest number of owners that confirmed this result in one round.
+    /// The highest number of owners that confirmed `reachable` in one round.
     confirmations: usize,
     /// Number of consecutive rounds with the opposite result.
     contradictions: u32,
@@ -315,6 +315,7 @@ impl Client {
         if candidate.reachable == Some(true) {
             self.expects_closed = false;
         }
+        // The address is unreachable as expected, and this round has confirmed that again.
         if self.expects_closed && before == Some(false) && candidate.confirmations > 0 {
             candidate.due = now + backoff::shorten(AUTONAT_REST_CLOSED, 0.25, jitter);
         }
@@ -336,6 +337,9 @@ impl Client {
             .candidates
             .iter()
             .any(|candidate| candidate.reachable.is_none() && candidate.concluded.is_none());
+        // Match on the numbers of reachable and of unreachable addresses. The verdict does not turn to
+        // `Unreachable` while an address awaits its first round. `Partly` means that only IPv6 works, and
+        // that IPv4 was tested and has failed.
         self.verdict = match (count(true, &|_| true), count(false, &|_| true)) {
             (0, 0) => Reachability::Unknown,
             (0, _) if has_untested && self.verdict != Reachability::Unreachable => Reachability::Unknown,
@@ -379,6 +383,8 @@ fn next_step(servers: &Servers, candidate: &Candidate, now: Instant) -> NextStep
     if let Some((peer, _)) = next {
         return NextStep::Test(*peer);
     }
+        // No server is free now. Wait for one that is testing another address, or whose backoff ends within
+        // `AUTONAT_PATIENCE`.
     let soon = |(_, server): (&PeerId, &KnownServer)| match server.pending {
         Some(_) => Some(now + limits::AUTONAT_SERVER_PAUSE),
         None => Some(server.available).filter(|available| *available <= now + limits::AUTONAT_PATIENCE),
@@ -430,6 +436,7 @@ impl Candidate {
         self.votes.clear();
         self.tried.clear();
         self.concluded = Some(now);
+        // `interval` is the wait after this round, and `self.interval` the usual wait after the next one.
         let mut interval = self.interval;
         match (result, self.reachable) {
             (Some(result), None) => self.reachable = Some(result),
@@ -444,6 +451,7 @@ impl Candidate {
             }
             (Some(_), Some(_)) => self.interval = ROUND_BACKOFF.after(self.interval),
             (None, reachable) => {
+                // This round has decided nothing. Retry sooner if the address has never had a result.
                 if reachable.is_none() {
                     interval = self.interval / 5;
                 }

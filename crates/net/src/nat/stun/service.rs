@@ -105,7 +105,7 @@ impl StunService {
         }
     }
 
-    /// Stores the configured servers. They take effect with the next [`Self::ask_peers`].
+    /// Stores the configured servers. They take effect with the next call of [`Self::ask_peers`].
     #[doc(hidden)]
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
         self.named = settings.stun_servers.to_vec();

@@ -59,7 +59,8 @@ struct Budgets {
 /// The key of a budget: a network, and whether the budget is for its strangers or its members.
 type Account = (Prefix, Standing);
 
-/// Returns how many KiB of a peer are charged as one.
+/// Returns how many KiB of a peer's data cost one token of its budget. Members pay less per KiB, which is how
+/// their budget is larger.
 fn budget_factor(standing: Standing) -> u32 {
     if standing == Standing::Member { limits::RELAY_MEMBER_PART } else { 1 }
 }
@@ -121,7 +122,7 @@ pub struct Meter {
     account: Option<Account>,
     /// The token bucket that throttles the circuit while the budget is spent.
     slow: Option<Bucket>,
-    /// Bytes that are not charged yet, because they make less than one unit of the account.
+    /// Bytes that are not charged yet, because they are worth less than one token (see `budget_factor`).
     rest: usize,
     /// Fires when a throttled circuit may carry more.
     pause: Delay,
@@ -147,13 +148,15 @@ impl Meter {
     fn room(&self, most: usize, now: Instant) -> Result<usize, Instant> {
         let Some(account) = self.account else { return Ok(most) };
         let budgets = self.budgets.0.lock();
+        // An upper bound on the tokens that `most` bytes will cost. The extra token covers `self.rest`.
         let whole = most.div_ceil(KIB) as u32 + 1;
         let used = budgets.used.get(&account).copied();
         if budgets.rate.take_many(used, whole, now).is_some() {
             return Ok(most);
         }
-        // The budget is spent, so allow as much as the throttling bucket has. A bucket is stored as the time
-        // at which it is full again, from which the time of its next token follows.
+        // The budget is spent, so allow as many KiB as the throttling bucket has tokens. A bucket is stored
+        // as the time at which it is full again, so an empty one gets a token `burst - 1` intervals before
+        // that.
         match (1..=SLOW.burst).rev().find(|kib| SLOW.take_many(self.slow, *kib, now).is_some()) {
             Some(kib) => Ok(most.min(kib as usize * KIB)),
             None => Err(self.slow.map_or(now, |full| full - SLOW.interval * (SLOW.burst - 1))),

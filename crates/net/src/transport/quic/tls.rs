@@ -23,8 +23,8 @@
 //!
 //! # What it costs
 //!
-//! Bytes of a stripped x86_64 program with `opt-level = "z"` and fat LTO that does whole handshakes in memory, against
-//! the same program with host keys and Noise only:
+//! The table shows by how many bytes a program that does whole handshakes in memory is larger than the same
+//! program with host keys and Noise only. Both are stripped, for x86_64, with `opt-level = "z"` and fat LTO.
 //!
 //! | | bytes | xz -9e |
 //! |---|---|---|
@@ -139,13 +139,14 @@ impl Credentials {
     }
 
     /// Returns the configuration for a listener. With `is_optional`, it also accepts clients without a
-    /// certificate.
+    /// certificate, such as browsers that use WebTransport.
     pub(super) fn server_config_with(&self, is_optional: bool) -> Result<ServerConfig, Error> {
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(Arc::new(Verifier { expected: None, is_optional }))
             .with_cert_resolver(self.certificate.clone());
         config.alpn_protocols = vec![ALPN.to_vec()];
+        // If AES is slow on this machine, choose ChaCha20 even if the client prefers AES.
         config.ignore_client_order = !has_aes();
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});

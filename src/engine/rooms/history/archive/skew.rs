@@ -5,9 +5,12 @@
 //! clock cannot jump, since all parts of the node hold times of it. Instead, the database's thread converts
 //! each time that goes in or out.
 //!
-//! The times are in entries (stored messages), in the records of runs (the series of messages that an author
-//! numbers from 0 after a start), in the floors that summarise forgotten runs, and in the encoded state of a
-//! room's ledger.
+//! The converted times are in:
+//!
+//! - entries, which are stored messages;
+//! - the records of runs, the series of messages that an author numbers from 0 after a start;
+//! - the floors, which summarise forgotten runs;
+//! - the encoded state of a room's ledger, which records the messages that have arrived.
 
 use crate::{
     base::model::dating::{LONGEST, Steady},

@@ -127,7 +127,8 @@ pub struct Message {
     /// room's messages without reading them. See [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
-    /// Whether the caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
+    /// Whether the caller has a fork. An owner that runs warren 0.2 or 0.3 then sends a request of its own,
+    /// and gets the fork in the answer's `lost`.
     #[prost(bool, tag = "8")]
     has_lost: bool,
     /// One fork, in an answer to an owner with 0.2 or 0.3.
@@ -156,6 +157,7 @@ impl Message {
     /// Returns the notice in this message with its lineage and forks, or `None` if the message has no notice.
     pub(super) fn notice_bundle<'a>(&'a self, from: &'a PeerId) -> Option<NoticeBundle<'a>> {
         let Message { notice, lineage, forks, .. } = self;
+        // `settled` counts recovery codes after a change by this node. It is always 0 for a peer's notice.
         (!notice.is_empty()).then_some(NoticeBundle { notice, lineage, forks, from: Some(from), settled: 0 })
     }
 
@@ -259,6 +261,7 @@ impl Exchanges {
 
     /// Counts a request of a peer. Returns `false` if the peer asks too often.
     pub(super) fn admit(&mut self, peer: PeerId, now: Instant) -> bool {
+        // The table has at most as many buckets as the node may have connections.
         REQUEST_RATE.admit_key(&mut self.request_buckets, CONNECTIONS as usize, peer, now)
     }
 

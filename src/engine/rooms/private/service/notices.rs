@@ -4,9 +4,7 @@
 //! A key is *proven* once one peer has shown the same key. It is *confirmed*, so that this node may send,
 //! once the other peers have had time to report a later key.
 //!
-//! A *question* is this node's request for a peer's notice. A *fork* is a notice that has lost against a
-//! concurrent one, and the *lineage* is the chain of the owners' keys. A room is *untidy* if this node, as an
-//! owner, has changes to issue. A *keeper* stores a room's messages but cannot read them.
+//! A *question* is this node's request for a peer's notice.
 
 use std::{io, time::Instant};
 
@@ -54,7 +52,8 @@ impl PrivateRooms {
     /// Handles a peer's request. Returns `None` if this node is not in that room, or has no access to it.
     pub(super) fn on_request(&mut self, peer: &PeerId, request: &Message, now: Instant) -> Option<Reply> {
         let (name, known) = self.rooms.joined().find(|(_, known)| request.asks_for(known.id()))?;
-        // A member with another notice may have admitted this node again.
+        // This node has a notice, but it gives no access. A member with another notice may have admitted this
+        // node again, so ask for that notice.
         let is_shut_out = known.access().is_none() && known.notice().is_some();
         if is_shut_out && !request.proof.is_empty() && request.revision() != *known.revision() {
             self.questions.ask(peer, name);
@@ -62,7 +61,8 @@ impl PrivateRooms {
         let name = name.clone();
         let access = known.access()?;
         let reply = Reply::new(&self.own.peer, peer, request, access);
-        // A member with an old version sends its fork only in an answer, so an owner has to ask for it.
+        // A *fork* is a notice that has lost against a concurrent one, and that an owner has to merge. A
+        // member with an old version sends its fork only in an answer, so an owner has to ask for it.
         let asks_back = request.offers_legacy_fork() && access.is_owner();
         self.on_proof(peer, &name, &request.proof, now);
         self.on_seen(&name, peer, request);
@@ -99,8 +99,9 @@ impl PrivateRooms {
                 && !answer.lost.is_empty()
             {
                 access.merge_lost(&answer.lost, &self.own);
-                // `is_untidy` takes the time in order to find expired invitations. Only the merged fork
-                // matters here, and with the time 0 no invitation counts as expired.
+                // A room is *untidy* if this node, as an owner, should issue a new notice. `is_untidy` takes
+                // the time in order to find expired invitations. Only the fork in `lost` matters here, and
+                // with the time 0 no invitation counts as expired.
                 self.is_untidy |= access.is_untidy(0);
             }
             self.on_proof(peer, name, &answer.proof, now);
@@ -111,7 +112,8 @@ impl PrivateRooms {
     }
 
     /// Marks a room's key as proven if `proof` shows that the peer has the same key. That alone confirms
-    /// nothing: the peer may have missed a removal, too, or be the removed member.
+    /// nothing: like this node, the peer may have missed the removal of a member, which changes the key. It
+    /// may even be the removed member.
     fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8], now: Instant) {
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed)
         else {
@@ -166,6 +168,7 @@ impl PrivateRooms {
             {
                 known.is_confirmed = true;
                 known.proven = None;
+                // With the time 0, no invitation counts as expired.
                 self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
                 self.events.push_back((name, PrivateEvent::Confirmed));
             }
@@ -193,19 +196,22 @@ impl PrivateRooms {
 
     /// Stores and reports a room's new notice, and offers it to all peers except its `source`.
     pub(super) fn on_update(&mut self, name: &Room, event: PrivateEvent, source: Option<&PeerId>) {
+        // With the time 0, no invitation counts as expired.
         self.is_untidy |= self.get(name).is_some_and(|access| access.is_untidy(0));
         self.file.on_change();
         self.events.push_back((name.clone(), event));
         self.ask_all(name, source);
     }
 
-    /// Applies a notice, with its lineage and forks, to a room. Returns `None` if nothing is new.
+    /// Applies a notice to a room, with its forks and its *lineage*, the chain of the owners' keys. Returns
+    /// `None` if nothing is new.
     pub(super) fn update(&mut self, name: &Room, bundle: NoticeBundle<'_>) -> Option<PrivateEvent> {
         let report = |change| self.ownership_changes.push_back((name.clone(), change));
         self.rooms.get_mut(name)?.update(name, bundle, &self.own, report)
     }
 
-    /// Records the sender of a request or an answer as seen, if it is a member or a keeper.
+    /// Records the sender of a request or an answer as seen, if it is a member or a *keeper*, which stores
+    /// the room's messages but cannot read them.
     pub(super) fn on_seen(&mut self, name: &Room, peer: &PeerId, message: &Message) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };

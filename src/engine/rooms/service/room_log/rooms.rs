@@ -1,13 +1,8 @@
 //! The log's state for each joined room, from joining to leaving: since when this node listens, which part of
 //! the past it wants, and how far it has caught up with its neighbours.
 //!
-//! A room's *ledger* records which lines have arrived. A *checkpoint* is how far this node has read a
-//! neighbour's ledger. A line of this node is *queued* while no other member has it.
-//!
-//! A *line* is one message, and a *run* is the lines that an author has numbered since one start. A
-//! *neighbour* is a connected member, and an *exchange* compares its history with this node's. A node *stays*
-//! in a room that the user has joined, and only *visits* one for a client. A *cursor* records how far a
-//! reader has read. A *leaf* reaches a room only through one member, its *hub*.
+//! A *line* is one message, and a *neighbour* is a connected member. A room's *ledger* records which lines
+//! have arrived.
 
 use std::time::Instant;
 
@@ -45,8 +40,8 @@ pub(crate) struct LoggedRoom {
     /// The ordering stage, which holds messages until their authors' earlier lines have arrived.
     pub(crate) order: Order,
     pub(crate) joined_at: Instant,
-    /// Whether messages from before the join are wanted. A visitor wants none, since it only sends or
-    /// listens.
+    /// Whether messages from before the join are wanted. A node that only *visits* the room for a client
+    /// wants none, since it only sends or listens.
     pub(crate) wants_history: bool,
     /// Whether this node has fetched all that its neighbours have since it joined, or has given up waiting
     /// for a neighbour.
@@ -56,9 +51,10 @@ pub(crate) struct LoggedRoom {
     pub(crate) is_ending: bool,
     /// The retained values that this node wrote while it had no neighbour.
     pub(super) lone: Vec<LoneValue>,
-    /// When the checkpoints were last reset, because this node wanted more of the past.
+    /// When the *checkpoints* were last reset, because this node wanted more of the past. A checkpoint is how
+    /// far this node has read a neighbour's ledger.
     rewound_at: Instant,
-    /// When this node last accepted a line of its own that no neighbour got.
+    /// When this node last *queued* a line: accepted a line of its own that no neighbour got.
     last_queued_at: Instant,
     /// The latest clients that have queued lines, until a member has fetched those.
     pub(super) inputs: Inputs,
@@ -78,7 +74,8 @@ impl RoomLog {
         self.rooms.get(room).map(|state| &**state)
     }
 
-    /// Returns the ledger of a room, in which hubs and leaves keep their positions.
+    /// Returns the ledger of a room. A *leaf*, which reaches the room only through one member, and that
+    /// member, its *hub*, also keep their positions in it.
     pub(crate) fn ledger_mut(&mut self, room: &Room) -> Option<&mut Ledger> {
         self.rooms.get_mut(room).map(|state| &mut state.order.ledger)
     }
@@ -123,8 +120,9 @@ impl RoomLog {
         self.rooms.insert(room.clone(), Box::new(state));
     }
 
-    /// With a disk, makes this node count as listening since it first stayed in a room. Lines that were
-    /// written while the node was off are then fetched, or reported as lost.
+    /// With a disk, makes this node count as listening since it first *stayed* in a room, that is, joined it
+    /// for the user and not as a visitor. Lines that were written while the node was off are then fetched, or
+    /// reported as lost.
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let ms = clocks.time().ms();
@@ -139,9 +137,10 @@ impl RoomLog {
         // back.
         let start_by_wall_clock = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
         order.listening.start = first.min(start_by_wall_clock.unwrap_or(first));
+        // Lines from before the `horizon` are fetched only as history, or if their absence would be a loss.
         order.listening.horizon =
             order.listening.horizon.min(first).min(start_by_wall_clock.unwrap_or(-LONGEST));
-        // The ID of this start has to reach the disk, since cursors refer to it.
+        // The ID of this start has to reach the disk, since *cursors*, the readers' positions, refer to it.
         store.archive.touch(room, clocks.now());
     }
 
@@ -160,7 +159,8 @@ impl RoomLog {
         true
     }
 
-    /// Resets the checkpoints, so that the next exchanges cover all runs of the neighbours again.
+    /// Resets the checkpoints, so that the next *exchanges* (comparisons of the history with a neighbour's)
+    /// cover all runs again. A *run* is the lines that an author has numbered since one start.
     pub(crate) fn rewind(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
@@ -202,7 +202,9 @@ impl RoomLog {
         // A cursor from before this node began gets the lines that other members have kept, however old they
         // are.
         let left = start_point.last_read_at().unwrap_or(-LONGEST);
-        // A cursor is native if it has the offsets of this node's own log.
+        // A cursor is native if it has the offsets of this node's own log. For any other stored cursor, the
+        // horizon moves back to where the reader stopped (`left`), if that is earlier by more than half of
+        // the time for which the history is kept (`age`).
         let wants_older =
             start_point.is_resumed && !start_point.is_native && left < listening.horizon - age / 2;
         if wants_older {
@@ -258,6 +260,8 @@ impl RoomLog {
 
     /// Records how far an exchange has read a neighbour's ledger, and clears the queue if the neighbour now
     /// has the queued lines. Returns whether the neighbour was sent all that it wants.
+    ///
+    /// `latest_old` is the latest timestamp in an exchange that brought nothing new, and otherwise `None`.
     pub(crate) fn record_exchange(
         &mut self,
         ended: &Ended,
@@ -267,6 +271,7 @@ impl RoomLog {
         let is_readable = self.store().is_none_or(|store| !store.archive.was_unreachable);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
         let ledger = &mut state.order.ledger;
+        // `None` if the two sides have compared their histories by time only, and not by the lines' numbers.
         let outcome = ended.by_numbers.as_ref();
         let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
         match outcome {
@@ -282,6 +287,7 @@ impl RoomLog {
             None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),
             None => {}
         }
+        // `has_pushed`: this node has sent as much as one exchange allows, so the peer may still lack lines.
         let has_pushed = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
         let has_served =
             outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
@@ -303,8 +309,8 @@ impl RoomLog {
         has_served
     }
 
-    /// Requests a search for the *stray edits* of this node's line at a shown time: edits that its deletion
-    /// has missed. The ledger records the request, so it outlasts a crash.
+    /// Requests a search for *stray edits*: edits that were missed when this node deleted one of its lines.
+    /// `time_ms` is the time shown for that line. The ledger records the request, so it outlasts a crash.
     pub(crate) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
         self.events.push_back(LogEvent::MayHaveStrayEdits { room: room.clone(), time_ms });
         if let Some(state) = self.rooms.get_mut(room) {

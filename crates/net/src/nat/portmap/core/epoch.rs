@@ -18,6 +18,7 @@ impl Epoch {
         if u64::from(epoch) + 1 < u64::from(then) {
             return false;
         }
+        // The seconds that have passed here and at the gateway may differ by 2 s plus a sixteenth.
         let local = now.saturating_duration_since(at).as_secs();
         let remote = u64::from(epoch.saturating_sub(then));
         local + 2 >= remote - remote / 16 && remote + 2 >= local - local / 16

@@ -44,8 +44,8 @@ pub(super) struct Findings {
     external: Option<SocketAddr>,
     /// The external address that was last reported.
     reported: Option<SocketAddr>,
-    /// The alternate server address to which the client sent no mapping test, because that test could have
-    /// changed the external port. A survey makes up for the test.
+    /// A server's alternate address, if the client has skipped the *mapping test*, a request to that address,
+    /// because the test could have changed the external port. A survey makes the test from its own sockets.
     pub(super) withheld: Option<SocketAddr>,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
@@ -104,8 +104,8 @@ impl Findings {
         self.evidence.test(test);
     }
 
-    /// Derives the verdict once a check has settled or finished. If `is_requested`, it is reported even if
-    /// unchanged.
+    /// Derives the verdict once a check has finished (`is_done`), or has *settled*: its results suffice,
+    /// although some servers may still respond. If `is_requested`, the verdict is reported even if unchanged.
     pub(super) fn conclude(&mut self, is_done: bool, is_requested: bool, now: Instant) -> Conclusion {
         self.is_done |= is_done;
         let mut verdict = self.evidence.verdict(now);
@@ -168,6 +168,8 @@ impl Findings {
             self.survey = found;
             self.survey_started = None;
             self.is_unreported = true;
+            // The survey has made the withheld mapping test, so derive the verdict again. The arguments of
+            // `conclude` leave `is_done` as it is, and have the verdict reported even if unchanged.
             if self.withheld.is_some() {
                 self.evidence.observe(survey.last);
                 self.conclude(false, true, Instant::now());

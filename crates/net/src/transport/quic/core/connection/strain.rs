@@ -37,7 +37,7 @@ pub(super) struct PathMonitor {
     /// The bytes that were sent and received in large datagrams. Both totals wrap.
     large_sent: u32,
     large_received: u32,
-    /// When a datagram of at least [`FULL_DATAGRAM_BYTES`] was last sent.
+    /// When a *full* datagram, one of at least [`FULL_DATAGRAM_BYTES`], was last sent.
     last_full_sent: Option<Instant>,
 }
 
@@ -90,7 +90,9 @@ impl ConnectionState {
             watch.large_received,
             stats.frame_rx.acks as u32,
         ];
-        // A link that drops only full datagrams still delivers the small ones, whose acknowledgements prove nothing.
+        // A path that drops only full datagrams still delivers small ones, whose acknowledgements prove
+        // nothing. So if a full datagram was ever sent, a void lasts until the peer acknowledges a full one
+        // after the latest was sent.
         let stays_void = was_void
             && watch.last_full_sent.is_some()
             && Congestion::last_full_acknowledgement(&self.quic) <= watch.last_full_sent;
