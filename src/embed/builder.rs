@@ -277,7 +277,7 @@ impl Builder {
         self.settings.check_built().map_err(|error| setting_error(error.into()))?;
         let state_dir = checked_path("state_dir", self.state_dir.as_ref())?;
         let history = checked_path("history_dir", self.history_dir.as_ref())?;
-        // The default listen addresses: all interfaces, at free ports.
+        // The default listen addresses: all interfaces, including IPv6 (`true`), at free ports (0).
         let everywhere = everywhere(0, None, true, TransportSet::All);
         let common = self
             .settings

@@ -267,6 +267,7 @@ impl<'a> Directory<'a> {
     pub(crate) fn removed_device(&self, word: &Nick) -> Option<PeerId> {
         if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
             return None;
+        // `true` searches the removed devices instead of the present ones.
         }
         let one = |roster: &Roster| {
             people::resolve_in_roster(roster, word, true).ok().filter(|found| found.len() == 1)?.pop()
@@ -363,6 +364,7 @@ impl<'a> Directory<'a> {
 
     /// Resolves the devices to remove from a private room.
     pub(crate) fn devices_to_remove(&self, room: &Room, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+        // `false`: only the devices that are not removed yet.
         self.in_roster(&self.rooms.roster(room)?, name, &[false])
     }
 
@@ -383,8 +385,9 @@ impl<'a> Directory<'a> {
                     people::resolve_in_roster(roster, word, *is_removed),
                     self.rooms.membership().contact_called(word),
                 ) {
-                    // If a contact has its person's name, the name must mean all of that person's devices, so
-                    // that a removal leaves none in the room.
+                    // If a contact has this name, the roster's devices count only if the contact is one of
+                    // them. The name then means all of that person's devices, not just the contact, so that
+                    // a removal leaves none in the room.
                     (Ok(found), contact)
                         if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
                     {
@@ -403,8 +406,8 @@ impl<'a> Directory<'a> {
         self.seen.see(peer, self.rooms.membership().nick_of(&peer))
     }
 
-    /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname, which is
-    /// marked if another member used it first.
+    /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname. If another
+    /// member used that nickname first, it is marked, so that frontends can show the difference.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         let seen =
             || Some(self.rooms.membership().shown_name_in_any_room(peer, self.seen.get(peer)?.nick.clone()?));

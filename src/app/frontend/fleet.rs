@@ -22,6 +22,7 @@ use crate::{
 pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
     let (calls, queue) = async_channel::bounded(limits::FLEET_CLIENTS);
     for service in [Service::Control, Service::Metrics] {
+        // With an empty `from`, only the peers that the configuration allows may call.
         let serve = TunnelCommand::Serve { service, from: Vec::new(), calls: calls.clone() };
         // The node may have stopped.
         let _ = handle.enqueue(Command::Tunnel(serve)).await;
@@ -37,7 +38,8 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
             }
             Service::Control => {
                 logs::info!("the operator {peer} controls this node");
-                // A limited handle has only the permissions of version 0.2, which include no downloads.
+                // A limited handle has only the permissions of version 0.2, which include no downloads. The
+                // limit is lifted below if this operator may download.
                 let handle = handle.clone().limited(true);
                 Box::pin(async move {
                     let has_files =
@@ -63,7 +65,8 @@ async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
     let operator = Right::Operator.to_string();
     let own = all.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
     // Only a contact has a `name`. `rights` are the stored permissions, and `configured` are those from the
-    // command line and the configuration file.
+    // command line and the configuration file. So an operator may download if it is a contact, if its
+    // permission is a stored one, or if `--operator` and the configuration name nobody.
     own.is_some_and(|own| own.name.is_some() || own.rights.contains(&operator))
         || !all.iter().any(|holder| holder.configured.contains(&operator))
 }

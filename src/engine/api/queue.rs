@@ -112,7 +112,8 @@ impl Queue {
             }
     }
 
-    /// Whether a post fits, and still leaves space for events that cannot be recovered from the history.
+    /// Whether a post fits into 7/8 of the queue. The rest is reserved for events that cannot be recovered
+    /// from the history. An empty queue takes any post, and a queue with unreported drops takes none.
     pub(super) fn has_space_for(&self, post: &Post) -> bool {
         let size = post.message.as_ref().map_or(0, |message| message.content.size());
         let events = if self.wants_batches { 1 } else { post.lines as usize };

@@ -122,14 +122,17 @@ impl Folder {
             if entry.expiry == Expiry::Immediate {
                 entry.time = time;
                 entry.base_rank = rank;
+                // A keeper (a node that stores a private room's history) is offered only entries whose serial
+                // is above the last one offered to it, so the serial must not stay 0.
                 entry.serial = 1;
                 entry.expiry = Expiry::Stored;
             }
             entry.state = State::Complete;
             entry.has_file = true;
             entry.search.due = None;
-            // At its start the node reads only the latest messages that refer to bodies, so the message of an
-            // attachment is restored from the header. The lowest bit of `author` marks an attachment.
+            // At its start the node reads only the latest messages that refer to bodies, and may miss the one
+            // that has this body as an attachment. So that message's author and time are restored from the
+            // header. The lowest bit of `author` marks an attachment.
             if author & 1 == 1 {
                 entry.add_referrer((author & !1, time));
             }

@@ -1,7 +1,7 @@
 //! Paces the commands that a hub sends to a leaf that has no history on disk.
 //!
 //! A *leaf* is a device that takes part in a room over a *link* to one member, its *hub*. A *gap* is a report
-//! of lost messages, and an *offset* is a position in the hub's log of the room's messages.
+//! of lost messages.
 //!
 //! A *command* is a message from the hub to a leaf that is not retained. A diskless leaf forgets at each
 //! start which commands it has received. If it has not acknowledged a command, the hub cannot know whether
@@ -18,7 +18,7 @@ pub(super) const COMMANDS_PER_PROBE: usize = 64;
 /// The state of probing on one link.
 #[derive(Default)]
 pub(super) struct Handover {
-    /// The log offset up to which commands may be sent.
+    /// The offset (position in the hub's log of the room's messages) up to which commands may be sent.
     released_offset: u64,
     /// Whether a probe is waiting for its answer.
     is_probing: bool,

@@ -42,8 +42,8 @@ const LEAF_BYTES: usize = 96 * 1024;
 /// this number enrols no more leaves.
 const MAX_LEAF_RECORDS: usize = 4 * limits::LEAVES;
 
-/// Maximum number of former names of renamed leaves that a hub withholds from new devices. Beyond one for
-/// each leaf, the oldest name becomes free.
+/// Maximum number of former names of renamed leaves that a hub withholds from new devices. When the list is
+/// full, the oldest name becomes free.
 const FORMER_NAMES: usize = limits::LEAVES;
 
 /// Maximum size of the file `leaves`. No line has more than 256 bytes.
@@ -75,7 +75,8 @@ pub(crate) struct Registry {
     revision: u64,
     /// The number of enrolments since the start.
     enrolments: u64,
-    /// The leaves whose enrolments may not be on disk yet, with the numbers of those enrolments.
+    /// The leaves whose enrolments may not be on disk yet, each with the value of `enrolments` that its
+    /// enrolment produced.
     unstored_enrolments: FlatMap<PeerId, u64>,
 }
 
@@ -122,7 +123,7 @@ pub(super) enum NameUse {
     Unused,
     /// A member or a person has the name.
     Member,
-    /// Members publish under the name.
+    /// Members publish on subjects that begin with the name, where a leaf of that name could write too.
     Prefix,
     /// The hub is still searching its history.
     Unknown,
@@ -291,8 +292,9 @@ impl Registry {
             self.invitations.remove(self.invitations.iter().position(|old| !old.admits(unix_seconds))?);
         }
         // Only an open invitation counts as a change. A closed one is added when the hub recognises the seed
-        // of an invitation that it has forgotten, as after the loss of its file. That must not cause a write
-        // that replaces the lost file, whose absence protects the backup.
+        // of an invitation that it has forgotten, as after the loss of its file. That must not create a new,
+        // nearly empty file: as long as the file is missing, `warren backup` notices the loss, and keeps an
+        // earlier backup that has the file.
         self.is_unsaved |= new.is_open;
         self.invitations.push(new);
         Some(())

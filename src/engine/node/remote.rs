@@ -27,7 +27,7 @@ pub(super) fn refusal(
                 "the page and operators cannot name a path on the node's machine; use send_copy".into(),
             ));
         }
-        // `is_open` lists the commands that are not restricted to clients on the node's machine.
+        // Most commands are either always allowed remotely, or never. Only those below depend on the room.
         _ if !command.is_allowed_remotely() => return Some(Refusal::LocalOnly),
         // Such a build has no feature, such as tunnels or file transfers, that connects to single peers.
         _ if !features::HAS_LEASES => return None,

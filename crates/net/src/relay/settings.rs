@@ -28,7 +28,8 @@ const MEMBER_CIRCUITS_PER_PEER: usize = 8;
 /// Hourly budget in MiB for one network at a relay for members. Enough for chat, ssh and some photos.
 const MEMBER_NETWORK_MIB: u64 = 64;
 
-// Connections of served peers are never closed as surplus, so they must leave room for others.
+// A node never closes a connection with a reservation or a circuit to make space for another. So those may
+// take at most a third of its connections.
 const _: () = assert!(MEMBER_RESERVATIONS + MEMBER_CIRCUITS <= limits::CONNECTIONS as usize / 3);
 
 /// Limits on the reservations and circuits that a relay grants.
@@ -70,7 +71,8 @@ impl RelayLimits {
         circuits_per_peer: MEMBER_CIRCUITS_PER_PEER,
         circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES * 60),
         circuit_bytes: limits::RELAY_CIRCUIT_MIB << 20,
-        // All peers of such a relay are members, whose budget is multiplied by this factor.
+        // All peers of such a relay are members, whose budget the server multiplies by `RELAY_MEMBER_PART`.
+        // Dividing here leaves them exactly `MEMBER_NETWORK_MIB`.
         network_bytes: (MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
     };
 
@@ -79,6 +81,8 @@ impl RelayLimits {
     #[doc(hidden)]
     pub fn within(budget: usize, most_peers: usize) -> Self {
         let least = Self::default();
+        // The budget pays for `times` the default limits, which serve `unit` peers. The resulting number of
+        // peers is split between reservations and circuits in the default ratio.
         let times = (budget / RELAY_BUDGET_BYTES)
             .clamp(1, limits::RELAY_RESERVATIONS_MOST as usize / least.reservations);
         let unit = least.reservations + least.circuits;

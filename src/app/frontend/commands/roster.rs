@@ -94,8 +94,8 @@ pub(super) const RECOVER: Row = command("recover", recover)
         and makes this node an owner.",
     );
 
-/// Reads the field `as`: the roster name for devices that join by an invitation. A program written for 0.3 may
-/// have its own field `as`, so only a string counts.
+/// Reads the field `as`: the roster name for devices that join by an invitation. A program written for warren
+/// 0.3 may send a field `as` for its own purposes, so a value that is not a string is ignored.
 #[inline]
 pub(super) fn roster_name(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
     let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
@@ -233,6 +233,7 @@ fn members(view: &View<'_>) -> Vec<String> {
 /// Formats a device or an invitation, such as `  ada/phone (…RzfL4S)  member  last seen 12-23 21:57`.
 pub(super) fn entry(one: &JsonValue) -> String {
     let time =
+    // An entry without a peer ID is an invitation.
         |field, words: &str| Some(words.to_owned() + local_time::date(one.number(field)? as u64).trim_end());
     let (who, when) = match (one.has("peerId"), one.text("name")) {
         (false, "") => ("for anybody".into(), time("expiresMs", "until ")),

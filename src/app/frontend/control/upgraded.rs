@@ -28,7 +28,8 @@ use crate::{
     net::transport::readiness::PolledSocket,
 };
 
-/// Serves a client until it is done or disconnects, or until a channel takes over its socket.
+/// Serves a client until it is done or disconnects, or until a channel takes over its socket. `line` is the
+/// client's request in JSON, and `upgrade` is the result of parsing it.
 pub(super) async fn serve(
     (upgrade, line): (Result<Upgrade, BadLine>, String),
     socket: OwnedFd,
@@ -104,6 +105,7 @@ impl UpgradedClient {
         let open = OpenChannel { peer, service, socket, greeting: String::new() };
         let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
         let mut answer = Err(Refusal::Ended);
+        // Ends when the node closes `answers` or the client writes or disconnects.
         while let Some(next) = future::or(async { answers.recv().await.ok() }, async {
             read(&mut client, &mut sockets).await.and(None)
         })
@@ -112,6 +114,7 @@ impl UpgradedClient {
             answer = Ok(next?);
             self.answer(&answer);
         }
+        // Repeating the last answer tells the client that the channel has closed, and with which result.
         self.answer(&answer);
         Ok(())
     }
@@ -119,6 +122,7 @@ impl UpgradedClient {
     /// Opens a channel to the peer for each connection to the local port, until the client disconnects.
     async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
         let mut listen = Port { is_udp: service.is_udp(), ..listen };
+        // `false`: a port at 127.0.0.1 is not also bound at ::1.
         let mut sockets = if self.has_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
         let mut client = self.watch()?;
         self.greet(&peer, Some(&listen));
@@ -157,6 +161,8 @@ impl UpgradedClient {
             let call = async {
                 if requested_calls > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
             };
+            // `Some(Some(_))` is a call, `Some(None)` is the client's request for one more, and `None` means
+            // that the client or the node is gone.
             match future::or(call, async { read(&mut client, &mut Vec::new()).await.map(|()| None) }).await {
                 // If passing fails, the caller sees its channel close.
                 Some(Some(call)) => requested_calls -= usize::from(self.pass(call)),

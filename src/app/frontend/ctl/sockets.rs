@@ -38,7 +38,8 @@ pub(super) fn socket_from_environment() -> Option<String> {
         .map(os_text::encode)
 }
 
-/// Connects to the socket at the given path, or else to the first default socket at which a node listens.
+/// Connects to the socket that the user selected, or else to the first default socket at which a node
+/// listens. `word` is the value of `--control`.
 pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
     let mut error = None;
     for path in existing_sockets(word)? {
@@ -80,6 +81,8 @@ pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, Ctl
             Err(_) => {}
         }
     }
+    // If at most the system service's socket was found, the user's own node may listen elsewhere. It is tried
+    // first.
     if found.iter().all(|path| SERVICE_SOCKETS.iter().any(|socket| path == Path::new(socket))) {
         found.splice(..0, moved_socket());
     }
@@ -87,7 +90,8 @@ pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, Ctl
 }
 
 /// Returns the socket of this user's node if it is in none of the default locations. The configuration may
-/// have moved it, and the service ignores a shell's `XDG_RUNTIME_DIR`.
+/// have moved it. Or the node runs as the user's systemd service, whose socket is under `/run/user` even if
+/// this shell has another `XDG_RUNTIME_DIR`.
 fn moved_socket() -> Option<PathBuf> {
     if !features::HISTORY.is_built {
         return None;

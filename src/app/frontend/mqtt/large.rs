@@ -105,7 +105,8 @@ impl Download {
         }
     }
 
-    /// Reads the next piece, after the previous one was written. Returns `false` at the end of the payload.
+    /// Reads the next piece, after the previous one was written. Returns `false` at the end of the payload,
+    /// and `true` otherwise, even if the read has failed.
     pub(super) fn refill(&mut self, waker: &Waker, now: Uptime) -> Poll<bool> {
         let reading = self.reading.get_or_insert_with(|| self.body.read(self.offset, BODY_PIECE_BYTES));
         let read = ready!(reading.as_mut().poll(&mut Context::from_waker(waker)));

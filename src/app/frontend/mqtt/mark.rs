@@ -5,7 +5,8 @@
 //! message with an unknown property. Its name is `warren`, and its value is a [`MarkKind`] and 16 hexadecimal
 //! digits. Clients neither receive a mark nor can set one.
 
-/// The property's identifier, its name, and the length of its value.
+/// The start of a mark in MQTT's encoding: 0x26 for a user property, the length and the text of its name, and
+/// the length of its value (0x11, or 17 bytes).
 const HEAD: &[u8] = b"\x26\0\x06warren\0\x11";
 
 /// The hexadecimal digits that identify a device.

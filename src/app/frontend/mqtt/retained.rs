@@ -25,13 +25,14 @@ use crate::{
 /// Maximum number of retained messages that are compared with a client's filters in one turn without a match.
 const MAX_REPLAY_COMPARISONS: usize = 256;
 
-/// This node's clients may use the budget for retained messages divided by this, even if other members have
-/// filled it. The members that use most then lose messages.
+/// This node's clients may always retain `budget / OWN_BUDGET_DIVISOR` bytes, a quarter of the room's budget,
+/// even if other members have filled it. The members that use most then lose messages.
 const OWN_BUDGET_DIVISOR: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Retained {
-    /// Sorted by topic. An entry without a payload is a deletion, which keeps earlier messages out.
+    /// Sorted by topic. An entry without a payload is a deletion. It stays, so that a message of a lower rank
+    /// that arrives later is rejected.
     entries: Vec<RetainedEntry>,
     /// The room's budget for retained messages, in bytes.
     pub(super) budget: usize,
@@ -154,8 +155,8 @@ impl Retained {
         let before = known.map_or(0, |entry| cost(&entry.message, entry.shed));
         let after = cost(message, None);
         let total = (*added_retained_bytes + after).saturating_sub(before);
-        // A room that is full of deletions evicts this much at once, and must not have to evict a message for
-        // that.
+        // A full room evicts this many bytes at once. At least as many are kept free of messages, so that a
+        // room that has filled up with deletions can evict those, and loses no message.
         let eviction_bytes = self.budget / EVICTION_DIVISOR;
         // `reserve_bytes` is the end of the budget that this message may not use. A connection that has added
         // little may use more of it than the others.
@@ -337,6 +338,7 @@ impl Replays {
     }
 
     /// Returns the next message to send. After `None`, there may still be more in a later turn of the server.
+    /// Each comparison adds to `work`, the broker's measure in bytes of what it has done in this turn.
     pub(super) fn next(
         &mut self,
         retained: &Retained,
@@ -347,7 +349,8 @@ impl Replays {
             let (subscription, serial) = self.waiting.front()?;
             *work += limits::MQTT_ITEM_BYTES;
             let filter = subscription.filter.as_str();
-            // `a/#` matches `a`, too.
+            // Matching topics begin with the text before the first wildcard. The `/` before the wildcard is
+            // left out, since `a/#` matches `a`, too.
             let prefix = filter.bytes().position(|byte| matches!(byte, b'+' | b'#'));
             let prefix = prefix.map(|at| &filter[..at.saturating_sub(1)]);
             let at = match &self.last_examined {
@@ -374,6 +377,7 @@ impl Replays {
                 if shed.is_none() {
                     return Some(message.clone());
                 }
+                // The payload is shed, so step back, and examine this entry again when it has been fetched.
                 self.last_examined = before;
                 // Checking again while the payload is being fetched does not count as work, which would cause
                 // another turn.

@@ -43,8 +43,8 @@ pub(super) struct Input {
     source: Source,
     /// Whether the input is a terminal, rather than the output of a program.
     is_typed: bool,
-    /// Whether a program has asked to join a room, and the join has not succeeded. Its next lines are not
-    /// meant for the current room.
+    /// Whether the program that writes the input has asked to join a room, and the join has not succeeded.
+    /// Its next lines are not meant for the current room.
     pub(super) is_join_pending: bool,
     /// Recognises invitations, which may be spread over several lines.
     invitations: Collector,
@@ -80,7 +80,7 @@ impl Input {
     }
 
     /// Lets a message from the line editor wait in the outbox, where the node keeps it until another member
-    /// has it. A program gets an error at once instead, if nobody is there.
+    /// has it. A message from standard input instead fails at once if no other member is there.
     pub(super) fn with_send_mode(&self, command: Command) -> Command {
         if features::OUTBOX.is_built && matches!(self.source, Source::Editor(_)) {
             command.kept()

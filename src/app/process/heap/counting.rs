@@ -46,7 +46,8 @@ unsafe impl GlobalAlloc for Counting {
         unsafe { charge_block(HEAP.alloc(whole), layout.size(), None, layout.size()) }
     }
 
-    /// Forwarded to `HEAP`, because fresh pages are zero already, and take no memory until they are written.
+    /// Forwarded to `HEAP`, since the default method would write the zeros itself. Fresh pages are zero
+    /// already, and take no memory until they are written.
     #[inline(never)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let Some(whole) = with_account_byte(layout.size(), layout) else { return ptr::null_mut() };

@@ -21,6 +21,7 @@ impl Floors {
     /// Records that the reader has read a run at least up to `position`.
     pub(super) fn insert(&mut self, position: Position) {
         let Position { author, next, .. } = position;
+        // A run of 0 means unnumbered messages, which can have no floor.
         if next.run == 0 || next.number <= self.in_run_of(position) {
             return;
         }

@@ -63,12 +63,15 @@ impl Collector {
             return None;
         }
         // Fast path for most piped lines: no secret (`A`) and no parameters (`?`) can begin here.
+        // `plain_length` searches for exactly three bytes, so `?` is given twice.
         let end = &self.text.as_bytes()[before.saturating_sub(LETTERS)..];
         if !was_open && scan::plain_length(end, *b"A??", false) == end.len() {
             return None;
         }
         // A line may end within `?a=` or `#AW`.
         let from = if was_open { before } else { self.text.floor_char_boundary(before.saturating_sub(2)) };
+        // The start of a new invitation in `self.text`, and whether it is public. A line in which a secret
+        // begins counts too, even if the lines before it were not seen.
         let begun = match beginning(&self.text, from) {
             Some((_, true)) if !accepts_public => None,
             None if !was_open && is_secret_line(text, &self.text[from..]) => Some((from, false)),
@@ -144,6 +147,8 @@ pub(super) fn hide(text: &str) -> String {
             0
         };
         if first == 'A' {
+            // After a `#`, even an incomplete secret is hidden if it starts like one, or if the `?p` of a
+            // private invitation came earlier.
             let (word, length) = secret_letters(rest);
             let is_likely =
                 || starts_like_secret(word.as_bytes()) && word.len() >= LINE_LETTERS || hidden.contains("?p");
@@ -253,8 +258,9 @@ fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
     None
 }
 
-/// Whether `letters` start like a secret: with a role byte and a time from 2021 to 2046. A secret from a
-/// machine without a clock is instead recognized by the `#` or `%23` before it.
+/// Whether `letters` start like a secret: with a role byte and a time from 2021 to 2046. The second letter
+/// encodes the role's two bits and the time's highest four, so each range below belongs to one role. A secret
+/// from a machine without a clock is instead recognized by the `#` or `%23` before it.
 fn starts_like_secret(letters: &[u8]) -> bool {
     matches!(letters, [b'A', b'G'..=b'I' | b'W'..=b'Y' | b'm'..=b'o' | b'2'..=b'4', ..])
 }
@@ -274,7 +280,7 @@ fn secret_letters(text: &str) -> (String, usize) {
     let mut end = 0;
     let mut last = ' ';
     for (at, c) in text.char_indices() {
-        // An error quotes a line break as `\n`.
+        // An error message may quote a line break as `\n`, so a backslash and the next character are skipped.
         if !(is_filler(c) || c == '\\' || last == '\\') {
             if word.len() == LETTERS || base64url_length(&text[at..at + c.len_utf8()]) == 0 {
                 break;

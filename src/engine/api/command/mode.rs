@@ -6,7 +6,8 @@ use crate::base::model::links::LineRef;
 /// How a client wants the messages of one command to be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendMode {
-    /// Whether the node accepts the messages even without a receiver. Members then fetch them later.
+    /// Whether the node accepts the messages even if no receiver is online. Members then fetch them later
+    /// from its history. For the outbox, see `is_kept`.
     pub(crate) is_queued: bool,
     /// For [`Command::SendLines`]: whether to send nothing unless the client's previous `SendLines` has sent all
     /// its messages. This lets a client pipeline commands and still keep their order.

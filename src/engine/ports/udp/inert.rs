@@ -1,5 +1,6 @@
-//! Replaces `wildcard.rs` in a build without QUIC. The kernel then chooses the source address of an answer by
-//! its route.
+//! Replaces `wildcard.rs` in a build without QUIC, by a type that has no values. A UDP port that is bound to
+//! all interfaces then sends each answer from the address that the kernel's routing table selects, which may
+//! differ from the address that the client sent to.
 
 use std::{
     io,

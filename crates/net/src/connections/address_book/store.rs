@@ -35,7 +35,8 @@ impl Store {
         (Store { file, schedule, is_unwatched: false }, peers)
     }
 
-    /// Like [`Self::load`], if the file has just become readable.
+    /// Fills the book like `load`, if the file was unreadable at the start and has just become readable.
+    /// Returns `None` otherwise.
     #[doc(hidden)]
     pub fn take_recovered(&self, book: &mut Book, now: Instant) -> Option<Vec<PeerId>> {
         Some(Self::read(&self.file, self.file.take_recovered()?, book, now))

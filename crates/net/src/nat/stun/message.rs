@@ -113,6 +113,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Binding, DecodeError> {
     let unknown = message.unknown_attributes().map(|raw| stun_codec::Attribute::get_type(raw).as_u16());
     let unknown = unknown.filter(|kind| {
         let is_known = if is_response { RFC_3489_ATTRIBUTES.contains(kind) } else { *kind == CHANGE_REQUEST };
+        // Types below 0x8000 are comprehension-required: a receiver must not ignore them.
         *kind < 0x8000 && !is_known
     });
     let xor_mapped = message.get_attribute::<XorMappedAddress>().map(XorMappedAddress::address);
@@ -135,7 +136,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Binding, DecodeError> {
 pub(super) fn request(id: TransactionId, change: Option<ChangeRequest>) -> Option<Vec<u8>> {
     let mut bytes = encode(MessageClass::Request, id, vec![])?;
     if let Some(ChangeRequest { ip, port }) = change {
-        // RFC 5780, section 7.2: A is 4, B is 2.
+        // RFC 5780, section 7.2: the flag "change IP" (A) has the value 4, and "change port" (B) the value 2.
         append(&mut bytes, CHANGE_REQUEST, u32::from(ip) << 2 | u32::from(port) << 1);
     }
     append_fingerprint(&mut bytes);
@@ -146,6 +147,7 @@ pub(super) fn request(id: TransactionId, change: Option<ChangeRequest>) -> Optio
 /// optional CHANGE-REQUEST, and nothing else.
 pub(super) fn has_warren_form(request: &Binding, bytes: &[u8]) -> bool {
     request.has_fingerprint
+    // A CHANGE-REQUEST takes 8 bytes with its type and length.
         && bytes.len() == HEADER_BYTES + FINGERPRINT_BYTES + request.change.map_or(0, |_| 8)
 }
 
@@ -219,6 +221,7 @@ struct Frame {
 fn frame(bytes: &[u8]) -> Result<Frame, DecodeError> {
     let (header, mut rest) = bytes.split_at_checked(HEADER_BYTES).ok_or(DecodeError::Malformed)?;
     let length = usize::from(u16::from_be_bytes([header[2], header[3]]));
+    // The first two bits of every STUN message are zero.
     let is_stun = header[0] & 0xc0 == 0 && header[4..8] == COOKIE && rest.len() == length;
     if !is_stun || bytes.len() > DATAGRAM_BYTES {
         return Err(DecodeError::Malformed);

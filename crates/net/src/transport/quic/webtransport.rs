@@ -23,8 +23,8 @@ use warren_base::{hash::sha256, mutex::Mutex};
 use super::tls;
 use crate::transport::{handshakes::Handshakes, limits, noise};
 
-/// Number of future certificates whose hashes a browser learns in the handshake, so that it can still connect
-/// after 48 days of absence.
+/// Number of future certificates whose hashes a browser learns in the handshake. Each is used for 12 days, so
+/// the browser can still connect after 48 days of absence.
 const CERTIFICATES_AHEAD: u64 = 4;
 
 pub(super) const ALPN: &[u8] = b"h3";
@@ -37,7 +37,8 @@ const DAY_SECONDS: u64 = 86_400;
 /// The WebTransport certificates of a node. They are renewed on demand, so no timer is needed.
 pub struct WebTransport {
     key: Keypair,
-    /// The state that the transports share about handshakes. A session records there that it is a browser's.
+    /// The state that the transports share about handshakes. A WebTransport session records there that its
+    /// peer is a browser.
     pub(super) handshakes: Handshakes,
     /// Provides the certificate for clients that ask for libp2p's ALPN.
     native: Arc<dyn ResolvesServerCert>,

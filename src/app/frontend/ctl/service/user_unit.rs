@@ -26,6 +26,7 @@ const SHARED_UNIT_DIRS: [&str; 3] =
 
 /// The environment of a user's systemd, and the directory from which it reads that user's units.
 pub(super) struct UserUnit {
+    /// The environment variables of the *manager*, the systemd instance that runs this user's services.
     manager: Variables,
     dir: PathBuf,
 }
@@ -34,6 +35,7 @@ impl UserUnit {
     /// Finds the unit directory from `unit_path`, the manager's property `UnitPath`. The manager's variables
     /// are not reliable for this, since a session can change them after its start.
     pub(super) fn new(manager: Variables, unit_path: &str) -> Option<Self> {
+        // The first directory in `UnitPath` is normally `CONFIG/systemd/user.control`.
         let first = unquote(unit_path.trim());
         let config = match first.split_once("/systemd/user.control") {
             Some((config, _)) => config.into(),
@@ -85,6 +87,7 @@ impl UserUnit {
         let mut text = String::from(
             "# 'warren up' writes this file. For settings of your own: systemctl --user edit warren\n[Service]\n",
         );
+        // Before it starts the node, the unit waits until no other process locks `WARREN_AWAITED_KEY`.
         for (name, value) in [
             ("HOME", wanted.home.as_path()),
             ("XDG_CONFIG_HOME", &wanted.config),
@@ -132,7 +135,8 @@ fn render(program: &str) -> Result<String, CtlError> {
     if program.chars().all(|c| c.is_alphanumeric() || "/.-_+@".contains(c)) {
         return Ok(TEMPLATE.replace(PACKAGED_PROGRAM, program));
     }
-    // Pass a path with special characters to the shell as an argument, so that the shell never parses it.
+    // Pass a path with special characters to the shell as the argument `$0`, so that the shell never parses
+    // it. In a unit, `$$` stands for a literal `$`.
     let word = format!("\"{}\"", escape(program)?.replace('$', "$$"));
     let rewrite = |line: &str| match line.split_once(PACKAGED_PROGRAM) {
         Some(("ExecReload=", _)) => format!("ExecReload=/bin/sh -c 'exec \"$$0\" reload' {word}\n"),

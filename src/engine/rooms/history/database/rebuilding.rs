@@ -5,8 +5,8 @@
 //! interruption at any point loses nothing.
 //!
 //! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. The *books* are
-//! the database's options and counters, with a *tally* for each room. The *head* is the record of the books
-//! that applies to all rooms. A *sealed* record has a checksum in front.
+//! the database's options and counters. They have a *tally* for each room, and a *head* (row 0) that applies
+//! to all rooms.
 
 use std::{
     fs, io,
@@ -119,6 +119,7 @@ fn copy(
     let mut header = [0; 72];
     // An unreadable header is treated as a damaged one.
     let _ = main.read_exact_at(&mut header, 0);
+    // SQLite's header has the page size at offset 16, the user version at 60, and the application ID at 68.
     let mut is_warren_file = read_big_endian(&header[68..]) == file::APPLICATION;
     if is_warren_file && read_big_endian(&header[60..64]) > file::VERSION {
         return Err(Failure::NewerVersion);
@@ -129,6 +130,7 @@ fn copy(
     sql.batch("BEGIN")?;
     let sizes = [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES];
     let header_page_bytes = read_big_endian(&header[16..18]);
+    // If the header names neither of warren's page sizes, both are tried.
     for page_bytes in
         sizes.into_iter().filter(|size| *size == header_page_bytes || !sizes.contains(&header_page_bytes))
     {
@@ -145,7 +147,8 @@ fn copy(
     if !is_warren_file {
         return Err(Failure::Foreign);
     }
-    // If the options are lost, their defaults must not delete messages that they would have kept.
+    // If the head is lost, so are the options for how much to keep. Their defaults might delete messages, so
+    // the age is then unlimited, and the size is at least twice that of the old file.
     let has_head = sql.number("SELECT 1 FROM books WHERE room = 0", &[])?.is_some();
     let bytes = Some(2 * file::length(path)).filter(|bytes| *bytes > file::default_bytes(path));
     let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
@@ -162,6 +165,7 @@ fn copy(
 /// needed. The row's shape identifies the table, since no two tables or indexes have records of the same
 /// shape.
 fn insertion(row: &[Value]) -> Option<&'static str> {
+    // A sealed record has a valid checksum in front.
     let is_sealed = |record: &[u8]| rows::strip_checksum(record).is_some();
     let are_numbers = |values: &[Value]| values.iter().all(|value| matches!(value, Integer(_)));
     match row {
@@ -172,6 +176,8 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
         {
             Some("REPLACE INTO runs VALUES(?,?,?,?,?,?,NULL,?8)")
         }
+        // The 24 columns of `messages` and `retained`: `seq` or `imported`, `room`, `kind`, `shown`, `wall`,
+        // `size`, `time`, `id`, 15 more of which the first 11 are always numbers, and `data`.
         [
             Integer(first),
             Integer(room @ 1..),
@@ -191,7 +197,8 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
             if !is_sound {
                 return None;
             }
-            // A row of `retained` begins with a flag, and a row of `messages` with its key `seq`.
+            // A row of `retained` begins with a flag, and a row of `messages` with its key `seq`, whose high
+            // bits must be the row's room.
             match first {
                 0 | 1 => {
                     Some("REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)")
@@ -232,10 +239,12 @@ fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
             work.books.advance(entry.arrived);
             if is_message {
                 let tally = work.books.edit(room);
+                // The low bits of `seq` count the arrivals.
                 tally.added = tally.added.max(seq % rows::lane_start(0, 1));
                 tally.kinds |= 1 << kind;
                 tally.length = tally.length.max(end_of(&entry));
                 tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
+                // Column 5 is `size`.
                 let cost = rows::cost_of(row.get::<_, Option<i64>>(5)?.unwrap_or(0));
                 work.books.count(&work.sql, room, Share { id: entry.author as i64, count: 1, cost })?;
                 restore_run(work, room, &entry, identify)?;
@@ -257,6 +266,7 @@ fn restore_run(
     identify: Option<Identify<'_>>,
 ) -> Result<()> {
     let stored = work.view().run(room, entry.run())?;
+    // A run of 0 means an unnumbered message.
     if entry.place.run == 0
         || stored.as_ref().is_some_and(|run| run.received_lines.missing(entry.span()) == 0)
     {

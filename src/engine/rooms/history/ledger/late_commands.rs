@@ -6,8 +6,9 @@
 //! a room's *log*, which has the room's messages in the order of their delivery. The *ledger* is the room's
 //! record of which messages have arrived.
 
-/// Maximum number of ranges, at about 10 bytes each. One restore or one split of the network takes a few. A
-/// leaf that is away while more than these accumulate gets the oldest late commands.
+/// Maximum number of ranges, at about 10 bytes each. One restore or one split of the network adds a few.
+/// Beyond this number the oldest range is forgotten, so a leaf that has been away since then is sent its late
+/// commands after all.
 const MAX_SPANS: usize = 256;
 
 #[derive(Clone, PartialEq, prost::Message)]

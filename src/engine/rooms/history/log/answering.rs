@@ -1,11 +1,8 @@
 //! Answers a [`Query`] from the history in memory. `database/reading.rs` answers the same queries from the
 //! disk.
 //!
-//! An *entry* is a stored message, with one or more *lines*. A *run* is the series of messages (*lines*) that
-//! an author numbers from 0 after a start. A *want* is a range of numbers in one run. An *offset* is a line's
-//! position in the order of delivery, and a *window* is a span of timestamps. The *shown time* of a message
-//! is the time that readers see. Its timestamp may be ahead of that. A *retained value* is the message that
-//! members keep as the current one of its *subject*, a label such as `kitchen/temp`.
+//! An *entry* is a stored message, with one or more *lines*. A *run* is the series of lines that an author
+//! numbers from 0 after a start. An *offset* is a line's position in the order of delivery.
 
 use super::Log;
 use crate::{
@@ -20,7 +17,8 @@ use crate::{
 const PAGE_LIMITS: (usize, usize) = (limits::QUERY_ENTRIES, limits::QUERY_BYTES);
 
 impl History {
-    /// Like [`Query::Page`], but for retained values.
+    /// Like [`Query::Page`], but for retained values: the messages that members keep as the current one of a
+    /// subject such as `kitchen/temp`.
     pub(crate) fn retained_page(&self, room: &Room, before: (u64, Timestamp, MessageId)) -> Found {
         self.retained
             .get(room)
@@ -29,8 +27,8 @@ impl History {
     }
 
     /// Answers a query for entries, and leaves out those that arrived before `since`. Queries for runs find
-    /// nothing here, since the room's ledger has the runs. A window is not fitted to a budget, which only
-    /// [`Self::window`] does.
+    /// nothing here, since the room's ledger has the runs. A window (a span of timestamps) is not fitted to a
+    /// budget, which only [`Self::window`] does.
     pub(crate) fn answer(&self, room: &Room, query: &Query, since: Steady) -> Found {
         let Some(log) = self.logs.get(room) else { return Found::default() };
 
@@ -54,6 +52,7 @@ impl History {
             }
             Query::Window { window, max_bytes, only_unnumbered } => {
                 let from = window.from.max(window.terms.map_or(window.from, |terms| terms.since));
+                // A run of 0 means an unnumbered message.
                 let mut entries = log.since(from).filter(|entry| entry.place.run == 0 || !only_unnumbered);
                 collect_page(&mut entries, since, (limits::HISTORY_WINDOW, *max_bytes))
             }
@@ -72,6 +71,8 @@ impl Log {
     /// Returns the entries whose [`Entry::page_key`] is below `before`, the latest first. They are limited to
     /// a page and one more entry, which shows that the page is not the last.
     fn before(&self, before: (u64, Timestamp, MessageId), is_chat: bool) -> impl Iterator<Item = &Entry> {
+        // Entries are sorted by timestamp, but a page by *shown time*, the time that readers see. A timestamp
+        // is ahead of its shown time by at most `self.lead`.
         let is_before = |entry: &Entry| entry.time.shown_ms(self.lead) <= before.0;
         let mut latest: Vec<&Entry> = Vec::new();
         for entry in self.entries.range(..self.entries.partition_point(is_before)).rev() {
@@ -89,7 +90,7 @@ impl Log {
     }
 }
 
-/// Whether one of the sorted `wants` asks for a line of the entry.
+/// Whether one of the sorted `wants`, each a range of numbers in one run, asks for a line of the entry.
 fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
     let run = entry.run();
     let numbers = entry.span().numbers();

@@ -2,9 +2,8 @@
 //! comes from the room's *notice*, which is its state as an owner has signed it. This module also looks up
 //! the names, owners and keepers in that notice.
 //!
-//! A *keeper* stores the room's messages but cannot read them. A *newcomer* has proved an invitation, but is
-//! not listed yet. `Sightings` are this node's own observations of the devices, such as when each was last
-//! seen.
+//! A *keeper* stores the room's messages but cannot read them. On a keeper, `Access::member` returns `None`
+//! instead of this node's keys as a member. A *newcomer* has proved an invitation, but is not listed yet.
 
 use libp2p::PeerId;
 
@@ -40,15 +39,15 @@ impl Access {
         match self.name_of(peer) {
             _ if is_removed => Validity::Ended,
             Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
-            // Only a different device name invalidates the record. An owner with 0.2 or 0.3 drops names, and
-            // a newcomer may have only the name of its person.
+            // Only a different device name invalidates the record. A missing one does not, since an owner
+            // that runs warren 0.2 or 0.3 drops names, and a newcomer may have only the name of its person.
             Some(name) if !naming.fits(name) && name.device().is_some() => Validity::Ended,
             _ => Validity::Unknown,
         }
     }
 
     /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a
-    /// keeper.
+    /// keeper. `sightings` are this node's own observations of the devices, such as when each was last seen.
     pub(in crate::engine::rooms::private) fn roster(
         &self,
         room: &Room,

@@ -92,6 +92,7 @@ impl Membership {
                 self.drop_removed(&room, clocks);
                 self.events.push_back(MemberEvent::MayPublish(room));
             }
+            // A peer has confirmed that the room's key is current, so this node may announce itself and send.
             PrivateEvent::Confirmed => {
                 if let Some(announcer) = self.announcer(&room) {
                     announcer.answer(now, Duration::ZERO);

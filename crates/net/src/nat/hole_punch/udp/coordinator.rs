@@ -1,12 +1,12 @@
 //! Runs a node's UDP punches for [`HolePunch`]: proposes and accepts them, applies backoffs and the budget of
 //! NAT mappings, and dials over the punched path.
+//!
 //! In a *punch*, two relayed peers agree on a plan, and send datagrams to predicted or guessed ports of each
 //! other's NATs until one gets through. A *search* is the most expensive plan, for two NATs that each take
-//! random ports from a small block. A *guess* is a punch without a relay, which the module `approach` starts.
+//! random ports from a small block.
 //!
-//!
-//! Only one punch runs at a time, because each needs the punch datagrams of the listening sockets, and loads
-//! the uplink.
+//! Only one punch runs at a time, because each loads the uplink, and has to read the punch datagrams that
+//! arrive at the listening sockets.
 
 use std::{io, net::Ipv4Addr, time::Instant};
 
@@ -43,8 +43,8 @@ use crate::{
 pub struct UdpPunch {
     streams: Streams,
     pub(super) protocol: Protocol<Punched>,
-    /// The punch datagrams of the listening sockets. The running punch takes this, so it acts as a lock.
-    /// Always `None` without QUIC.
+    /// The handle that sends and receives punch datagrams on the listening sockets. The running punch takes
+    /// it, so it acts as a lock. Always `None` without QUIC.
     datagrams: Option<Datagrams>,
     /// A second handle to the listening sockets, for sending openers (low-TTL packets that open the NAT) at
     /// any time.
@@ -55,8 +55,8 @@ pub struct UdpPunch {
     waiting: Option<(PeerId, Stream, Instant)>,
     /// Peers that are backed off after a punch, and until when.
     pub(super) backed_off: FlatMap<PeerId, Instant>,
-    /// When the latest guess must yield to another peer's, and the channel that cancels the guess when
-    /// closed.
+    /// The turn of the latest *guess*, a punch without a relay that the module `approach` starts: the time
+    /// from which a guess for another peer may cancel it, and the channel to close for that.
     pub(super) turn: Option<(Instant, async_channel::Receiver<()>)>,
     /// The NAT mappings that recent punches have used up.
     pub(super) budget: PunchBudget,
@@ -96,6 +96,7 @@ impl HolePunch {
 
 impl UdpPunch {
     pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
+        // The protocol runs one task of this node at a time (`1`), and accepts inbound streams (`true`).
         UdpPunch {
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, 1, true),
@@ -262,7 +263,7 @@ impl UdpPunch {
         let networks = view.networks.clone();
         move |ip| {
             // The address must also be one that this node may dial, so that a peer cannot aim probes at
-            // private networks.
+            // private networks. `may_dial` needs a whole address, so TCP port 1 is added as a placeholder.
             let may_send = networks.may_dial(&Multiaddr::from(ip).with(Part::Tcp(1)));
             let attested = async move {
                 let Some(relay) = relay else { return false };
@@ -289,6 +290,8 @@ impl UdpPunch {
         now: Instant,
         agree: impl Future<Output = Result<Agreement, Error>> + Send + 'static,
     ) {
+        // `spare` is the number of NAT mappings that the punch may create, and `execute` counts `left` down
+        // from it. A search has its own limit, which applies once the plan is known.
         let Allowance { search, other: mut spare, .. } = self.budget.allowance(self.nat, now);
         self.protocol.spawn(async move {
             let mut kind = None;
