@@ -6,9 +6,8 @@
 //! room's history but cannot read it. So a body enters each node once, and stays available when its author
 //! has left.
 //!
-//! A *retained* value is the current one of its subject, and keeps its body from expiring by a *claim*. A
-//! *neighbour* is a connected peer in the same room. An *offer* is a list of bodies that a node sends to a
-//! peer, and a *draft* is a body whose pieces are still arriving.
+//! A *retained* value is the current one of its subject, and its body does not expire. A *neighbour* is a
+//! connected peer in the same room.
 //!
 //! `node/bodies.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
 //! an index into the entries of the cache.
@@ -95,7 +94,7 @@ pub(crate) struct Blobs {
     is_lazy: bool,
     /// Schedules the scans of the folder, which measure the free space and find stored bodies.
     surveys: Surveys,
-    /// The time from which the age of bodies from earlier starts is counted.
+    /// The time from which the age of bodies from earlier starts is counted: this start's first clean-up.
     age_origin: Option<Steady>,
     /// Answers to publishing clients that have not been passed on yet.
     receipts: Vec<Receipt>,
@@ -111,7 +110,8 @@ pub(crate) struct Blobs {
     pending: Vec<PendingBody>,
     /// The requests that wait until neighbours have the bodies that this node has published.
     confirmations: Vec<Confirmation>,
-    /// The state of the offers to each keeper in each room.
+    /// The state of the offers to each keeper in each room. An *offer* is a list of bodies that a node sends
+    /// to a peer.
     keepers: Vec<KeeperOffers>,
     /// Counts the changes of entries, so that keepers are offered only what is new to them.
     serial: u32,
@@ -142,7 +142,8 @@ enum Outcome {
     Served(Room, BodyId, io::Result<bool>),
     /// A peer has answered a question of this node.
     Answered(Call, io::Result<(Stream, Vec<u8>)>),
-    /// This node has stopped pulling pieces from a peer. The draft may still be incomplete.
+    /// This node has stopped pulling pieces from a peer. The *draft* has the pieces that have arrived so far,
+    /// and may still be incomplete.
     Pulled(Call, Box<Draft>, io::Result<()>),
     /// The file of a body was opened for a client. The flag is whether the body may be fetched from peers if
     /// the file is unreadable.
@@ -204,6 +205,7 @@ impl Blobs {
     /// Finds the bodies of earlier starts. Blocks until the scan has finished or the disk has timed out.
     pub(crate) fn survey_at_start(&mut self, now: Instant) {
         if let Some(folder) = &self.folder {
+            // `true`: list the files, besides measuring the free space.
             let survey = smol::block_on(folder.survey(true));
             self.on_surveyed(survey, now);
         }
@@ -277,19 +279,22 @@ impl Blobs {
         self.due = Some(view.now);
     }
 
-    /// Handles a message in a room that refers to a body.
+    /// Handles a message in a room that refers to a body. The reference's *claim* describes that message, for
+    /// whose sake the body is kept.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
         let Reference { room, body, author, claim, own_line_number: own, is_young } = reference;
         let at = self.cache.find_or_insert(&room, body, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
-            // An author's attachments count as a separate share, so that a stream of other values from that
-            // author, such as a camera's snapshots, does not evict them.
+            // An author's attachments count as a separate share of the budget, so that a stream of other
+            // values from that author, such as a camera's snapshots, does not evict them. The lowest bit
+            // marks that share; `author_of` leaves it 0.
             entry.author = author_of(&author) | u64::from(claim.is_attachment);
         }
         entry.source = Some(author);
         entry.time = entry.time.max(claim.time);
         entry.add_referrer((author_of(&author), claim.time));
+        // The body expires with one of its messages: an attachment if there is one, and of those the latest.
         let outlasts =
             |other: Claim| (other.is_attachment, other.arrived) > (claim.is_attachment, claim.arrived);
         if !matches!(entry.expiry, Expiry::Claimed(other) if outlasts(other)) {
@@ -298,6 +303,7 @@ impl Blobs {
         if is_young {
             entry.published_at = Some(view.now);
         }
+        // The subject is 0 if the value is not retained.
         if claim.subject == 0 {
             entry.base_rank = entry.base_rank.max(Rank::Transient);
         } else if view.rooms.is_current(&room, &claim) {

@@ -18,8 +18,9 @@ pub type Origin = Option<IpAddr>;
 /// Returns whether a peer at `origin` may take one of `most` slots. `taken` yields the origin of each
 /// occupied slot.
 ///
-/// A slot is granted only while more slots are free than the peer's network holds. Each network thus gets at
-/// most half of what the others leave, and one IP address a third.
+/// A slot is granted only while more slots are free than the peer's network holds, and more than twice as
+/// many as its home holds. Each network thus gets at most half of what the others leave, and one home a
+/// third.
 pub(crate) fn has_slot(origin: Origin, most: usize, taken: impl Iterator<Item = Origin>) -> bool {
     let mut all = 0;
     let mut of_owner = 0;

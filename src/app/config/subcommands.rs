@@ -78,6 +78,7 @@ impl NatConfig {
             Some(value) => number("udp-port", value, 1, u16::MAX.into())? as u16,
             None => 0,
         };
+        // The `true` for `everywhere` adds IPv6 to IPv4.
         Ok(Self {
             servers,
             listen: everywhere(port, None, true, TransportSet::Quic),

@@ -1,4 +1,5 @@
-//! The released constructor `Node::new` and its error. It takes the frozen [`Config`], and calls `Node::from_config`.
+//! The constructor `Node::new` and its error, as released in 0.2. It takes the [`Config`] of that release,
+//! converts it to the current one, and calls `Node::from_config`.
 
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ pub(crate) struct DeviceStatus {
     pub(crate) is_relayed: Option<bool>,
     /// The device's version of warren, if it is known.
     pub(crate) version: Option<String>,
-    /// The number of messages that waited at the device when it last reported.
+    /// The number of messages that the device had yet to deliver when it last reported.
     pub(crate) backlog: Option<u64>,
     /// Whether the device is an enrolled leaf that has been offline for too long.
     pub(crate) is_overdue: bool,

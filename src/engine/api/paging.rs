@@ -5,7 +5,8 @@
 pub(crate) struct Paging {
     /// Whether attachments are included.
     pub(crate) has_attachments: bool,
-    /// Whether the page ends exactly at its limit, even within a millisecond. This is for clients that will not
-    /// request the preceding page.
+    /// Whether the page ends exactly at its limit. Otherwise it may exceed the limit to include all messages
+    /// of its oldest millisecond, since the preceding page is requested by time. So this is for clients that
+    /// will not request that page.
     pub(crate) is_exact: bool,
 }

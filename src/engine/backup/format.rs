@@ -153,6 +153,8 @@ impl<'a> Reader<'a> {
             .and_then(|head| head.ok_or(io::ErrorKind::UnexpectedEof.into()))
             .map_err(unreadable)?;
         self.summary.add(&head.encode());
+        // `is_archive` holds for folders and bundles. A backup has no bundles, and a folder's entry has no
+        // contents, since each file in the folder has an entry of its own.
         match head.entry {
             _ if head.path.is_empty() => Ok(None),
             Entry::Present(metadata)
@@ -183,6 +185,7 @@ impl<'a> Reader<'a> {
         let mut hash = [0; 32];
         self.read(&mut hash)?;
         let has_ended = self.input.fill_buf().map_err(unreadable)?.is_empty();
+        // Without `peer`, the backup lacks the node's key, which every complete backup has.
         if hash != expected || !has_ended || self.summary.contents.peer.is_none() {
             return Err(unreadable(io::ErrorKind::InvalidData.into()));
         }

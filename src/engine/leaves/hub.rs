@@ -6,10 +6,7 @@
 //! is not retained.
 //!
 //! The stored state is in the [`Registry`], which identifies a room by its *fleet*: the room's meeting point,
-//! the name under which its members find each other in the DHT. How far messages have been exchanged with
-//! each leaf is recorded in a *crossing*. The crossings are part of the room's *ledger*, the record of which
-//! messages have arrived, and are stored with the history. The *bridge* is the part of the rooms through
-//! which links use them.
+//! the name under which its members find each other in the DHT.
 
 use std::time::Instant;
 
@@ -56,7 +53,9 @@ pub(crate) struct Hub {
     pub(super) registry: Registry,
     /// This node's key, from which the seeds of invitations are derived.
     key: Keypair,
-    /// The IDs of the ledgers that already have a crossing for every leaf of their room.
+    /// The IDs of the ledgers that already have a crossing for every leaf of their room. A room's *ledger*
+    /// records which messages have arrived, and is stored with the history. A *crossing* in it records how
+    /// far messages have been exchanged with one leaf.
     prepared_ledgers: Vec<u64>,
     faults: FaultList,
 }
@@ -121,6 +120,7 @@ impl Hub {
         let ends: Vec<FarEnd> = enrolled
             .map(|leaf| FarEnd::leaf(leaf.room.clone(), author_of(leaf.peer), leaf.name.as_str()))
             .collect();
+        // The *bridge* is the interface through which hubs, leaves and their links use the rooms.
         if let Some(mut bridge) = rooms.bridge() {
             for far in &ends {
                 bridge.open(far);
@@ -207,7 +207,7 @@ impl Hub {
     }
 
     /// Registers an invitation again that this hub has created but forgotten, for example after a restore.
-    /// The invitation counts as closed, since the hub may also have forgotten that it was stolen.
+    /// The invitation counts as closed (revoked), since the hub may also have forgotten that it was stolen.
     fn restore_forgotten_invitation(&mut self, presented_seed: &[u8], rooms: &Rooms) -> Option<Secret> {
         let nonce = presented_seed.first_chunk()?;
         let hash = registry::hash_of(presented_seed);
@@ -487,6 +487,8 @@ impl Hub {
                 last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
+                // `end` is the log's offset just after the retained message. `missed` has such offsets for
+                // the large values that the leaf did not get.
                 has_value: retained_for_leaf
                     .map(|(_, end)| crossing.acknowledged_offset >= end && !crossing.missed.contains(&end)),
                 reason: match state {

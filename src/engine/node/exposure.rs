@@ -117,7 +117,9 @@ impl Exposure {
 /// Whether strangers can probably dial an address of this node.
 ///
 /// An address that STUN has reported is behind a NAT, and a home router blocks inbound IPv6 as well. Such
-/// addresses therefore count only if reachability `is_proven`.
+/// addresses therefore count only if reachability `is_proven`. STUN reports only QUIC addresses, so a public
+/// IPv4 address needs no proof if it is not one of QUIC, or if the node listens on it. A circuit through a
+/// public relay needs none either, and an address with a host name always counts.
 fn is_open(addr: &Multiaddr, is_proven: bool, is_listener: bool) -> bool {
     scope::next_hop(addr).is_none_or(|ip| {
         let is_likely = ip.is_ipv4() && (is_listener || !scope::is_quic(addr));

@@ -106,7 +106,8 @@ impl Readiness {
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.
     ///
     /// The first node of a room has nobody to meet. A node assumes that it is the first if each of its
-    /// bootstrap addresses has answered, leads to the node itself, or is a name that does not exist yet.
+    /// bootstrap addresses has answered, is not needed (such as one that leads to the node itself), or is a
+    /// name that does not exist yet. It does not assume that before `alone_after`.
     pub(super) fn check(
         &mut self,
         config: &Config,

@@ -37,8 +37,8 @@ impl Network for Swarm<Behaviour> {
     }
 
     fn ask(&mut self, peer: PeerId) -> bool {
-        // Older versions and other programs do not understand this request for a sign of life. They get the
-        // full time to answer a ping instead.
+        // `ask` requests a sign of life through gossip. Older versions and other programs do not understand
+        // that request, so they are not asked, and get the full time to answer a ping instead.
         let is_asked = self.behaviour().mesh.acknowledges(&peer);
         if is_asked {
             self.behaviour_mut().mesh.ask(peer);

@@ -5,9 +5,9 @@
 //! and any other peer from its first message on. Members announce themselves when they join, when another
 //! member joins, and periodically. They send a goodbye when they leave.
 //!
-//! Anybody can make up members. When the table is full, each IP network gets an equal share for the members
-//! whose messages its peers deliver. Within a share, silent members are evicted before those that have
-//! written, and newcomers before older members.
+//! Anybody can make up members. So a full table evicts a member of the IP network whose peers have delivered
+//! the most members. Among those, silent members are evicted before those that have written, and newcomers
+//! before older members.
 
 mod suspicion;
 
@@ -77,7 +77,8 @@ pub struct Member {
     last_chat: Option<Instant>,
     /// When its last accepted typing mark arrived.
     last_typing: Option<Instant>,
-    /// The time of its last announcement, or 0 if it does not answer questions about whether it is online.
+    /// The time of its last announcement, or 0 if it is not known to answer when members ask whether it is
+    /// still online.
     last_announcement: Timestamp,
     /// How far its clock was ahead of this node's at that announcement, in the units of [`Timestamp::bits`].
     /// The value wraps around for a clock that is behind.

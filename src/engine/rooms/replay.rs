@@ -26,7 +26,8 @@ use crate::{base::model::Timestamp, net::shares};
 const AUTHOR_SWEEP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// How much further than the elapsed time an author's timestamps may advance after it has answered a
-/// challenge, by which it proves that a timestamp is new. It is twice [`limits::CLOCK_FOLLOWED`].
+/// challenge, by which it proves that a timestamp is new. Ten minutes after the proof, for example, they may
+/// be twelve minutes past the proven one. It is twice [`limits::CLOCK_FOLLOWED`].
 const PROOF_TOLERANCE: Duration = Duration::from_secs(2 * 60);
 
 /// Number of an author's latest timestamps that stay known when it answers a challenge, including those of
@@ -140,7 +141,9 @@ impl Replay {
         }
         let Some(window) = self.authors.get_mut(&author) else { return Freshness::Stale };
         if window.outruns_proof(time, arrival.now) {
-            // The author's clock was set, or the message is from before that clock went wrong.
+            // Either the author's clock was set forward, or this is a replay from before that clock fell
+            // behind. A timestamp that is recent and above all known ones makes the proof unnecessary. Any
+            // other is accepted only from the author itself, and then becomes the new proof.
             let floor = window.latest().max(arrival.now.back(limits::STALE_AFTER));
             if time > floor {
                 window.floor = floor;
@@ -225,12 +228,14 @@ impl Replay {
             .filter(|window| is_in_network(window))
             .map(|w| w.last_message_index)
             .collect();
-        // Evict several at once, so that a stream of new authors does not cause a search for each of them.
+        // Evict about a 64th of the table at once, so that a stream of new authors does not cause a search
+        // for each of them.
         let at = (self.max_authors / 64).min(last_indices.len().saturating_sub(1));
         let eviction_threshold = traces::nth_lowest(last_indices, at);
         let traces = &mut self.traces;
         let silence_cutoff = now.back(limits::AUTHOR_SILENCE);
         self.authors.retain(|author, window| {
+            // An author with a proof has timestamps that seem old, so they do not show that it is silent.
             let is_silent = window.latest() < silence_cutoff && window.proof.is_none();
             let stays =
                 (window.last_message_index > eviction_threshold || !is_in_network(window)) && !is_silent;

@@ -11,12 +11,9 @@
 //! exchanges. The shared parts never call the others. They queue events instead, which [`Rooms::route`]
 //! passes on after each step.
 //!
-//! A *post* is a validated message on its way to the readers. A *neighbour* is a connected member, and an
-//! *exchange* is a stream on which two neighbours compare their histories. A *line* is one message. The *log*
-//! has a room's lines in the order of delivery, and an *offset* is a position in it. A *run* is the lines
-//! that an author has numbered since one start, and the *ledger* records which of them have arrived. A *leaf*
-//! is a node outside the room, which exchanges lines with one member, its *hub*. docs/start/glossary.md
-//! defines the other terms of these files.
+//! A *line* is one message, and the *log* has a room's lines in the order of delivery. A *neighbour* is a
+//! connected member, and an *exchange* is a stream on which two neighbours compare their histories.
+//! docs/start/glossary.md defines the other terms of these files.
 
 pub(super) mod bridge;
 mod bridged_line;
@@ -113,11 +110,13 @@ pub struct Rooms {
     readers: Readers,
     sending: Sending,
     confirmations: Confirmations,
-    /// Searches for edits that the deletion of their line has missed.
+    /// Searches the history for earlier edits of a line that were left behind when this node deleted the
+    /// line.
     stray_edits: StrayEdits,
     /// Tracks which messages refer to large values, whose payloads are fetched separately.
     references: References,
-    /// Reads the lines that cross between a hub and a leaf from the log. Only a build with leaves has it.
+    /// Reads from the log the lines that cross between a *leaf*, a node outside the room, and its *hub*, the
+    /// one member that it connects to. Only a build with leaves has it.
     outbound: Optional<Outbound, { features::LEAVES.is_built as usize }>,
 }
 
@@ -136,7 +135,7 @@ pub enum StreamResult {
     History(Box<StreamEvent<ExchangeResult>>),
     /// An event of the protocol of private rooms.
     Private(Box<Incoming>),
-    /// Never occurs, since the database has a thread of its own.
+    /// Never occurs, since the database has a thread of its own. It stays because this type is public.
     Saved(Saved),
     /// Never occurs, since the store itself notifies whoever waits for the list of muted peers.
     Muted(io::Result<()>),
@@ -238,7 +237,8 @@ impl Rooms {
 
     /// Passes received lines from gossip to the readers:
     ///
-    /// 1. [`Intake::take_gossip`] validates a message, and gives its post to the log.
+    /// 1. [`Intake::take_gossip`] validates a message, and gives it to the log as a *post*: a validated
+    ///    message on its way to the readers.
     /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is
     ///    ready.
     /// 3. [`Self::route`] passes those events on to [`Readers::deliver`].
@@ -366,6 +366,7 @@ impl Rooms {
         is_connected: impl Fn(&PeerId) -> bool,
         cx: &mut Context<'_>,
     ) {
+        // The cause of a wake-up may be a neighbour's question or answer about a retained value's version.
         self.sending.on_inquiry(&mut self.shared, cx);
         match result {
             StreamResult::History(event) => {
@@ -441,6 +442,8 @@ impl Rooms {
         self.recovery.on_lost(peer);
         for room in self.shared.membership.on_lost(peer, was_in_mesh, &self.shared.clocks) {
             self.shared.exchanges.on_alone(&room);
+            // This node is alone in the room now, so its next neighbours may have lines that it never heard
+            // of.
             self.shared.log.with_ordering_stage(&room, Order::unsettle, &self.shared.clocks);
         }
     }
@@ -494,6 +497,8 @@ impl Rooms {
         self.route_answers();
         for room in &rooms {
             self.sending.poll_missing_members(room, &mut self.shared, cx);
+            // Republishes the values that this node retained without a neighbour, if older values have
+            // displaced them.
             self.sending.repeat_lone(room, &mut self.shared, cx);
         }
         self.sending.poll(now, &mut self.shared, cx);
@@ -538,7 +543,7 @@ impl Rooms {
     }
 
     /// If the history's disk has just come back, lets readers and neighbours get what the disk has. Returns
-    /// the rooms whose ledgers were merged with the stored ones.
+    /// the rooms whose ledgers were merged with the stored ones. A *ledger* records which lines have arrived.
     fn poll_recovered_disk(&mut self) -> Vec<Room> {
         if features::HISTORY.is_built
             && let Some(merged) =
@@ -600,7 +605,8 @@ pub(crate) enum Requester {
     Broker(Box<LogRequest>),
     /// The link between a hub and a leaf.
     Bridge(Box<BridgePage>),
-    /// A hub's search for the subject prefixes of members, which has reached this offset.
+    /// A hub's search for the subject prefixes under which members publish. The number is the *offset*, the
+    /// position in the log, that the search has reached.
     Prefixes(u64),
     /// A client's search for words.
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
@@ -614,7 +620,8 @@ pub(crate) enum Requester {
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// The backlog, which shows the latest messages before the offset `end` to a person.
     Backlog { is_chat: bool, end: u64 },
-    /// Nobody waits for the answer. The query only loads runs into the ledger.
+    /// Nobody waits for the answer. The query only loads into the ledger the records of *runs*: the lines
+    /// that an author has numbered since one start.
     Ledger,
 }
 

@@ -14,11 +14,11 @@ use crate::{
     engine::limits::HISTORY_BYTES_MOST,
 };
 
-/// The default of `--keep-bytes` is the machine's memory divided by this. A router with 128 MB gets the
-/// minimum, 4 MB.
+/// The default of `--keep-bytes` is `memory / HISTORY_MEMORY_DIVISOR`: 32 MB on a machine with 1 GB. A router
+/// with 128 MB gets the minimum, 4 MB.
 const HISTORY_MEMORY_DIVISOR: u64 = 32;
 
-/// Parses `--keep` and `--keep-bytes`.
+/// Parses `--keep` and `--keep-bytes`. The 0 passed to `spelling` means that there is no default unit.
 pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
     let age = match age {
         None => HISTORY_AGE,

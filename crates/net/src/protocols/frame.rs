@@ -37,6 +37,8 @@ pub fn read<M: Message + Default>(
 /// Like [`read`], but returns the message undecoded. The length must be below 2^21.
 pub(crate) async fn read_bytes(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::Result<Vec<u8>> {
     let mut length = 0;
+    // Each byte of the varint has 7 bits of the length, the lowest first. Its top bit is set if another
+    // follows.
     for shift in [0, 7, 14] {
         let mut byte = [0];
         stream.read_exact(&mut byte).await?;

@@ -62,6 +62,6 @@ pub(super) fn prefer<T>(transport: T) -> QuicPreference<T> {
 /// expected.
 pub(crate) fn refused_peer<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
     let quinn_proto::ConnectionError::TransportError(error) = error.downcast_ref()? else { return None };
-    // quinn keeps only the text of `CertificateError::Peer`.
+    // quinn keeps only the text of `CertificateError::Peer`, so the ID is cut out of "the peer is ID, ...".
     Some(error.reason.split_once("the peer is ")?.1.split_once(',')?.0)
 }

@@ -105,6 +105,7 @@ pub(super) fn send_mode(fields: &Fields) -> SendMode {
 
 /// Quotes the text of the selected message, but only at a terminal.
 fn quoted_original(view: &View<'_>) -> Vec<String> {
+    // The state is `dropped` if the line was removed from the outbox. That answer has the line in `text`.
     let text = view.answer.text(if view.answer.text("state") == "dropped" { "text" } else { "original" });
     if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }

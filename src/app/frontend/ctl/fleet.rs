@@ -1,9 +1,8 @@
 //! Directs a command of `warren ctl` to the local node, to one remote node (`--peer`), or to the *fleet*
 //! (`--all`), which is the set of nodes that this node may control.
 //!
-//! A remote node is reached through a *channel* or *tunnel*, a byte stream that the local node opens to the
-//! remote node's control service. The local node also supplies the list of the fleet's nodes, with itself
-//! first. A *contact* is a peer that this node has paired with.
+//! A remote node is reached through a *tunnel*, a byte stream that the local node opens to the remote node's
+//! control service. The local node also supplies the list of the fleet's nodes, with itself first.
 
 use std::{
     collections::VecDeque,
@@ -65,7 +64,8 @@ pub(super) enum Need<'a> {
     Running,
     /// Only the node's stored state.
     Files,
-    /// A connection to this peer. If the peer is a contact, a temporary node can find it.
+    /// A connection to this peer. A temporary node can find the peer if it is a *contact*, one that this node
+    /// has paired with.
     Contact(&'a str),
 }
 
@@ -127,6 +127,7 @@ impl Addressee {
             && let Some(peer) = &self.peer
         {
             client.open(peer.parse()?, Service::Control, self.time.unwrap_or(limits::TUNNEL_ANSWER))?;
+            // `--all` reads from many nodes at once, so each gets an eighth of the limit.
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
         client.answer_timeout = self.time.unwrap_or(limits::CONTROL_TIMEOUT);
@@ -134,6 +135,7 @@ impl Addressee {
     }
 
     /// Asks all nodes of the fleet, prints their answers, and fails with the names of those that gave none.
+    /// `call` is `command` as the JSON object that is sent, and `asked` formats the answers as text.
     pub(super) fn ask_all(
         &self,
         command: &Command,
@@ -144,8 +146,9 @@ impl Addressee {
         if matches!(command, Command::Quit) {
             return Err(CtlError::Usage("--all quit would leave no node to ask; use --peer".into()));
         }
-        // Only commands without arguments may fall back to the members of a room: any member can pretend to
-        // obey, and would then learn an argument such as an invitation.
+        // With `or_members`, the local node may list the members of a room in place of a fleet. Only commands
+        // without arguments allow that: any member can pretend to obey, and would then learn an argument such
+        // as an invitation.
         let or_members = matches!(
             command,
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
@@ -158,6 +161,7 @@ impl Addressee {
         let time = self.time.unwrap_or(limits::FLEET_TIMEOUT);
         let ask = move |peer: String| {
             let peer = (Some(&peer) != local.as_ref()).then_some(peer);
+            // The local node is asked without a tunnel. For the others, `is_all` only lowers the line limit.
             Addressee { is_all: peer.is_some(), peer, time: Some(time + limits::FLEET_GRACE), ..this }
                 .connect()?
                 .ask(&call)

@@ -1,15 +1,12 @@
 //! Connects the broker to the node.
 //!
 //! [`RoomLink`] joins the room, sends the envelopes of the broker's outbox there, and passes the room's
-//! messages to the broker. If the node refuses the room, it reports a fault and retries.
+//! messages to the broker. If the node refuses the room, it reports a *fault* (a problem that the user sees
+//! until its cause is gone) and retries.
 //!
-//! - An *envelope* is a signed message of the room, which carries MQTT messages.
-//! - The *log* is the room's messages in the order in which this node delivers them. To *follow* the room is
-//!   to read the log from a *cursor*, which records how far the broker has read.
-//! - A *gap* is a report that some messages are missing and could not be fetched.
-//! - The *journal* is the file in which sessions and unsent envelopes survive a crash. A *commit* is one
-//!   write to it.
-//! - A *fault* is a problem that the node shows to the user until its cause is gone.
+//! An *envelope* is a signed message of the room, which carries MQTT messages. The *log* is the room's
+//! messages in the order in which this node delivers them. To *follow* the room is to read the log from a
+//! *cursor*, which records how far the broker has read.
 
 use std::{
     collections::VecDeque,
@@ -41,7 +38,7 @@ use crate::{
 };
 
 /// After a crash, how long the room's log must be silent before the journal's envelopes count as missing from
-/// it.
+/// it. The *journal* is the file in which sessions and unsent envelopes survive a crash.
 const RECOVERY_QUIET_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct RoomLink {
@@ -52,7 +49,7 @@ pub(super) struct RoomLink {
     pub(super) cursor: Option<Cursor>,
     /// `--mqtt-late`: whether persistent sessions get messages that arrive out of order.
     pub(super) wants_late: bool,
-    /// Whether the cursor has moved since the journal's latest commit.
+    /// Whether the cursor has moved since the latest *commit*, which is one write to the journal.
     pub(super) has_advanced: bool,
     /// A journaled envelope that has come back as an event before the node's answer for it. It is held back,
     /// because if the cursor passed the envelope now, a restart after a crash would not find it in the log.
@@ -159,6 +156,7 @@ impl RoomLink {
         let own = &self.client.room;
         match event {
             Event::Envelope(envelope) => {
+                // Old messages are still arriving, and the journal's envelopes may be among them.
                 if envelope.is_earlier {
                     self.resend_recovered_at = broker.now.after(RECOVERY_QUIET_TIME);
                 }
@@ -176,7 +174,8 @@ impl RoomLink {
             }
             Event::At(gap, position) => {
                 if let Event::Gap { count, .. } = **gap {
-                    // A gap of unknown size has the count 0.
+                    // A *gap* reports messages that are missing and could not be fetched. If their number is
+                    // unknown, `count` is 0.
                     broker.losses.add(Loss::Gap, count.max(1) as usize, own.as_str());
                     self.mirror.is_stale = true;
                     broker.has_gap = true;
@@ -206,6 +205,7 @@ impl RoomLink {
 
     /// Handles the node's answers, and sends the next requests.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
+        // The list holds only the envelopes that the node fails to store in this turn of the server.
         broker.outbox.unstored_envelopes.clear();
         self.restorer.poll(broker, cx);
         // This is true if the retained messages may have changed without an event.
@@ -238,6 +238,7 @@ impl RoomLink {
             if let Some(request) = &mut self.page {
                 let Poll::Ready(page) = request.as_mut().poll(cx) else { return };
                 self.page = None;
+                // Any `work` above zero makes the server run another turn.
                 broker.work += 1;
                 if let Some(page) = page {
                     broker.on_log_page(&page);

@@ -103,6 +103,7 @@ impl Mail {
         directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
+        // `effects` are the actions, such as acknowledgements, that wait until the journal is written.
         if self.effects.len() >= limits::MAIL_EFFECTS {
             return Verdict::Full;
         }
@@ -219,7 +220,7 @@ impl Mail {
         self.store_letter(Letter { origin, ..letter }, directory)
     }
 
-    /// Stores a letter and shows it, unless it is a duplicate or its box is full.
+    /// Stores a letter and shows it, unless it is a duplicate or the store has no space for it.
     fn store_letter(&mut self, mut letter: Letter, directory: &Directory<'_>) -> Verdict {
         if self.store.find(&letter.id, &letter.to).is_some() {
             return Verdict::Taken;
@@ -230,6 +231,8 @@ impl Mail {
                 other.set(MailState::Read);
             }
         }
+        // `is_attended`: a user or a program is at standard output, so showing the letter counts as reading
+        // it.
         if self.is_attended && letter.state == MailState::Unread {
             letter.state = MailState::Read;
         } else if !self.store.has_space_for(&letter) {

@@ -28,7 +28,8 @@ use crate::{
 /// After an exchange that took less than this, a halved window is doubled again.
 const QUICK_EXCHANGE_TIME: Duration = Duration::from_secs(4);
 
-/// The number of retries that follow eight times as soon if messages wait for the exchange.
+/// The number of retries whose pause is cut to an eighth if this node holds messages back until the sweep
+/// ends.
 const HISTORY_QUICK_TRIES: u32 = 2;
 
 /// The pause before a neighbour that had nothing new is asked for more, so that no neighbour can keep this
@@ -90,6 +91,8 @@ impl Schedule {
         let due = self.due.get_or_insert((room.clone(), peer), PlannedExchange { at, sweep });
         let other = due.sweep;
         due.at = due.at.min(at);
+        // The merged sweep covers both. Halvings mean a slow link, on which this node sends nothing unasked,
+        // so they set `has_pushed`.
         due.sweep = Sweep {
             from: sweep.from.min(other.from),
             needed: sweep.needed.min(other.needed),
@@ -225,8 +228,9 @@ impl Schedule {
         let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_new_messages, now) };
         let (at, next) = match &ended.result {
             Ok(()) => {
-                // `has_more_lines`: the neighbour has more numbered messages. `is_cut`: it has sent as much
-                // as one exchange carries.
+                // Choose where the next window begins. It begins at the same place if the neighbour has more
+                // numbered messages (`has_more_lines`), and otherwise where this one has ended, unless the
+                // neighbour has stopped at the most that one exchange carries (`is_cut`).
                 let from = if ended.has_more_lines() {
                     sweep.from
                 } else if !ended.is_cut() {
@@ -276,7 +280,8 @@ impl Schedule {
                 if sweep.is_awaited && failures <= HISTORY_QUICK_TRIES {
                     pause /= 8;
                 }
-                // The neighbour has answered, but its messages took too long. They may still come, so other
+                // The exchange was slow if the neighbour has answered (some time was compared, or the
+                // messages' numbers were), but its messages took too long. They may still come, so other
                 // messages should wait for them.
                 let is_slow = now >= ended.began + limits::HISTORY_PATIENCE
                     && (ended.until > sweep.from || ended.by_numbers.is_some());

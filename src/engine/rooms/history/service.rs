@@ -125,8 +125,8 @@ impl Exchanges {
         self.begin_at(room, peer, (offer, None), Instant::now());
     }
 
-    /// Like [`Self::begin`], but with the present time as an argument, and optionally a link through which
-    /// the task reads the history.
+    /// Like [`Self::begin`], but with the present time as an argument, and optionally a *link*: a channel on
+    /// which the task asks the node's loop for parts of the history.
     pub(crate) fn begin_at(
         &mut self,
         room: Room,
@@ -194,8 +194,10 @@ impl Exchanges {
                     return None;
                 }
                 let (room, offer) = offer(&peer, &topic, &hello.proof)?;
+                // The task's result if it loses its slot to another peer.
                 let displaced = ExchangeResult::Ended(Ended::new(peer, room.clone(), None, now));
                 let mut ended = self.schedule.answer(room, peer, now)?;
+                // With a link, the window is recorded later, when the node supplies it to the task.
                 if link.is_none() {
                     self.on_served(peer, &offer.own.window);
                 }

@@ -3,8 +3,7 @@
 //! holds the batch that is being sent.
 //!
 //! A *line* is one message of a client, and an *envelope* is the signed form in which one or several lines
-//! travel. An *announcement* says that this node is online. A *recovery code* is a secret that makes its
-//! holder an owner of a private room. A *keeper* stores a private room's messages but cannot read them.
+//! travel. An *announcement* says that this node is online.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -69,7 +68,8 @@ pub(super) struct Publisher {
     /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one
     /// for each line.
     invitations: Collector,
-    /// Keeps recovery codes out of public rooms, and out of the chat of private ones.
+    /// Keeps *recovery codes*, the secrets that make their holders owners of a private room, out of public
+    /// rooms and out of the chat of private ones.
     codes: CodeGuard,
     /// The texts of `--publish`, which wait until the first room has a neighbour.
     first_texts: Vec<String>,
@@ -94,7 +94,7 @@ pub(super) struct Target<'a> {
     /// The challenges and answers against replays that the next announcement carries.
     pub(super) echoes: &'a Echoes,
     pub(super) run: &'a mut OwnRun,
-    /// The version that a retained value has to exceed.
+    /// The version that a new *retained value* (the current message of a subject) has to exceed.
     pub(super) version_to_exceed: Version,
     /// When the lines were first published, if they have crossed between a *leaf* (a device outside the room)
     /// and its *hub*, the member that it connects to.
@@ -130,7 +130,7 @@ pub(super) struct Batch {
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
     /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line
-    /// has its own.
+    /// has a channel of its own.
     pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
     pub(super) ids: Vec<MessageId>,
     pub(super) refusal: Option<Box<Refusal>>,
@@ -321,8 +321,9 @@ impl Publisher {
         let is_batched = lines.len() > 1
             && !is_linked
             && (!first.is_chat() || !self.is_plain() && self.text_batching_rooms.contains(target.room))
-            // Readers with warren 0.2 lose the lines that they cannot accept at once. While such a member is
-            // there, each line gets its own signature, whose check keeps that member's node slow enough.
+            // A reader with warren 0.2 loses lines that arrive faster than it takes them. While such a member
+            // is there, each line gets its own envelope. Checking a signature for each line then slows that
+            // member's node down enough for its reader.
             && !target.state.members().has_older_version(target.now);
         if is_batched
             && let Some((content, count)) =
@@ -362,7 +363,8 @@ impl Publisher {
         } = target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
-        // The first line begins a new run, so that a reader that was there earlier knows that it should get
+        // A run begins with the first envelope, and again with the first line (`is_said`: a user's message,
+        // not one of the node itself). A reader that was there before that line thus knows that it should get
         // the whole run.
         let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
         // Timestamps must rise within a run, so a clock that was set back begins a new run.
@@ -377,6 +379,8 @@ impl Publisher {
         let dated = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
         let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..dated };
         write_varints(&mut header.taken, taken_ms);
+        // An announcement (`Here`) also reports on this node. A retained value, for which `retained` returns
+        // the hash of its subject instead of 0, gets a version.
         if matches!(body, Body::Here(..)) {
             header.echoes = target.echoes.encode(room, *now);
             header.offline_after = membership.joined().offline_after();
@@ -388,8 +392,9 @@ impl Publisher {
             header.version = version_to_exceed.next(header.shown_time(time));
         }
         let run_age = now.saturating_duration_since(run.began);
-        // The run's ID is the timestamp of its beginning, so the run's age is sent only if the timestamps do
-        // not show it.
+        // The run's ID is the timestamp of its beginning, so a receiver can compute the run's age from the
+        // timestamps. The age is sent only if that would be off by more than `RUN_AGE_ERROR`. It is at least
+        // 1, like `pause` below, since 0 means "not stated".
         if !Timestamp::before_run(run.place.run).ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
@@ -439,6 +444,7 @@ impl Publisher {
     /// Seals a retained value again if this node has meanwhile learnt of a version that the value does not
     /// exceed.
     pub(super) fn reseal_if_outdated(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
+        // Only retained values have a version. It is 0 in all other messages.
         if (1..=target.version_to_exceed.0).contains(&outgoing.sealed.header.version.0)
             && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
         {
@@ -491,7 +497,8 @@ impl Publisher {
     }
 }
 
-/// Whether the subject of a value, or the name of a file, has a recovery code.
+/// Whether the subject of a value, or the name of a file, has a recovery code. Values of a series are exempt,
+/// as in `bytes_to_search`.
 fn has_code_in_name(data: &Data) -> bool {
     let has_code = |name: &str| CodeGuard::has_code(name.as_bytes(), &[]);
     data.series.is_empty()
@@ -533,8 +540,9 @@ impl Target<'_> {
         }
         // An owner may have changed the key while this node was away.
         let is_confirmed = privacy.keys.is_confirmed(room);
-        // A line needs a proven member, not just a subscriber. Keepers give no such proof, so their rooms are
-        // exempt.
+        // A line needs a neighbour that has proven to be a member, not just a subscriber. A *keeper*, which
+        // stores a private room's messages but cannot read them, gives no such proof, so a room with a keeper
+        // is exempt.
         let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
         if is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
             Ok(topic)

@@ -21,8 +21,8 @@ use crate::base::{
     store::{self, StateFile},
 };
 
-/// How long the start waits for the disk of a received file. After that, the transfer is listed once the disk
-/// responds.
+/// How long the starting node waits for the disk of a received file. If the disk takes longer, the node goes
+/// on without the transfer, and lists it once the disk responds.
 const INBOX_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The saved records that have no slot yet. No new slot gets the file of one of them.
@@ -139,7 +139,8 @@ fn late_slot(mut record: Record, others: &[Slot]) -> Slot {
     slot_of(record)
 }
 
-/// Creates the slot for a saved record. An upload that the restart has interrupted fails.
+/// Creates the slot for a saved record. The transfer fails if the node did not have the whole file to send
+/// yet (`Preparing`) when it stopped.
 fn slot_of(record: Record) -> Slot {
     let mut slot = Slot::new(record);
     if slot.state() == State::Preparing {

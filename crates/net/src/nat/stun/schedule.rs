@@ -116,7 +116,8 @@ impl Schedule {
         self.not_later_than(now + jitter(delay, random), now);
     }
 
-    /// Moves the next check forward to `due`, but keeps the minimum interval after the last one.
+    /// Makes the next check start by `due`, but no sooner than `STUN_CHECK_LEAST` after the last one. It
+    /// never postpones a check.
     fn not_later_than(&mut self, due: Instant, now: Instant) {
         let least = self.last.map_or(now, |last| last + limits::STUN_CHECK_LEAST);
         // A paused schedule stays paused.

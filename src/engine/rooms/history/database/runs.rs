@@ -26,15 +26,17 @@ use crate::{
     },
 };
 
-/// The length of a period in milliseconds. A run's entry in the index `by_period` is written once in this
-/// time, and not with each message.
+/// The length of a period in milliseconds. The column `period` is `said`, the time of a run's latest line,
+/// divided by this. So a run's entry in the index `by_period` changes once in a period, and not with each
+/// message.
 const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
 
-/// One run without messages is kept for so many bytes of the size limit. Together such runs take a sixteenth
-/// of it.
+/// The number of runs without messages is limited to `size limit / LIMIT_BYTES_PER_EMPTY_RUN`: 256 for each
+/// MiB. Together such runs take a sixteenth of the size limit.
 const LIMIT_BYTES_PER_EMPTY_RUN: u64 = 4096;
 
-/// The stored form of a [`Run`], which documents the fields.
+/// The stored form of a [`Run`], which documents the fields. `encode` shows which of them are named
+/// differently there.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Record {
     #[prost(bytes = "vec", tag = "1")]
@@ -94,8 +96,10 @@ impl View<'_, '_> {
         self.runs(room, &mut ids.into_iter().rev().map(|[author, run]| (author as u64, run as u64)))
     }
 
-    /// Answers `Query::Changed`. Either of its two conditions may exclude nearly all runs. So the indexes for
-    /// the two are tried in turn, and the number of rows that an attempt may read doubles each time.
+    /// Answers `Query::Changed`: returns the first `QUERY_RUNS` runs with `changed > after` and
+    /// `said >= since`, in the order of their changes. Either condition may exclude nearly all runs. So the
+    /// indexes for the two are tried in turn, and the number of rows that an attempt may read doubles each
+    /// time.
     pub(super) fn changed_runs(&self, room: RoomId, after: u64, since: Steady) -> Result<Found> {
         const BY_CHANGE: &str = "SELECT changed, said, author, run FROM runs INDEXED BY by_change \
                                  WHERE room = ? AND changed > ? ORDER BY changed";
@@ -127,6 +131,7 @@ impl View<'_, '_> {
             row_limit *= 2;
             uses_change_index = !uses_change_index;
         }
+        // A surplus row shows that more runs follow. `next` then only has to be `Some`; its value is 0.
         let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
         let page = page.into_sorted_vec();
         let mut ids = page.into_iter().take(QUERY_RUNS).map(|[_, author, run]| (author as u64, run as u64));
@@ -164,6 +169,7 @@ impl Work<'_> {
              ON CONFLICT DO UPDATE SET changed = ?4, said = ?5, period = ?6, record = ?7"
         };
         self.sql.change(text, values)?;
+        // Counts the row in the estimate of changed bytes, with no payload.
         self.space.touch(0);
         self.update_emptied([room, author, run]).map(drop)
     }
@@ -174,6 +180,7 @@ impl Work<'_> {
         let text = "SELECT 1 FROM messages INDEXED BY by_number \
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";
         let mut is_empty = true;
+        // An author's messages are stored in three *shares*: chat, data and deletions.
         for share in shares_of(author as u64) {
             if self.sql.number(text, &[&room, &share, &run])?.is_some() {
                 is_empty = false;

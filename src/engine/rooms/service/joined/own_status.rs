@@ -11,8 +11,8 @@ use crate::net::gossip::limits::PUBLISH_PATIENCE;
 pub(crate) struct OwnStatus {
     /// When the current hold began.
     held_since: Option<Instant>,
-    /// The number of the invitation that this node's messages have proved so far. `None` if they need no such
-    /// proof, because an owner has listed the node.
+    /// The number of the invitation that this node's messages have so far shown as proof of membership.
+    /// `None` if they need no such proof, because an owner has listed the node.
     invitation: Option<u32>,
 }
 
@@ -29,7 +29,8 @@ impl OwnStatus {
         self.held_since.is_some_and(|since| now < since + PUBLISH_PATIENCE)
     }
 
-    /// Records the invitation by which this node speaks. Returns whether it replaces another invitation.
+    /// Records the invitation that this node's messages show as proof. Returns whether it replaces another
+    /// one.
     pub(crate) fn set_invitation(&mut self, invitation: Option<u32>) -> bool {
         let before = std::mem::replace(&mut self.invitation, invitation);
         before.zip(invitation).is_some_and(|(before, after)| before != after)

@@ -73,8 +73,8 @@ const APPROACH_CALLERS_DIAL: u32 = 20;
 /// Number of ticks after the first dial at which an approach is abandoned.
 const APPROACH_END: u32 = 100;
 
-/// A request to punch a path to a peer. The caller must have checked that the addresses are credible and may
-/// be dialled.
+/// A request to punch a path to a peer. Whoever creates it must have checked that the addresses are credible
+/// and may be dialled.
 #[derive(Clone, Copy)]
 pub struct Approach {
     pub peer: PeerId,
@@ -86,7 +86,7 @@ pub struct Approach {
     pub ipv6: Option<SocketAddr>,
     /// Identifies the packets of a guess. Both peers must use the same token.
     pub token: PunchToken,
-    /// Whether the peer is trusted enough to send thousands of probes to the address that it states.
+    /// Whether this node trusts the peer enough to send thousands of probes to the address that it states.
     pub may_guess: bool,
     pub stage: Stage,
 }
@@ -193,11 +193,13 @@ impl Approaches {
         };
         let is_target = |to: SocketAddr| scope::ip_of(addr) == Some(to.ip());
         let is_punched = scope::is_quic(addr) && attempt.approach.targets().any(is_target);
-        // A guess records its own outcome in the metrics.
+        // A guess records its own outcome in the metrics. Other approaches have no label of their own there,
+        // and count as `Dcutr`.
         let was_guessing = attempt.guess.take().is_some();
         if !was_guessing && is_punched && !attempt.schedule.is_connected {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
         }
+        // Skip the ticks that dial or guess. The attempt stays until `APPROACH_END`.
         attempt.schedule = Schedule { go: Some(APPROACH_GO), is_connected: true, ..Schedule::default() };
         is_punched
     }
@@ -280,8 +282,8 @@ impl Attempt {
                 udp.send_opener(to, self.hops);
             }
             if steps.dials && to.is_ipv4() && self.approach.is_port_unknown() {
-                // The port is unknown, so send an opener with a full TTL: a filter may be beyond the reach of
-                // the others.
+                // The port is unknown, so this node cannot dial. It sends an opener with a full TTL instead,
+                // since a filter may be too many hops away for the ordinary openers.
                 udp.send_opener(to, u8::MAX);
             } else if steps.dials {
                 addrs.push(quic_addr(to));
