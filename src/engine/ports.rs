@@ -37,11 +37,12 @@ use crate::{
     },
 };
 
-/// The limit of open files to which a node raises its own. It allows a few full tunnels, and two descriptors
-/// for each sender of datagrams.
+/// The limit of open files to which a node raises its own. It allows a few tunnels with `TUNNEL_PLACES`
+/// channels each, and two descriptors (a socket pair) for each sender of datagrams.
 const FILES_WANTED: u64 = 8192;
 
-/// Number of file descriptors that stay reserved for the rest of the node when tunnels open extra channels.
+/// Number of file descriptors that stay reserved for the rest of the node when tunnels open *extra* channels,
+/// which are those beyond the first `SERVICE_CHANNELS` of a service.
 const FILES_RESERVED: u64 = 160;
 
 /// Maximum number of clients that wait at a forwarded TCP port, also while its node restarts. The kernel caps
@@ -96,8 +97,10 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
         if port.is_udp {
             socket.set_recv_buffer_size(PORT_QUEUE_BYTES)?;
         } else {
+            // This limits the socket's buffers if the node has little memory.
             memory::sockets::bound(&socket);
-            // Accepted connections inherit the linger time, so one that no channel has served is reset.
+            // With a linger time of 0, closing a socket resets its connection. Accepted connections inherit
+            // that, so a client that never gets a channel sees a reset.
             socket.set_linger(Some(Duration::ZERO))?;
             socket.listen(PORT_BACKLOG)?;
         }
@@ -137,8 +140,9 @@ fn raised_file_limit(Rlimit { current, maximum }: Rlimit) -> u64 {
     maximum.unwrap_or(u64::MAX).min(FILES_WANTED).max(current.unwrap_or(u64::MAX))
 }
 
-/// Estimates how many more files channels may open. A new file gets the lowest free descriptor, so a result
-/// of 0 is exact.
+/// Estimates how many more files channels may open, from the descriptor of a probe socket. A new file gets
+/// the lowest free descriptor, so all lower ones are in use. Higher ones may be in use too, so the estimate
+/// can be too high, but never too low.
 pub(crate) fn spare_files() -> usize {
     let Ok(probe) = Socket::new(Domain::UNIX, Type::DGRAM, None) else { return 0 };
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(u32::MAX.into());
@@ -243,6 +247,8 @@ impl Listener {
             self.pause = None;
         }
         let count = self.clients.len();
+        // The scarcer descriptors are, the fewer clients fit: `max_clients`, then `SERVICE_CHANNELS`, then
+        // one.
         let is_full = |max_clients| {
             count >= max_clients
                 || count >= limits::SERVICE_CHANNELS && spare_files() == 0
@@ -270,6 +276,7 @@ impl Listener {
             return Poll::Ready(Ok(None));
         }
         if is_full(limits::PORT_SENDERS) {
+            // Evict the sender that has been silent longest.
             self.clients.remove(0);
         }
         let (ours, theirs) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;

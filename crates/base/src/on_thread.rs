@@ -78,6 +78,7 @@ pub fn start_reactor() -> io::Result<()> {
     let (file, _) = io::pipe()?;
     drop([file.try_clone()?, file.try_clone()?, file.try_clone()?]);
     Async::new_nonblocking(file)?;
+    // The first `Delay` starts the thread of futures-timer, as the first `Async` above starts async-io's.
     STARTED.call_once(|| drop(futures_timer::Delay::new(Duration::ZERO)));
     Ok(())
 }

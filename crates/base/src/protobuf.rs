@@ -47,6 +47,8 @@ impl<'a> Iterator for Fields<'a> {
     fn next(&mut self) -> Option<(u64, Value<'a>)> {
         let mut rest = self.0;
         let key = varint(&mut rest)?;
+        // A key is `tag << 3 | wire_type`. The wire types are 0 for a varint, 1 for 64 bits, 2 for bytes with
+        // a length, and 5 for 32 bits.
         let value = match key & 7 {
             0 => Value::Number(varint(&mut rest)?),
             1 => Value::Bytes(take(&mut rest, 8)?),

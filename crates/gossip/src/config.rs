@@ -8,8 +8,9 @@ use crate::{Behaviour, Router, limits};
 /// largest is what go-libp2p accepts.
 const RPC_BYTES: RangeInclusive<usize> = 32 * 1024..=1024 * 1024;
 
-/// Allowed values of D_high. A mesh grows until it has enough dialled peers and enough forwarding peers, so
-/// with a lower value it could be pruned and refilled for ever.
+/// Allowed values of D_high, the size above which a mesh is pruned. A mesh grows until it has `MESH_DIALLED`
+/// peers that this node has dialled and `MESH_SOURCES` peers that forward messages, so with a lower value it
+/// could be pruned and refilled for ever.
 const MESH_HIGH: RangeInclusive<usize> = limits::MESH_SOURCES + limits::MESH_DIALLED..=64;
 
 /// Maximum size of the message cache. Each lookup is a linear search.
@@ -56,8 +57,8 @@ pub struct ConfigError {
 /// The limits of one router that depend on its [`Config`].
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds {
-    /// Number of topics that a peer is assumed to have at most. It limits the peer's changes of
-    /// subscriptions.
+    /// Number of topics that a peer is assumed to have at most. The limit on how often a peer may subscribe
+    /// and unsubscribe is derived from it.
     pub(crate) peer_topics: usize,
     /// Number of a peer's subscriptions that are remembered for topics that this node has not joined.
     pub(crate) other_topics: usize,
@@ -168,6 +169,8 @@ impl Config {
         let peer_topics = self.max_topics.max(limits::TOPICS);
         let large_bytes = LARGE_MESSAGES * self.max_rpc_bytes;
         let [_, _, high] = self.mesh_sizes;
+        // `queue_bytes` has `high + 2` shares: one for each peer of a full mesh, one for this node's own
+        // messages, and one for answers.
         Bounds {
             peer_topics,
             other_topics: self.max_topics.max(limits::PEER_IDS),

@@ -222,7 +222,7 @@ impl Side {
         self.stun.carriers()
     }
 
-    /// Returns the reports on QUIC connections that have much data to carry but deliver little.
+    /// Returns the reports on *strained* QUIC connections, which have much data to carry but deliver little.
     #[doc(hidden)]
     pub fn strains(&self) -> gauge::PathReports {
         self.stun.strains()
@@ -261,7 +261,8 @@ pub fn build_for(
     Ok(Built { transport, driver, circuits, side, handshakes, traffic, budget })
 }
 
-/// Returns a transport for direct connections by TCP and QUIC, and its driver.
+/// Returns a transport for direct connections by TCP and QUIC, and its driver. It has sockets of its own, and
+/// so can run beside a node's transport.
 ///
 /// The driver has to run until the transport is dropped. A dial with
 /// [`PortUse::New`](libp2p::core::transport::PortUse::New) comes from a port of its own. Names are not

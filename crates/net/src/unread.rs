@@ -52,7 +52,8 @@ impl Share {
     }
 
     /// Returns the maximum window for this connection's *bulk* streams, which are those marked as carrying
-    /// much data. It is half of what the other connections leave of the budget, if memory allows.
+    /// much data. It is half of what the other connections leave of the budget, and at most `memory::window`,
+    /// the largest window that the free memory of the process allows.
     pub(crate) fn bulk_room(&self) -> usize {
         let others = self.budget.sum.load(Ordering::Relaxed).saturating_sub(self.get());
         (self.budget.most.load(Ordering::Relaxed).saturating_sub(others) / 2).min(memory::window())
@@ -111,7 +112,7 @@ impl Budget {
         self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) / 2
     }
 
-    /// Whether the budget is crowded, or more is buffered than the memory of the process allows.
+    /// Whether the budget is crowded, or the unread bytes exceed twice `memory::window`.
     pub(crate) fn is_tight(&self) -> bool {
         self.is_crowded() || self.sum.load(Ordering::Relaxed) / 2 > memory::window()
     }

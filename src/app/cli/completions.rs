@@ -48,6 +48,7 @@ pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
         valid_words.push(word.as_str());
         match CommandLine::new(root).read(&valid_words) {
             Ok(()) => accepted_count = valid_words.len(),
+            // The word is an option whose value has yet to follow, so it stays.
             Err(Stop::NoValue(..)) => {}
             // Skip an invalid word. The command reports it when it is run.
             Err(_) => valid_words.truncate(accepted_count),
@@ -70,6 +71,7 @@ pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
 
 /// Lists the completions for the value of an option or operand.
 fn values(spec: &Spec, grammar: &Grammar) -> String {
+    // The value's name in the help, or else the field's name, tells whether the value is a path.
     match spec.value.unwrap_or(spec.field) {
         "path" | "file" => ":files\n".into(),
         "dir" => ":directories\n".into(),

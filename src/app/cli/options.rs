@@ -66,7 +66,7 @@ impl NodeOptions {
         names
     }
 
-    /// Fails for the first given option whose feature this build lacks.
+    /// Fails for the first given option whose feature this build lacks. The value `off` needs no feature.
     pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
         for (spec, field) in TABLE.iter().zip(&self.fields()) {
             let Some(noun) = spec.missing else { continue };

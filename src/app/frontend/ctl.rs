@@ -3,11 +3,6 @@
 //! A client is a short-lived process that mostly talks over one socket, so it uses blocking I/O. `sockets`
 //! finds the node, `client` speaks its JSON protocol, and most other submodules implement a subcommand. This
 //! file has their error type, their output helpers, and `warren invite`.
-//!
-//! An *invitation* lets its holder join a room, and its *terms* say how often and for how long it admits. In
-//! a private room, the holder can become a member, an *owner* (who may invite and remove others), a *keeper*
-//! (which stores the history without being able to read it), a *leaf* (which takes part only through this
-//! node), or an *ephemeral* member (which has a new key at each start).
 
 mod client;
 mod contacts;
@@ -239,6 +234,11 @@ pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
 }
 
 /// Implements `warren invite`: prints an invitation to a room, with a QR code at a terminal.
+///
+/// An *invitation* lets its holder join a room, and its *terms* say how often and for how long it admits. In
+/// a private room, the holder can become a member, an *owner* (who may invite and remove others), a *keeper*
+/// (which stores the history without being able to read it), a *leaf* (which takes part only through this
+/// node), or an *ephemeral* member (which has a new key at each start).
 pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     let room: Option<Room> = args.room.as_deref().map(Room::read).transpose()?;
     if let Some(name) = &args.r#as {
@@ -327,6 +327,7 @@ fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlErr
         if let Some(code) = display::qr_code(answer) {
             print(&qr::fitted(&code))?;
         }
+        // Only an invitation to a private room has a `#`, which is followed by its secret.
         let verb = if line.contains('#') { "up" } else { "run --room" };
         print(&if is_for_people {
             format!("on the other machine, type:\nwarren {verb} '{line}'")

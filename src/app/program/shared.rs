@@ -91,10 +91,12 @@ impl SharedNodeFiles {
     /// Blocks until no command uses the shared node any more. Called in the node's process.
     pub(super) fn wait_until_unused(self) {
         // The node shares standard error with the command that started it. Release it when that command is
-        // done, since a reader of the stream waits for all writers to close it.
+        // done, since a reader of the stream waits for all writers to close it. The read returns when that
+        // command closes its end of the node's standard input.
         let _ = io::stdin().read(&mut [0]);
         let _ = File::create("/dev/null").map(rustix::stdio::dup2_stderr);
         while flock(&self.lock, FlockOperation::LockExclusive) == Err(rustix::io::Errno::INTR) {}
+        // Keep the exclusive lock until the process exits.
         std::mem::forget(self.lock);
     }
 }
@@ -108,7 +110,8 @@ pub(super) fn leave() {
     let is_last = flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok();
     drop((lock, child));
     if is_last {
-        // This may time out, if a later command keeps the node running.
+        // The node holds the key's lock until it exits, so taking that lock waits for the node. This may time
+        // out, if a later command keeps the node running.
         let _ = store::lock(&key, limits::KEY_LOCK);
     }
 }

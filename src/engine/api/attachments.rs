@@ -50,6 +50,8 @@ impl Handle {
                 ClientTask::Download { .. } if !features::TRANSFERS.is_built => {
                     return Err(Refusal::LocalOnly);
                 }
+                // A limited client has only the permissions of warren 0.2, which had no downloads. It is a
+                // web page, or an operator (a peer that controls this node).
                 ClientTask::Download { .. } if self.is_limited => {
                     let remedy = if self.is_operator {
                         "run 'warren allow PEER operator'"
@@ -116,6 +118,7 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
     if file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|e| refuse(&e))? == 0 {
         return Err(refuse(&"it is empty"));
     }
+    // Recognise images by the magic numbers of their formats.
     let media_type = match bytes[..] {
         [0xff, 0xd8, 0xff, ..] => "image/jpeg",
         [0x89, b'P', b'N', b'G', ..] => "image/png",

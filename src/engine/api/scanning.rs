@@ -6,7 +6,8 @@
 use super::{Answer, Handle, Refusal, search::Search};
 
 impl Handle {
-    /// Has the node scan slices until the search is done.
+    /// Has the node scan slices until the history ends or the answer has no space for more hits. The scan
+    /// goes back in time, but the hits are returned oldest first.
     pub(super) async fn search(&self, mut search: Box<Search>) -> Result<Answer, Refusal> {
         while search.next.is_some() && !search.is_full {
             search = self.scan(search).await?;

@@ -69,6 +69,8 @@ impl Timer {
             self.late_times[0] = Some(now);
             self.late_times.rotate_left(1);
         }
+        // Either the timer is very late although the CPU is not short, or the wall clock has gained on the
+        // monotonic clock.
         delay > limits::SLEPT && !self.is_starved(now) || elapsed > now.duration_since(before) + limits::SLEPT
     }
 }

@@ -10,7 +10,8 @@ use libp2p::PeerId;
 
 use crate::base::flat::FlatMap;
 
-/// How long a peer is expected after a sign of it. The next dial of either end comes within a few seconds.
+/// How long a peer is expected after its latest `Sign`. The next dial of either end comes within a few
+/// seconds.
 const SIGN_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Maximum number of remembered peers. A node has fewer neighbours than that in a room. The oldest entry is
@@ -31,7 +32,8 @@ pub(super) enum Sign {
 pub(super) struct ExpectedPeers {
     /// The latest sign of each peer, the oldest first.
     signs: Vec<(PeerId, Sign, Instant)>,
-    /// The peers whose back-off was cut short during the present wait for a key, and when that happened.
+    /// The peers whose dial back-off was cut short while this node waits to confirm a room's key, and when
+    /// that happened.
     hurried: FlatMap<PeerId, Instant>,
 }
 

@@ -1,12 +1,8 @@
 //! Limits of envelopes, clocks, members, authors, and the order in which messages are delivered.
 //!
-//! An *envelope* is a signed message as it travels. A *run* is the series of messages (*lines*) that an
-//! author numbers from 0 after a start. A *hole* is a range of lines that are missing before a received one,
-//! and a *round* asks several neighbours for them. A *neighbour* is a member of a room to which this node is
-//! connected. An *exchange* is one stream on which two neighbours compare their histories of a room. An
-//! *announcement* says that its author is online. A *frame* is an encrypted envelope of a private room. A
-//! *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a message that
-//! goes to a leaf. `docs/start/glossary.md` defines further words.
+//! An *envelope* is a signed message as it travels, and a *line* is one message of a user or program. A
+//! *neighbour* is a member of a room to which this node is connected. `docs/start/glossary.md` defines
+//! further words.
 
 use std::time::Duration;
 
@@ -32,7 +28,7 @@ pub const MUTED_FILE_BYTES: u64 = 64 * 1024;
 /// Maximum value of `--author-rate`, in messages per second.
 pub const AUTHOR_RATE_MOST: u64 = 1000;
 
-/// An author's burst, as seconds of its rate. A pasted text has several lines.
+/// An author may send a burst of `--author-rate` times this many messages. A pasted text has several lines.
 pub const AUTHOR_BURST_SECONDS: u32 = 10;
 
 /// Maximum number of authors whose rate is tracked, at 100 bytes each. An attacker that makes up more authors
@@ -44,11 +40,12 @@ pub const AUTHOR_REPORT: Duration = Duration::from_secs(60);
 
 const _: () = assert!(MUTED_FILE_BYTES as usize >= MUTED * (PEER_ID_CHARS + 2));
 
+// An identify message has to fit even with the addresses for browsers. `25 * 48` is for its protocol names.
 const _: () =
     assert!(IDENTIFY_ADDRESS_BYTES + BROWSER_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENTIFY_BYTES);
 
-/// Maximum bytes of messages that one history exchange carries in each direction. If more remain, another
-/// exchange follows at once.
+/// Maximum bytes of messages that one exchange carries in each direction. An *exchange* is one stream on
+/// which two neighbours compare their histories of a room. If more remain, another exchange follows at once.
 pub const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
 
 /// Interval between the history exchanges that one peer may begin, once its burst is spent.
@@ -61,6 +58,7 @@ pub(crate) const GOSSIP_SPREAD_TIME: Duration = Duration::from_secs(3);
 
 const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
 
+// A peer that reads just fast enough not to count as stalled reads a whole envelope in `PUBLISH_HEARTBEATS`.
 const _: () = assert!(ENVELOPE_BYTES < STALLED_BYTES * PUBLISH_HEARTBEATS as usize);
 
 /// Maximum size of a file of room names, in bytes: enough for 900 of the longest names.
@@ -77,14 +75,15 @@ pub const SIGNATURE_BYTES: usize = 96;
 /// Maximum bytes of a whole envelope. A longer one is rejected before it is parsed.
 pub const ENVELOPE_BYTES: usize = TEXT_BYTES + 1024;
 
-/// Maximum bytes of the padded envelope in a frame of a private room. The rest of the frame takes 160.
+/// Maximum bytes of the padded envelope in a *frame*, the encrypted form of an envelope in a private room.
+/// The rest of the frame takes 160.
 pub const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
 
 /// The sizes in bytes to which messages of a private room are padded, so that most chat lines look the same.
 pub const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
 
-/// Maximum number of edits of one line. The line's deletion carries a replacement for the line and for each
-/// edit, and has to fit into one envelope.
+/// Maximum number of edits of one line. The message that deletes the line carries a *replacement* (a new
+/// version) for the line and for each edit, and has to fit into one envelope.
 pub(crate) const EDITS: u8 = 12;
 
 /// Maximum number of edits that a search for stray edits holds until it reaches the edited lines, at about
@@ -94,8 +93,8 @@ pub(crate) const SEARCHED_EDITS: usize = 4096;
 
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
 
-/// Maximum bytes of an edited text. The replacement has to fit into the largest frame that another frame can
-/// carry in addition to that text.
+/// Maximum bytes of an edited text. The message of an edit carries both this text and the line's replacement.
+/// In a private room the replacement is a frame itself, and 4 KiB is the largest of `FRAME_SIZES` that fits.
 pub(crate) const EDIT_BYTES: usize = 3000;
 
 const _: () = assert!(EDIT_BYTES + 1024 < FRAME_SIZES[2]);
@@ -154,23 +153,24 @@ pub const CLOCK_NETWORKS: usize = 3;
 /// Maximum downtime after which a node believes its system clock without a neighbour that agrees.
 pub const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
 
-/// How far ahead of its clock a node persists the upper bound of its timestamps. After a power cut its
-/// messages are at most this much ahead, if it sends one before it knows the time.
+/// A node stores an *upper bound* of its timestamps on disk, so that they still increase after a restart.
+/// This is how far ahead of its clock it sets that bound. After a power cut its messages are at most this
+/// much ahead, if it sends one before it knows the time.
 pub const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// The possible bounds on how far a node's timestamps are ahead of its system clock. After a crash, the node
 /// continues ahead of the time by the smallest bound that its timestamps had kept to.
 pub const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), CLOCK_FOLLOWED];
 
-/// How long the first announcement after a power cut waits for a neighbour's announcement, or for NTP. It is
-/// longer than [`PRESENCE_INTERVAL`].
+/// How long the first *announcement* (a message that says that its author is online) after a power cut waits
+/// to learn the time from a neighbour's announcement, or from NTP. It is longer than [`PRESENCE_INTERVAL`].
 pub const CLOCK_WAIT: Duration = Duration::from_secs(12);
 
-/// The next upper bound is persisted when this much of the last one is left.
+/// The next upper bound is persisted when the clock has come this close to the stored one.
 pub const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
 
-/// How far ahead the upper bound is on a node that only counts up, because its wall clock is behind. Each
-/// millisecond has 65,536 timestamps.
+/// Replaces `CLOCK_RESERVE` on a node whose wall clock is behind its timestamps, so that each timestamp is
+/// just the previous one plus 1. That lasts long, since each millisecond has 65,536 timestamps.
 pub const CLOCK_COUNT: Duration = Duration::from_secs(1);
 
 /// A wall clock that differs this much from its expected value has been set.
@@ -220,12 +220,16 @@ const _: () = assert!(EVENT_BYTES > 16 * ENVELOPE_BYTES);
 const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
 
 // ---- delivery -----------------------------------------------------------------------------------
+//
+// A *run* is the series of lines that an author numbers from 0 after a start. A *hole* is a range of lines
+// that are missing before a received one, and a *round* asks several neighbours for them.
 
 /// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
 /// been silent longest is evicted.
 pub(crate) const ORDER_AUTHORS: usize = MEMBERS;
 
-/// The messages that wait for earlier ones, in all rooms together, may use `--keep-bytes` divided by this.
+/// The budget for the messages that wait for earlier ones, in all rooms together, is
+/// `max(ORDER_BYTES, keep_bytes / ORDER_BUDGET_DIVISOR)`, where `keep_bytes` is the value of `--keep-bytes`.
 pub(crate) const ORDER_BUDGET_DIVISOR: usize = 4;
 
 /// Minimum budget in bytes for the messages that wait: enough for one exchange that arrives in any order.
@@ -296,7 +300,8 @@ pub(crate) const WATCHED_MEMBERS: usize = 128;
 /// answers would delay the heartbeats.
 pub(crate) const NEWCOMER_ANSWER_SPACING: Duration = Duration::from_millis(400);
 
-/// Maximum number of members of a small room. They all stay connected, and can all be asked for at once.
+/// Maximum number of members of a small room. They all stay connected, so when one connection is lost, the
+/// node can afford to ask about every member that is not a neighbour.
 pub(crate) const FEW_MEMBERS: usize = 16;
 
 /// Minimum time between a member's last announcement and the one with which it answers a question about it.
@@ -321,6 +326,9 @@ const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);
 
 // ---- hubs and leaves ----------------------------------------------------------------------------
+//
+// A *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a message that
+// goes to a leaf.
 
 /// Maximum number of commands whose offsets a hub keeps in memory, at about 30 bytes each. For a leaf that
 /// has missed older commands, the hub searches the log.
@@ -333,7 +341,8 @@ pub(crate) const BRIDGE_COMMIT_DELAY: Duration = Duration::from_millis(250);
 /// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.
 pub(crate) const BRIDGED_BATCH_BYTES: usize = 3600;
 
-/// Maximum bytes of a single record, so that it fits into an envelope with the subject and series of a batch.
+/// Maximum bytes of a single *record*, the encoding of one message in a batch. It leaves 7 bytes of the
+/// envelope's content for the batch's own subject and `series` field.
 pub(crate) const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
 
 /// Bytes that an envelope needs for the time at which one of its lines was first published.

@@ -1,5 +1,5 @@
-//! Creates the file or folder for each entry of a received archive, under a name of its own. The unpacker
-//! then writes the contents. All functions block.
+//! Creates the file or folder for each entry of a received archive, so that no two entries share one. The
+//! unpacker then writes the contents. All functions block.
 //!
 //! A file system may refuse a name, as FAT refuses `12:00`, or treat two names as one, such as `Notes` and
 //! `NOTES`. Such an entry gets a *substitute* name, such as `12_00~5f3a9c1d`. The substitute depends only on
@@ -184,9 +184,9 @@ impl Placer {
         })
     }
 
-    /// Whether an entry at this depth is a file of a bundle. Its number already makes its name unique. Like a
-    /// file that is sent alone, it finally gets a safe name on any file system, so a substitute is not
-    /// reported.
+    /// Whether an entry at this depth is a file of a bundle. Its number already makes its name unique. Its
+    /// substitute is not reported, because the file gets a safe name in the end anyway, on any file system,
+    /// as a file that is sent alone does.
     fn is_bundled(&self, depth: usize) -> bool {
         self.is_bundle && depth == 0
     }
@@ -210,6 +210,7 @@ pub(super) fn is_name_error(error: Errno) -> bool {
 /// Creates a new file or folder.
 fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
     // FAT silently drops the dots at the end of a name, and what remains may be the name of a later entry.
+    // So if creating `a.` makes `a` appear, the new entry is removed, and the name counts as refused.
     let trimmed =
         &name[..name.iter().rposition(|byte| !b". ".contains(byte)).map_or(name.len(), |at| at + 1)];
     let may_be_trimmed = trimmed != name && type_of(parent, trimmed).is_none();

@@ -5,8 +5,7 @@
 //! tunnel, an [`Opener`] opens a new stream when the link fails or a better connection appears.
 //!
 //! A *tunnel* carries many byte streams (*channels*) between two peers, and outlasts its libp2p streams. A
-//! *hello* is the first message of each end on a new stream, and says where the tunnel continues. The *log*
-//! holds the outgoing bytes until the peer has acknowledged them. A *lease* keeps the peer connected.
+//! *hello* is the first message of each end on a new stream, and says where the tunnel continues.
 
 use std::{
     io,
@@ -105,6 +104,7 @@ impl Link {
                 length if is_up => session.receive(&buffer[..length]).map_err(LinkError::Fatal)?,
                 length => {
                     self.peer_hello.transferred_bytes += length;
+                    // `on_hello` returns `false` for an outdated stream, which a later one has overtaken.
                     if self.is_up() && !session.on_hello(&self.peer_hello.bytes).map_err(LinkError::Fatal)? {
                         return Poll::Ready(Err(LinkError::Broken));
                     }
@@ -150,8 +150,8 @@ impl Link {
         }
     }
 
-    /// Writes the hello and then the log. It is ready when everything that can be written is flushed, or the
-    /// link fails.
+    /// Writes the hello and then the *log*, which holds the outgoing bytes until the peer has acknowledged
+    /// them. It is ready when everything that can be written is flushed, or the link fails.
     pub(super) fn poll_write(
         &mut self,
         log: &mut SendLog,
@@ -197,7 +197,8 @@ impl Opener {
         Some(Box::pin(lease.open_on(self.connection?, EXPRESS)))
     }
 
-    /// Polls for a new stream. Fails only if the peer lacks the protocol.
+    /// Polls for a new stream. `lease` keeps the peer connected, and names the best connection. Fails only if
+    /// the peer lacks the protocol.
     pub(super) fn poll(
         &mut self,
         lease: &Lease,

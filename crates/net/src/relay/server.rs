@@ -94,7 +94,8 @@ struct PeerState {
     connections: HashMap<ConnectionId, Option<IpAddr>>,
     /// The token buckets that limit the rate of the peer's requests.
     buckets: PeerBuckets,
-    /// Which data budget the peer's circuits use: that of strangers, that of members, or none.
+    /// Which data budget the peer's circuits use: that of strangers, that of members, or none. Unlike
+    /// `is_member`, it is never lowered, and also applies at a public relay.
     standing: Standing,
     /// Whether the caller has marked the peer as a member.
     is_member: bool,
@@ -178,7 +179,7 @@ impl Behaviour {
     }
 
     /// Creates the handler of a new connection. Relayed connections are not served, since circuits cannot be
-    /// nested.
+    /// nested. At a relay for members, a handler serves nothing until it gets `HandlerCommand::Serve`.
     fn handler(&self, is_relayed: bool) -> Handler {
         Handler::new(self.limits, !is_relayed && !self.is_for_members)
     }

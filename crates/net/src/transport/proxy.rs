@@ -128,6 +128,7 @@ pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
         stream.read_exact(&mut byte).await?;
         head.push(byte[0]);
     }
+    // The response begins like `HTTP/1.1 200`, so bytes 9 to 11 are the status.
     let is_http = head.starts_with(b"HTTP/1.") && head.len() < PROXY_HEAD_BYTES;
     let status: Option<u16> = if is_http {
         head.get(9..12).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok())
@@ -151,7 +152,8 @@ pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
 pub fn parse(url: &str) -> Result<(ServerName, String), String> {
     let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
     let (user, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
-    // Lists of proxies use the form HOST:PORT:USER:PASSWORD, and the password may contain an `@`.
+    // Lists of proxies use the form HOST:PORT:USER:PASSWORD, and the password may contain an `@`. That form
+    // is not supported. It is only recognised so that it is refused without quoting the password.
     let is_host_first = user.split(':').nth(1).is_some_and(|port| port.parse::<u16>().is_ok());
     let proxy = spelling::host_and_port(authority).and_then(|(host, port)| {
         // In HOST:PORT:USER:PASS@WORD, the end of the password would pass for a host.

@@ -1,15 +1,12 @@
-//! A summary of the runs that a history has forgotten. A *run* is the series of lines that an author numbers
-//! from 0 after a start. The ledger consults the summary so that the lines of those runs are not delivered a
-//! second time.
+//! A summary of the runs that a history has forgotten. A *run* is the series of *lines* (messages) that an
+//! author numbers from 0 after a start. The room's ledger, its record of arrived lines, consults the summary
+//! so that the lines of those runs are not delivered a second time.
 //!
 //! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line
 //! was written no later than the last forgotten line. Neither test is enough alone: a clock that is set back
-//! gives new runs lower IDs, and the steady time stands still while this node is off. A floor may cover too
-//! much: it also covers older lines that never arrived.
-//!
-//! A *line* is one message. A room's *ledger* records which of each author's numbered messages have arrived.
-//! The *steady time* is this node's count of the milliseconds for which it has been running. The *shown time*
-//! of a message is the time that readers see. Its timestamp may be ahead of that.
+//! gives new runs lower IDs, and the *steady time*, the count of milliseconds by which this node dates lines,
+//! stands still while the node is off. A floor may cover too much: it also covers older lines that never
+//! arrived.
 
 use super::runs::RunId;
 use crate::base::model::{cursor::Author, dating::Steady};
@@ -18,8 +15,8 @@ use crate::base::model::{cursor::Author, dating::Steady};
 /// and so many take up to 2 KiB.
 const MAX_AUTHOR_FLOORS: usize = 64;
 
-/// The floors of one room. Their owner chooses the clock: steady time for runs, and shown time for lines
-/// without a number.
+/// The floors of one room. The caller chooses the clock of their times: steady time for runs, and the *shown
+/// time* for lines without a number. That is the time that readers see; a timestamp may be ahead of it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Floors {
     /// The floors of up to [`MAX_AUTHOR_FLOORS`] authors, the greatest run first.

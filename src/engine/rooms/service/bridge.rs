@@ -3,13 +3,7 @@
 //! its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
 //!
 //! A *line* is one message, and the *log* has a room's lines in order. An *offset* is a position in this
-//! node's log, and a *mark* is an offset with the ID of its log. The *far end* is the other end of a link,
-//! and a [`LinkProgress`] (a *crossing*) has this node's positions towards one far end. The crossings are
-//! part of the room's *ledger*, its record of arrived lines, which a *commit* writes to the disk.
-//!
-//! A *scope* is the beginning of a subject, such as `all` or `to/NAME`. A *command* is a line that goes from
-//! the hub to a leaf, and a *gap* is a report of lost lines. A *run* is the lines that a node has numbered
-//! since one start.
+//! node's log. A *command* is a line that goes from the hub to a leaf.
 
 mod index;
 mod outbound;
@@ -53,7 +47,8 @@ pub(crate) struct FarEnd {
     pub(crate) peer: Author,
     /// The name of the leaf, whichever end that is.
     pub(crate) name: String,
-    /// The hashes of the scopes that the far end gets.
+    /// The hashes of the scopes that the far end gets, the leaf's own first. A *scope* is the beginning of a
+    /// subject: a leaf gets `to/NAME` and `all`, and the hub gets `NAME`.
     scopes: Vec<u32>,
 }
 
@@ -92,7 +87,8 @@ impl FarEnd {
     /// Returns the subject under which a line of the log is sent, if the line is for the far end.
     fn subject_on_wire<'s>(&self, subject: &'s str) -> Option<&'s str> {
         if self.is_hub() {
-            // Lines from before the enrolment may have an earlier nickname.
+            // The leaf's name is cut off, and the hub puts the enrolled one back: `NAME/temp` is sent as
+            // `/temp`. Any name is accepted, since lines from before the enrolment may have an earlier one.
             (!leaf::is_downward(subject)).then(|| &subject[leaf::scope(subject).len()..])
         } else {
             self.is_for_leaf(subject).then_some(subject)
@@ -108,7 +104,7 @@ impl FarEnd {
         }
     }
 
-    /// Returns the subject of the line that stands for lost lines of the far end.
+    /// Returns the subject of a *gap*, the line that stands for lost lines of the far end.
     pub(crate) fn gap_subject(&self) -> String {
         let scope = if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() };
         format!("{scope}/{}", leaf::GAP)
@@ -152,8 +148,8 @@ impl Bridge<'_> {
         if log.has_failed() && membership.leaf(room).is_none() {
             return Some("the history cannot be written");
         }
-        // Until a commit has the ID of this start, a crash would leave the far end with a position that means
-        // nothing.
+        // The log gets a new ID at each start. Until that ID is on the disk, a crash would leave the far end
+        // with a position in a log that this node does not know.
         let is_unstored = log.stored_length(room).is_none();
         if is_unstored && !log.has_failed() {
             self.shared.log.schedule_ledger_commit(room, self.shared.clocks.now());
@@ -161,13 +157,14 @@ impl Bridge<'_> {
         self.shared.check_queue(room).err().or(is_unstored.then_some("the node waits for its history's disk"))
     }
 
-    /// Returns the ledger of a joined room, which stores the positions towards all far ends.
+    /// Returns the *ledger* of a joined room: its record of arrived lines, which a *commit* writes to the
+    /// disk. It also stores the positions towards all far ends.
     pub(crate) fn ledger(&self, room: &Room) -> Option<&Ledger> {
         Some(&self.shared.log.logged(room)?.order.ledger)
     }
 
-    /// Returns the positions towards a far end. Changes to them are stored with the next commit, but do not
-    /// cause a commit.
+    /// Returns the *crossing* of a far end: this node's positions towards it. Changes to them are stored with
+    /// the next commit, but do not cause a commit.
     pub(crate) fn crossing(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
         self.shared.log.ledger_mut(&far.room)?.crossings.get_mut(far.peer)
     }
@@ -181,10 +178,13 @@ impl Bridge<'_> {
             let end = self.shared.log.history().retained(room).map(|entry| entry.offsets().end).max();
             let counts = &mut self.shared.log.ledger_mut(room)?.counts;
             counts.length = counts.length.max(end.unwrap_or(0));
+            // Drop the room's index, so that it is built again below.
             self.outbound.on_left(room);
         }
         let LinkProgress { scope, due, .. } = *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
         let index = self.outbound.index(room, self.ledger(room)?.counts.length, self.shared)?;
+        // The crossing is new (its scope is 0), or the leaf has been renamed. Commands that wait for the
+        // former name are dropped.
         if scope != far.scopes[0] {
             let has_waiting_commands = due.is_some_and(|due| index.next_command(scope, due).is_some());
             let crossing = self.crossing(far)?;
@@ -225,7 +225,8 @@ impl Bridge<'_> {
         }
     }
 
-    /// Returns the offset at which to continue for a far end that has stored the lines up to a mark.
+    /// Returns the offset at which to continue for a far end that has stored the lines up to a *mark*, which
+    /// is an offset with the ID of its log.
     pub(crate) fn resume_offset(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let LinkProgress { first, acknowledged_offset, .. } = *ledger.crossings.get(far.peer)?;
@@ -243,14 +244,16 @@ impl Bridge<'_> {
 
     /// Checks whether lines for a far end may have been lost: with another history or hub, with a crashed run
     /// of a leaf, or by a restore. If so, returns the value that [`LinkProgress::cut_run`] gets when the far end
-    /// has stored the gap.
+    /// has stored the gap. A *run* is the lines that a node has numbered since one start, and `cut_run` names
+    /// the latest run whose loss the far end has been told of.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let is_of_other_history = is_of_other_history(mark, ledger);
         // A hub stores commands before it sends them, so only its restore counts.
         let gap_run = if far.is_hub() { ledger.crossings.cut_run } else { ledger.crossings.restore_run };
         let crossing = self.crossing(far)?;
-        // A new leaf has missed nothing.
+        // A new leaf, whose mark names no log, has missed nothing, unless commands were kept for it in
+        // advance.
         if mark.log == 0 && !far.is_hub() && !crossing.is_expected {
             crossing.cut_run = gap_run;
         }

@@ -5,8 +5,8 @@
 //! measured in steady time, and by the time of day only where another node's clock confirms it. The *shown
 //! time* of a message is the time that readers see.
 //!
-//! A `Dating` tells when a message was written, in steady time. A *neighbour* is a connected member, which
-//! reports the age of each message that it passes on from its history.
+//! A `Dating` has the latest steady time at which a message can have been written (`at`), whether that time
+//! is exact (`is_exact`), and whether the message's shown time is trusted (`is_dated`).
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -116,15 +116,17 @@ impl Clocks {
         Dating { at: self.steady_at(shown_ms).min(self.steady()), is_exact: false, is_dated: true }
     }
 
-    /// Dates a message whose age a neighbour has reported. The report may have travelled for up to
-    /// `travel_ms` milliseconds.
+    /// Dates a message whose age a neighbour (a connected member) has reported when it passed the message on
+    /// from its history. `dating` is that report, which may have travelled for up to `travel_ms`
+    /// milliseconds.
     pub(super) fn date_by_age(&self, mut dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
         let at = self.steady_at(shown_ms);
         if dating.is_exact && self.is_shown_time_near(shown_ms, dating.at) {
             dating.is_dated = true;
         }
-        // The shown time can make the message older: by the travel time, or by more if the reported age is
-        // inexact and both clocks are confirmed.
+        // If the shown time is earlier than the reported one, it replaces that in two cases: the travel time
+        // explains the difference, or the report is inexact while the shown time and this node's clock are
+        // both trusted.
         if at >= dating.at - travel_ms || dating.is_dated && !dating.is_exact && self.hybrid.is_confirmed() {
             dating.at = dating.at.min(at);
         }

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// Queries the next page of the history. `Rooms` passes the page to `scan_page`, and then answers the client.
+/// Queries the next page of the history. The page arrives later at `Rooms`, which passes it to `scan_page`
+/// and then answers the client.
 pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
     let room = match shared.membership.resolve_room(search.room.take()) {
         // This node cannot read a private room that it only stores for others, or whose key it lacks.

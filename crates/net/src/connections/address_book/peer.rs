@@ -124,7 +124,7 @@ impl KnownPeer {
         Some(self.back_off(now, jitter))
     }
 
-    /// Lengthens the next delay of a peer that has been away for minutes.
+    /// Sets the next delay to `BOOK_REDIAL_ABSENT` if `BOOK_TRIES` dials have failed, which takes minutes.
     pub(super) fn slow_down(&mut self) {
         if self.failures >= limits::BOOK_TRIES {
             self.delay = BOOK_REDIAL_ABSENT;
@@ -182,8 +182,9 @@ impl KnownPeer {
         }
     }
 
-    /// Limits the number of addresses that have worked, and forgets the ones that worked the longest ago. Otherwise, a
-    /// peer that moves often would have no room for new addresses.
+    /// Limits the number of addresses at which the peer has been reached. Those reached the longest ago lose
+    /// that status, and are forgotten unless another source reports them. Otherwise, a peer that moves often
+    /// would have no room for new addresses.
     fn limit_reached(&mut self) {
         while self.entries.iter().filter(|entry| entry.has_been_reached()).count()
             > limits::BOOK_REACHED_ADDRESSES
@@ -219,7 +220,7 @@ impl KnownPeer {
     }
 
     /// Counts a failed dial of `addr`, and forgets the address after too many failures unless it has worked
-    /// before.
+    /// before or comes from the operator.
     pub(super) fn missed_at(&mut self, addr: &Multiaddr) {
         self.entries.retain_mut(|entry| {
             if entry.addr == *addr {
@@ -229,13 +230,15 @@ impl KnownPeer {
         });
     }
 
+    /// Waits for the current delay without doubling it, because this node could not start the dial.
     pub(super) fn postpone(&mut self, now: Instant) {
         if !matches!(self.state, DialState::Connected(_)) {
             self.state = DialState::Waiting(now + self.delay);
         }
     }
 
-    /// Backs off for the current delay, less up to a half of it, and doubles the next one.
+    /// Backs off for the current delay, shortened by up to half as the random `jitter` says, and doubles the
+    /// next one.
     pub(super) fn back_off(&mut self, now: Instant, jitter: f64) -> Duration {
         let delay = backoff::shorten(REDIAL.advance(&mut self.delay), 0.5, jitter);
         self.state = DialState::Waiting(now + delay);

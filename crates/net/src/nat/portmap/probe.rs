@@ -18,6 +18,7 @@ pub async fn probe(port: u16, executor: &Executor<'static>, time: Duration) -> V
     let (mapper, future) = PortMapper::new(Config::default());
     let task = task::spawn(executor, future);
     mapper.want(vec![RequestedMapping { protocol: Protocol::Udp, internal: port, external: port }]);
+    // The key is `is_ipv6`.
     let mut reports: LinearMap<bool, RouterReport, { limits::FAMILIES }> = LinearMap::new();
     let settled = async {
         while let Some(event) = mapper.next().await {

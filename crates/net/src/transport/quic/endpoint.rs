@@ -106,7 +106,8 @@ impl Endpoint {
         self.socket.local
     }
 
-    /// Locks the state. An earlier panic under this lock came from quinn-proto, and may happen again.
+    /// Locks the state, even after a panic under this lock. Such a panic came from quinn-proto, and may
+    /// happen again.
     pub(super) fn lock(&self) -> MutexGuard<'_, EndpointState> {
         self.state.lock()
     }

@@ -27,11 +27,12 @@ use crate::{
     engine::rooms::series::Value,
 };
 
-/// How long a large packet waits for memory before it is refused. The large packets of all connections share
-/// the size of the largest payload plus [`limits::MQTT_INPUT_BYTES`].
+/// How long a large packet waits for memory before it is refused. The large packets of all connections
+/// together may take the size of the largest allowed payload plus [`limits::MQTT_INPUT_BYTES`].
 const MQTT_UPLOAD_WAIT: Duration = Duration::from_secs(10);
 
-// Reason codes of a receipt (3.4.2.1). None of them means that a packet is too large.
+// Reason codes of a receipt (3.4.2.1). MQTT has none for a packet that is too large, so such a packet gets
+// `QUOTA_EXCEEDED`.
 const SUCCESS: u8 = 0;
 const NOT_STORED: u8 = Reason::NotStored as u8;
 const NOT_AUTHORIZED: u8 = 0x87;
@@ -108,6 +109,7 @@ impl Broker {
         }
         let size = body.0.len() + missing;
         let largest = self.bodies.largest();
+        // If `incoming.payload` stays `None`, the payload is read and discarded, and the message is refused.
         // The payload's reference has to fit into the space that the beginning of the payload had.
         if size <= largest
             && self.leaf.is_none()
@@ -115,6 +117,7 @@ impl Broker {
             && self.sessions[slot].queue.permissions.may_write(subject)
         {
             let mut payload = Vec::new();
+            // While memory is short, only one large payload is held at a time.
             let max = if self.allowance.is_memory_short { size } else { largest + limits::MQTT_INPUT_BYTES };
             if self.uploads.bytes + size > max {
                 let deadline = *from.upload_wait_deadline.get_or_insert(self.now.after(MQTT_UPLOAD_WAIT));
@@ -193,6 +196,8 @@ impl Broker {
                 receipt.code = *code;
             }
             if receipt.envelope.is_some_and(|envelope| self.outbox.unstored_envelopes.contains(&envelope)) {
+                // The node has failed to store the envelope. Before MQTT 5 a receipt cannot say so, so the
+                // client gets none, and its disconnection is scheduled.
                 if !to.is_v5 {
                     to.unstored_disconnect_at
                         .get_or_insert(self.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT));
@@ -201,7 +206,8 @@ impl Broker {
                 receipt.commit = self.commits.latest_requested;
                 receipt.code = receipt.code.max(NOT_STORED);
             }
-            // After a refusal the client may use the identifier again, so the journal should no longer have it.
+            // A refusal waits for the commit too, since the client may then use the identifier again, and the
+            // journal should no longer have it. But unlike a success, it does not wait while writes fail.
             let finished = if receipt.code == SUCCESS {
                 self.commits.latest_stored
             } else {

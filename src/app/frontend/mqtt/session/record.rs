@@ -10,6 +10,9 @@
 //! ```
 //! A number has four bytes, big-endian. Other fields are prefixed with their length, and lists with their
 //! count.
+//!
+//! Two fields concern QoS 2. An identifier is *unreleased* if the client has published a message with it, and
+//! has not sent the PUBREL yet. A delivery is *released* if the client has sent its PUBREC.
 
 use std::{sync::Arc, time::Duration};
 
@@ -73,6 +76,7 @@ impl<'a> Reader<'a> {
         let properties = self.field()?;
         let bytes = self.field()?;
         let qos = self.number_u32()?.min(2) as u8;
+        // Bit 0 is the retain flag. Bit 1 says that `bytes` is only the reference to a large payload.
         let flags = self.number_u32()?;
         let large = if flags & 2 != 0 { Large::decode(bytes).map(|large| large.to_bytes()) } else { None };
         let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
@@ -139,6 +143,7 @@ impl Session {
         for _ in 0..from.number_u32()? {
             session.unreleased.push(from.number_u32()? as u16);
         }
+        // The will is stored as a list of zero or one messages.
         for _ in 0..from.number_u32()? {
             session.will = Some(from.message(age, now)?);
         }

@@ -3,9 +3,7 @@
 //! the private rooms and the other parts.
 //!
 //! A *neighbour* is a member to which this node is connected. An *announcement* says that its author is
-//! online. A *mark* is a message that is never stored: its author is typing, or asks whether some members are
-//! still online. Those members are *doubted*, and are removed unless they answer in time. A *line* is a
-//! message of a user or program.
+//! online. A *doubted* member may be offline, and is removed unless it answers in time.
 
 use std::{
     net::IpAddr,
@@ -115,6 +113,7 @@ impl Membership {
                 self.outlet.event_bus().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
                 on_evicted(self.outlet.event_bus(), &room, evicted);
             }
+            // A spare neighbour is a known member that connects while this node has enough other neighbours.
             let is_spare = neighbour == Neighbour::Spare;
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
             self.events.push_back(MemberEvent::Neighbour { room: room.clone(), peer, is_spare });
@@ -123,7 +122,8 @@ impl Membership {
     }
 
     /// Makes a peer a neighbour if it subscribes to the room's topic. Call it when the peer has proven that
-    /// it is a member of a private room, or is back from a silence.
+    /// it is a member of a private room, or is back from a silence. The latter applies only to a member with
+    /// a *pulse*, which means that it and this node use heartbeats.
     pub(crate) fn promote_to_neighbour(
         &mut self,
         room: &Room,
@@ -157,6 +157,8 @@ impl Membership {
                 rooms_without_neighbour.push(room.clone());
                 self.privacy.keys.on_alone(room, clocks.now());
             }
+            // Without a neighbour, nobody can be asked whether the peer is still online, so it is removed
+            // now.
             if !state.members().has_neighbour() && state.members().member(peer).is_some() {
                 rooms_it_left.push(room.clone());
             }
@@ -178,7 +180,7 @@ impl Membership {
         cx: &mut Context<'_>,
     ) -> bool {
         let Envelope { author, room, nick, body, .. } = envelope;
-        // `Said` is a line, `Here` an announcement, and `Gone` a goodbye.
+        // `Said` is a line (a message of a user or program), `Here` an announcement, and `Gone` a goodbye.
         match body {
             // A line does not bring back a member that has just failed, since the member may be unable to
             // receive.
@@ -217,6 +219,7 @@ impl Membership {
         }
         if let Body::Here(addrs, card) = body {
             self.privacy.keys.on_announced(room, author, header);
+            // The card names the author's mailbox. Only a build that addresses single peers has a use for it.
             if features::HAS_LEASES {
                 self.outlet.push(RoomEvent::Card(*author, card.clone()));
             }
@@ -271,8 +274,9 @@ impl Membership {
         Ok(self.is_typing_enabled && state.presence.on_own_typing(now))
     }
 
-    /// Handles a mark, by which its author reports that it is typing, or asks whether the `missing` members
-    /// are still online. Fails if the mark exceeds a rate limit, and so must not be forwarded.
+    /// Handles a *mark*, a message that is never stored. Its author reports that it is typing, or asks
+    /// whether the `missing` members are still online. Fails if the mark exceeds a rate limit, and so must
+    /// not be forwarded.
     pub(crate) fn on_mark(
         &mut self,
         mark: &Envelope,

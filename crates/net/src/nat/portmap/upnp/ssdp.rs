@@ -58,11 +58,11 @@ pub(super) struct Search {
 impl Search {
     pub(super) fn new(network: Network) -> io::Result<Self> {
         let socket = Async::new(UdpSocket::bind(SocketAddr::new(network.own, 0))?)?;
-        // The group of IPv6 has its interface as its scope.
+        // IPv6 needs no such options: the scope ID of its multicast address selects the interface.
         if let IpAddr::V4(own) = network.own {
             let options = SockRef::from(socket.get_ref());
             options.set_multicast_if_v4(&own)?;
-            // Two hops are the default of section 1.3.3; the gateway is one away.
+            // Section 1.3.3 has a default TTL of 2, but the gateway is only one hop away.
             options.set_multicast_ttl_v4(1)?;
         }
         let found = Vec::new();
@@ -159,7 +159,8 @@ impl Search {
     }
 }
 
-/// The location and the boot ID from the gateway's latest notification of each type (section 1.2).
+/// The location and the boot ID from the gateway's latest notification (section 1.2), for each of the
+/// `SPECIFIC` types in `TARGETS`.
 #[derive(Default)]
 pub(in super::super) struct LastNotifications([[Option<String>; 2]; SPECIFIC]);
 

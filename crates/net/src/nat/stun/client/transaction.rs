@@ -83,6 +83,8 @@ impl Transaction {
         if self.sends >= most {
             return false;
         }
+        // The next wait, in multiples of `STUN_RTO`. It doubles each time, except after the last
+        // transmission.
         let pauses = if self.sends + 1 == most { last_wait } else { 1 << self.sends };
         self.sends += 1;
         self.is_unsent = true;

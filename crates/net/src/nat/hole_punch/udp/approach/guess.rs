@@ -19,8 +19,8 @@ use crate::nat::hole_punch::{
     udp::{Error, PUNCH_PROBING, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
 };
 
-/// Interval between the rounds of a guess. Longer than the peer's guess may lag behind, and shorter than the
-/// lifetime of NAT mappings.
+/// Interval between the rounds of a guess. It is longer than the time by which the two peers' guesses may
+/// start apart, and shorter than the lifetime of NAT mappings.
 pub(super) const GUESS_ROUND: Duration = Duration::from_secs(12);
 
 /// Timeout of a guess. Enough for two rounds of probes, and three rounds from the opened sockets.
@@ -56,6 +56,7 @@ impl UdpPunch {
         let token = approach.token;
         let own = approach.own?;
         let other = approach.other?;
+        // `own` and `other` describe the two NATs. Each call plans with a new seed, and so with other ports.
         let draw = move || plan(own, other, fastrand::u64(..));
         // A search, the plan for two NATs that both have random ports, is not tried without a relay.
         let Plan { kind, part } = draw().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
