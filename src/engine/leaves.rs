@@ -118,6 +118,7 @@ impl Leaves {
         let faults: &FaultList = &node.faults;
         let [leaves, hub] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
+        // The protocol accepts no calls (`false`) until `poll` offers it.
         Leaves {
             hub: Hub::new(Registry::open(leaves.as_deref(), faults), key, faults),
             leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
@@ -322,7 +323,8 @@ impl Leaves {
                                    'warren approve' those that you trust";
         const LOST_HUB: &str =
             "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
-        // A crossing records in the history how far messages were exchanged with one leaf, or with the hub.
+        // A *crossing* is a record in the history of how far messages were exchanged with one leaf, or with
+        // the hub.
         let mut all = rooms.membership().room_names().iter().filter_map(|room| rooms.log().crossings(room));
         all.find_map(|crossings| {
             if crossings.has_leaves() {

@@ -129,6 +129,7 @@ arguments! {
     short: bool = switch();
 }
 
+/// The feature that `backup` and `restore` need: `CONTROL`, but called "backups" in messages to the user.
 const BACKUPS: features::Feature =
     features::Feature { is_built: features::HAS_BACKUPS, noun: "backups", ..features::CONTROL };
 

@@ -17,7 +17,8 @@ use std::{
 use super::{Content, Data};
 use crate::base::features;
 
-/// The subject of the files that people send in a conversation.
+/// The subject (a label on a data message, such as `kitchen/temp`) that marks a file which a person has sent
+/// in a conversation.
 pub(crate) const ATTACHMENT: &str = "attachment";
 
 /// Identifies a body, and allows each of the pieces in which it is transferred to be verified.

@@ -32,7 +32,8 @@ const TIMES: &[(&str, u64)] = &[
     ("y yr year", 365 * 86_400_000),
 ];
 
-/// Returns a value as an error should quote it. An oversized value is cut too short to reveal a secret.
+/// Returns a value as an error should quote it. An oversized value is cut to 16 bytes, which is too little to
+/// reveal a secret that was pasted by mistake.
 pub(crate) fn shortened(text: &str) -> String {
     if text.len() > limits::COMMAND_WORD_BYTES {
         [&text[..text.floor_char_boundary(16)], "…"].concat()
@@ -43,8 +44,8 @@ pub(crate) fn shortened(text: &str) -> String {
 
 /// Parses a size in bytes, such as `64M`, `1.5 GB` or `512 KiB`. All units are powers of 1024.
 ///
-/// `unit` is the factor for a number without a unit. If it is 0, such a number is accepted only if it is 0,
-/// or too large to mean kilobytes or megabytes, and then counts as bytes.
+/// `unit` is the factor for a number without a unit. If `unit` is 0, such a number counts as bytes, and is
+/// accepted only if it is 0 or at least 1048576 (1 MiB), which is too large to mean kilobytes or megabytes.
 pub(crate) fn size(text: &str, unit: u64) -> Option<u64> {
     quantity(text, SIZES, unit).or_else(|| bare(text).parse().ok().filter(|bytes| *bytes >= 1 << 20))
 }
@@ -88,8 +89,8 @@ fn may_be_months(text: &str) -> bool {
     matches!(text.trim().strip_suffix('M').map(|number| number.trim().parse::<u64>()), Some(Ok(1..=12)))
 }
 
-/// Parses a sum of numbers with decreasing units, and rounds it down. `default_unit` is the factor for a single
-/// number without a unit.
+/// Parses a sum of numbers with decreasing units, such as `1h30m`, and rounds it down. `default_unit` is the
+/// factor for a single number without a unit.
 fn quantity(text: &str, units: &[(&str, u64)], default_unit: u64) -> Option<u64> {
     let text = keyword(text);
     let mut rest = text.strip_prefix('+').unwrap_or(&text);
@@ -100,6 +101,7 @@ fn quantity(text: &str, units: &[(&str, u64)], default_unit: u64) -> Option<u64>
         (number, rest) = split_leading(rest, |c| c.is_ascii_digit() || c == '.' || c == ',');
         (word, rest) = split_leading(rest, |c| c.is_ascii_alphabetic());
         let (whole, fraction) = number.split_once(['.', ',']).unwrap_or((number, ""));
+        // `1,500` is refused, since it may mean 1500 or 1.5.
         if number.is_empty() || number.contains(',') && fraction.len() == 3 && whole != "0" {
             return None;
         }
@@ -167,6 +169,7 @@ pub(crate) fn misspelling_warning(what: &str, name: &str) -> Option<String> {
         }
         meant.push(letter.or(ascii_of_full_width(c)).unwrap_or(c));
     }
+    // Combining accents, and the two combining voicing marks of Japanese kana.
     let has_accents =
         |name: &str| name.contains(|c| matches!(c, '\u{300}'..='\u{36f}' | '\u{3099}' | '\u{309a}'));
     let why = if has_accents(name) { ", with accents as characters of their own" } else { "" };
@@ -182,6 +185,7 @@ pub(crate) fn misspelling_warning(what: &str, name: &str) -> Option<String> {
 
 /// Returns the ASCII form of a full-width letter or digit, as Chinese and Japanese keyboards write them.
 fn ascii_of_full_width(c: char) -> Option<char> {
+    // Unicode has the full-width forms at a fixed distance from ASCII.
     char::from_u32(u32::from(c).checked_sub(0xfee0)?).filter(char::is_ascii_alphanumeric)
 }
 
@@ -198,6 +202,7 @@ fn composed(letter: char, accent: char) -> Option<char> {
         _ => return None,
     };
     let small = small.chars().nth(letters.find(letter.to_ascii_lowercase())?)?;
+    // In Latin-1, a capital letter is 0x20 below its small form.
     Some(char::from(small as u8 - if letter.is_ascii_uppercase() { 0x20 } else { 0 }))
 }
 

@@ -4,8 +4,9 @@
 //! reached it by its nickname. Its *card* says which node, its mailbox, stores its letters while it is
 //! offline.
 //!
-//! Each change appends a record, which supersedes earlier records of the same letter or peer. So a letter
-//! wears the flash only by its own size. The file is rewritten when enough of it may be obsolete.
+//! Each change appends a record, which supersedes earlier records of the same letter or peer. So storing a
+//! letter writes only that letter to flash memory, not the whole file. The file is rewritten when enough of
+//! it may be obsolete.
 //!
 //! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the
 //! first four bytes of its SHA-256. It contains five fields:
@@ -15,7 +16,8 @@
 //! | a [`MailState`] | sender | recipient | ID | envelope |
 //! | 0, for a seen peer | peer ID | nickname | 1 if it is addressed | card |
 //!
-//! A file that would be empty gets a record that names the node itself, so an empty file counts as damaged.
+//! If there is nothing to store, the file gets one record that names the node itself. A valid file is thus
+//! never empty, and an empty one counts as damaged.
 
 use std::{io, path::Path};
 

@@ -40,7 +40,7 @@ impl Connections {
         let id = opts.connection_id();
         match network.dial(opts) {
             Ok(()) => {
-                // The swarm has no more dials under way than the table has room for.
+                // The insertion cannot fail: the swarm has no more dials under way than `asked` has room for.
                 let _ = self.table.asked.insert(id, addr);
                 Ok(())
             }
@@ -121,8 +121,10 @@ impl Connections {
         }
     }
 
-    /// Sets whether this node has a reservation at a relay.
+    /// Sets whether this node has a reservation at a relay, by which a returning peer can reach it. A change
+    /// may alter when this node dials the peers that would otherwise find it there.
     pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) {
+        // Only DHT lookups reveal such peers (see `on_found`), so a build without the DHT has none.
         if features::KAD.is_built && self.book.set_findable(is_findable, now) {
             self.schedule_dials(now);
         }
@@ -214,6 +216,7 @@ impl Connections {
         let mut addrs = self.book.dialable(peer);
         let relays: Vec<PeerId> =
             under_way.iter().flat_map(|dial| dial.addrs.iter().filter_map(scope::relay_of)).collect();
+        // All addresses through one connected relay make the same circuit, so trying one has tried them all.
         let is_tried = |addr: &Multiaddr| match scope::relay_of(addr) {
             Some(relay) if self.table.has(&relay) => relays.contains(&relay),
             _ => under_way.iter().any(|dial| dial.addrs.contains(addr)),
@@ -248,10 +251,13 @@ impl Connections {
         now: Instant,
     ) -> Option<(Multiaddr, String)> {
         self.dialing.remove(&id);
+        // `comebacks` are extra dials of a peer that was just lost. Their failure must not lengthen its
+        // back-off.
         if let Some(peer) = peer
             && !self.comebacks.has_dial(id)
         {
             self.note_failure(peer, error, rooms, now);
+            // Only private rooms use this sign that the peer is online: see `pending_peers`.
             if features::PRIVATE.is_built && has_failed_in_handshake(error) {
                 self.expected.add(peer, Sign::FailedHandshake, now);
             }

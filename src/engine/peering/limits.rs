@@ -28,16 +28,16 @@ const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2]
 
 // ---- connections --------------------------------------------------------------------------------
 
-/// How long two connections to one peer are both kept. Identify and the exchange of subscriptions are done by
-/// then.
+/// How long two connections to one peer are both kept, before the worse one may be closed as *surplus*.
+/// Identify and the exchange of subscriptions are done by then.
 pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 
 /// How long no message must have been sent or received before the worse of two connections is closed, if the
 /// peer cannot be asked for lost messages. This is longer than any message is in flight.
 pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
 
-/// Interval at which a second connection that is kept for its circuits is checked for whether they have
-/// closed.
+/// How often a surplus connection is looked at again while it is kept because it may carry circuits (relayed
+/// connections), which would close with it.
 pub const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 
 /// Minimum interval between two checks of all connections, each a ping of about 200 bytes. Container hosts
@@ -60,8 +60,8 @@ const _: () = assert!(2 * CHECK_TIMEOUT.as_millis() < SURPLUS_GRACE.as_millis())
 
 // ---- dial candidates ----------------------------------------------------------------------------
 
-/// Number of members of a room that a node wants as neighbours. That is one more than its mesh has
-/// ([`MESH`]).
+/// Number of members of a room that a node wants as neighbours. That is one more than the usual size of the
+/// room's gossip mesh ([`MESH`]).
 pub const ROOM_NEIGHBOURS: usize = 6;
 
 /// Maximum number of dial candidates that are remembered for each room, at about 60 bytes each.

@@ -181,11 +181,15 @@ impl Order {
     pub(crate) fn is_goodbye_pending(&self, goodbye: &Post) -> bool {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {
+            // The run ended before its first line. `is_cut` would mean that its author crashed, and does not
+            // know whether the run had more lines.
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
             Some(run) => run.end == End::Open || run.next < goodbye.place.number,
-            // The ledger has forgotten runs of that age, so this node may have had all lines of the run.
+            // The ledger has forgotten runs from before its `floor`, so this node may have had all lines of
+            // this run.
             None if goodbye.written.at < self.ledger.floor(id, 0) => false,
-            // In a large room, old runs would push the runs that matter out of the ledger.
+            // In a large room, old runs would push the runs that matter out of the ledger. So once the ledger
+            // is half full, a goodbye counts only if this node or a reader would miss lines of its run.
             None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
         }
     }
@@ -270,7 +274,8 @@ impl Order {
         }
     }
 
-    /// Records that [`Self::awaits_neighbour`] is true at a neighbour.
+    /// Records that a neighbour itself waits for missing lines of an author that it can ask: see
+    /// [`Self::awaits_neighbour`].
     pub(crate) fn on_neighbour_awaits_author(&mut self) {
         if let Some(round) = &mut self.round {
             round.neighbour_awaits_author = true;
@@ -322,8 +327,9 @@ impl Order {
         Some(question)
     }
 
-    /// Whether a live post of the same author shows that a fetched post is no older than the neighbour
-    /// claims.
+    /// Whether a live post of the same author shows that a fetched post is no older than the neighbour that
+    /// sent it claims. For example, if it was supposedly written 10 s before the live post arrived, its
+    /// timestamp may be at most 10 s plus `CLOCK_SLACK` before that of the live post.
     pub(crate) fn vouches_for(&self, post: &Post) -> bool {
         let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.last_live_post);
         live.is_some_and(|(time, at)| post.time >= time.back(post.written.age(at) + limits::CLOCK_SLACK))

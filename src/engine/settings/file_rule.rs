@@ -42,7 +42,7 @@ fn rule(value: &str, is_automatic: bool) -> Option<FileRule> {
     let (size, from, dir) = rule_parts(value);
     let most_bytes = match size {
         "" => FILE_BYTES,
-        // The 0 means that a size has no default unit.
+        // The 0 means that there is no default unit, so `100M` is accepted and `100` is not.
         size => spelling::size(size, 0)?.min(FILE_BYTES),
     };
     let dir = dir.map(expanded);

@@ -71,7 +71,8 @@ impl Mount {
         })
     }
 
-    /// Whether this mount shows the same directory that `lower` has at this mount's point.
+    /// Whether this mount changes nothing: it shows the directory that the mount `lower` beneath it has at
+    /// that path anyway, as after `mount --bind /srv /srv`.
     fn repeats(&self, lower: &Mount) -> bool {
         self.device == lower.device
             && self.point.strip_prefix(&lower.point).is_ok_and(|rest| lower.root.join(rest) == self.root)
@@ -137,6 +138,8 @@ impl MountTable {
             self.0.iter().filter(|mount| path.starts_with(&mount.point)).collect();
         let mut stack: Vec<&Mount> = Vec::new();
         loop {
+            // The next mount is a child of the previous one. The first has no parent among the other
+            // candidates.
             let is_next = |mount: &Mount| match stack.last() {
                 Some(lower) => mount.parent == lower.id,
                 None => !candidates.iter().any(|other| other.id == mount.parent && other.id != mount.id),

@@ -10,7 +10,7 @@
 //! - Addresses from other nodes are dialled only where [`Networks`] allows it.
 //! - The routing table accepts connected peers that support the protocol, at addresses that may be dialled, a few for
 //!   each IP prefix, and removes peers that cannot be reached.
-//! - Queries use disjoint paths.
+//! - Queries use disjoint paths: a query runs several searches that ask different nodes.
 //! - Dials for queries are rate-limited, and dials that maintain the table have a lower limit.
 //! - A *fellow* is an online member of a room in which this node has enough neighbours. It is not dialled for
 //!   that room's queries or to maintain the table: it is known to be alive, and it answers lookups of the
@@ -228,6 +228,8 @@ impl Kademlia {
             addrs.truncate(limits::DHT_ADDRESSES);
         }
         let Some(first) = addrs.first() else { return };
+        // `owner` is the IP prefix of which the table accepts only a few peers. `is_neighbour` is not about
+        // rooms: it exempts this machine, and the machines in its own non-public networks.
         let owner = scope::ip_of(first).filter(|ip| !self.networks.is_neighbour(*ip)).map(Prefix::of_owner);
         let before = self.table.len();
         let is_alive = |peer: &PeerId| network.is_connected(peer) || network.is_fellow(peer, None);
@@ -382,6 +384,7 @@ impl Kademlia {
             } else if matches!(query.purpose, Some(DhtQuery::Provide(_)))
                 && query.request.kind == wire::FIND_NODE
             {
+                // The search for the closest nodes has ended. Now the announcement is sent to them.
                 let record = self.own_record(network);
                 if record.1.is_empty() {
                     // The announcement is repeated when the node gets a new address.
@@ -402,6 +405,7 @@ impl Kademlia {
         let is_record = query.request.kind == wire::ADD_PROVIDER;
         let mut is_settled = true;
         let key = query.purpose.map(|(DhtQuery::Lookup(key) | DhtQuery::Provide(key))| key);
+        // Fellows are left undialled only if the query has a connected node to ask instead.
         let has_neighbour = query.nodes.iter().any(|node| network.is_connected(&node.contact.0));
         for node in query.nodes.iter_mut().filter(|node| matches!(node.state, State::Chosen | State::Dialled))
         {

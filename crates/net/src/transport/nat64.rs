@@ -39,6 +39,9 @@ impl Prefix {
 
     /// Parses the PREF64 option of a router advertisement (RFC 8781). Returns the prefix and its lifetime.
     pub fn of_option(option: &[u8]) -> Option<(Self, Duration)> {
+        // The 2 is the option's length, in units of 8 bytes. Of the next 16 bits, the lowest 3 are the code
+        // of the prefix length, and the other 13 are the lifetime in units of 8 s. So clearing the lowest 3
+        // gives seconds.
         let [PREF64, 2, high, low, prefix @ ..] = option else { return None };
         let prefix = Self::new(prefix, *LENGTHS.get(usize::from(low & 7))?)?;
         Some((prefix, Duration::from_secs(u16::from_be_bytes([*high, low & !7]).into())))

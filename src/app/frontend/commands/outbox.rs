@@ -44,6 +44,7 @@ pub(in crate::app::frontend) fn line(line: &JsonValue) -> String {
         (_, "") => "waiting".into(),
         (_, reason) => format!("waiting ({reason})"),
     };
+    // The state is shown in place of the author. `false` says that the message is no `/me` action.
     text::message(
         &text::room_name(line.text("room"), Some(line.has("private"))),
         Some(mark),

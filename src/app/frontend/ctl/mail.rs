@@ -33,7 +33,8 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     };
     // If no node is running and the peer is a contact, a temporary node is started.
     let (mut client, is_temporary) = job.node.connect_for(Need::Contact(&peer))?;
-    // A temporary node stops with this command, so always wait for the delivery in that case.
+    // A temporary node stops with this command, so always wait for the delivery in that case. The default is
+    // the time that it may take to find the peer in BitTorrent's mainline DHT.
     let wait = wait.or(is_temporary.then_some(limits::TUNNEL_SEEK_TIMEOUT));
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
@@ -44,7 +45,8 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let deadline = Instant::now().checked_add(wait);
     let wait = wait.as_secs();
     let _waiting = waiting(&format_args!("{peer} to receive it, for up to {wait} s"));
-    // A closed output must not end the wait.
+    // `next_event` also watches an output, and stops when that is closed. This wait must go on even then, so
+    // it gets `/dev/null` to watch.
     let never_closed = File::open("/dev/null").map_err(CtlError::Stdio)?;
     while let Some(next) = client.next_event(never_closed.as_fd(), deadline)? {
         // A message to a person has a copy for each device, and counts as received when one of them is.

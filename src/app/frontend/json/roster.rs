@@ -50,6 +50,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         }
         RosterChange::None => ok,
         RosterChange::Revoked(id) => ok.show("invitationId", id),
+        // The devices that a recovery would remove and keep. `is_old_code` marks a code from warren 0.4.
         RosterChange::Planned { remove, keep, is_old_code } => {
             peers(peers(ok, "remove", remove), "keep", keep).flag_if("oldCode", *is_old_code)
         }
@@ -171,8 +172,8 @@ fn invitation_as(role: &str, invitation: &OpenInvitation) -> String {
         .line()
 }
 
-/// Starts an object with the fields that devices and invitations share. `time` names the field for `seconds`,
-/// which is written in milliseconds.
+/// Starts an object with the fields that devices and invitations share. `time` is the name of the JSON field
+/// that gets the value of `seconds`, converted to milliseconds.
 fn entry(name: Option<&RosterName>, role: &str, time: &str, seconds: Option<u32>) -> Object {
     Object::new()
         .maybe("name", name.map(RosterName::whole))

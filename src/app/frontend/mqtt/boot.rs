@@ -21,13 +21,15 @@ impl BootTime {
     pub(super) const RESOLUTION: Duration = Duration::from_secs(1);
 
     pub(super) fn now() -> Self {
+        // Parses a file up to its first `-` or `.`: the first 8 hex digits of the boot's UUID, or the whole
+        // seconds of the uptime.
         let number =
             |path, radix| u32::from_str_radix(files::system_text(path).split(['-', '.']).next()?, radix).ok();
         let both = number("/proc/sys/kernel/random/boot_id", 16).zip(number("/proc/uptime", 10));
         both.map_or_else(Self::default, |(boot, seconds)| BootTime { boot, seconds })
     }
 
-    /// Returns the boot time at the uptime `now` of a server that started at `self`.
+    /// Returns the point in time `now` milliseconds after `self`, which is when the MQTT server started.
     pub(super) fn at(self, now: Uptime) -> Self {
         BootTime { seconds: self.seconds.saturating_add((now.0 / 1000) as u32), ..self }
     }

@@ -6,8 +6,9 @@
 //! signed by that code, and names an owners' key that overrules all earlier ones. A *head* is an owners' key
 //! that was neither succeeded nor overruled.
 //!
-//! A *recovery code* is a secret that makes any node an owner. A *thief* is whoever has stolen that code or
-//! an owners' key. Numbers such as 0.4 are versions of warren.
+//! A *recovery code* is a secret that makes any node an owner. Its *seal* is the public X25519 key to which
+//! notices are encrypted, so that the code can open them. A *thief* is whoever has stolen that code or an
+//! owners' key. Numbers such as 0.4 are versions of warren.
 //!
 //! ```proto
 //! message Lineage {
@@ -105,8 +106,8 @@ impl Lineage {
     pub(super) fn heads(&self) -> Vec<&[u8]> {
         let mut keys = self.live_keys();
         keys.retain(|key| self.of_kind(SUCCESSION).all(|link| link.from != *key));
-        // A full chain counts as a dispute. Otherwise a thief could fill it to keep the honest succession
-        // out.
+        // A chain that has used up its successions counts as a dispute. Otherwise a thief could use them up
+        // to keep the honest succession out.
         if self.free_successions() == 0 { Vec::new() } else { keys }
     }
 
@@ -146,10 +147,10 @@ impl Lineage {
         self.self_signed_seal_link().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
     }
 
-    /// Returns the first key to which the current code is bound. `reader` is the seed that the code yields
-    /// for opening notices, before it is bound to a key. The result is later than the root if the code's
-    /// maker did not know the room's past. Returns `None` if 0.4 has made the code, or if the links give a
-    /// wrong key for it.
+    /// Returns the key of this lineage to which the current code is bound. A code's X25519 key is derived
+    /// from `reader`, a seed that the code yields, and from the room's first key as the code's maker knew it.
+    /// The result is later than the root if the maker did not know the room's past. Returns `None` if 0.4 has
+    /// made the code, or if the links give a wrong X25519 key for it.
     pub(super) fn bound_root(&self, reader: &Seed) -> Option<&Vec<u8>> {
         let seal = self.claimed_seal()?;
         self.keys().find(|key| bound_reader(reader, key).is_ok_and(|bound| is_seal_of(&bound, seal)))
@@ -312,8 +313,8 @@ impl Lineage {
         if self.links.contains(&link) { Ok(()) } else { Err(FrameError::Key) }
     }
 
-    /// Adds a link if its signer may make it. `is_endorsed` says that an endorsement vouches for the first
-    /// code.
+    /// Adds a link if its signer may make it. `is_endorsed` says that the caller vouches for the first code,
+    /// whose link then need not be signed by the head.
     fn add(&mut self, room: &RoomId, link: &Link, is_endorsed: bool) {
         if self.links.contains(link) || link.to.len() != 32 || link.seal.len() > 32 {
             return;

@@ -153,7 +153,8 @@ impl Privacy {
         std::mem::take(&mut self.needs_fault_review)
     }
 
-    /// Lists newcomers, and closes or shortens invitations, in the rooms that this node owns.
+    /// In the rooms that this node owns, adds newcomers to the roster and closes expired invitations. It
+    /// shortens invitations only once NTP or a neighbour has confirmed this node's clock.
     pub(super) fn tidy(&mut self, clocks: &Clocks) {
         self.keys.tidy(clocks.time());
         if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
@@ -171,7 +172,9 @@ impl Privacy {
         self.names.is_private(room).is_some()
     }
 
-    /// Whether a room may be private, and its key may come back from a backup.
+    /// Whether a room that this node has no key for may be private, so that its key may come back from a
+    /// backup. A name of unknown privacy counts if the file of private rooms is in doubt, or if only a note
+    /// outside the state directory still lists the name (`noted_names.lost`).
     pub(super) fn may_be_lost(&self, room: &Room) -> bool {
         self.keys.get(room).is_none()
             && self
@@ -194,7 +197,7 @@ impl Privacy {
     /// Handles the user's command to leave a room. Returns whether a private room is forgotten as a result.
     pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
         if self.noted_names.forget(room) {
-            // Otherwise the next start would inherit the name again.
+            // Record the name as public. Otherwise the next start would take it from the notes again.
             self.names.note(room, false);
             self.names.set_changed();
             return true;

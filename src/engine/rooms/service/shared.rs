@@ -57,10 +57,12 @@ impl Shared {
 
     /// Hurries the deferred commit of a room's small values to the disk, unless the commit can safely wait.
     /// It can wait if a member besides their author has the values too, and no reader is a *follower*. A
-    /// follower keeps a cursor, a record of how far it has read, which would count the values.
+    /// follower keeps a cursor, a record of how far it has read, which would count values that a crash could
+    /// still lose.
     pub(super) fn hurry_commit_if_needed(&mut self, room: &Room) {
         if self.log.stores_before_acknowledging() {
             let state = self.membership.joined().get(room);
+            // Neighbours that are in the room only to send do not count, and one more may be the author.
             let mut may_wait =
                 state.is_some_and(|state| state.members().neighbours() > 1 + state.presence.senders().len());
             self.membership.event_bus().each_feed(room, &mut |feed| {

@@ -90,7 +90,7 @@ pub struct Handler {
     sent_version: Option<u32>,
     is_relayed: bool,
     /// The peer's merged information, kept because a push may omit unchanged fields. `None` before its first
-    /// response.
+    /// response. Its `is_metered` is `Some` only if the peer runs warren 0.4 or later.
     known: Option<Info>,
     ping_interval: Duration,
     /// Whether the last ping failed.
@@ -101,8 +101,8 @@ pub struct Handler {
     is_pushing: bool,
     /// The events that wait to be reported to the behaviour.
     news: Vec<EventKind>,
-    /// The running tasks, the oldest first. A task has a kind if the peer controls how many such tasks there
-    /// are.
+    /// The running tasks, the oldest first. A task has a kind if the peer can cause any number of such tasks,
+    /// so that `start` has to limit them.
     tasks: Vec<(Option<Kind>, BoxFuture<'static, Outcome>)>,
     /// Signals that a task was woken. Without it, the connection would poll all tasks for every message.
     bell: Bell,
@@ -227,6 +227,7 @@ impl Handler {
     /// stream.
     fn on_message(&mut self, mut reading: Box<Reading>, message: io::Result<Vec<u8>>) -> io::Result<()> {
         let message = match message {
+            // After the first message, the end of the stream or a timeout only means that no more follow.
             Err(error) if reading.messages > 0 && error.kind() != io::ErrorKind::InvalidData => return Ok(()),
             message => message?,
         };
@@ -250,8 +251,9 @@ impl Handler {
                 self.ping_interval = self.ping_interval.max(limits::RARE_PING_INTERVAL);
             }
             if features::QUIC {
-                // Decide whether QUIC dials of the peer offer rare keep-alives. They do if the peer is
-                // metered, or if it supports them and is relayed, since the next dial is then a hole punch.
+                // Decide whether QUIC dials of the peer offer to send keep-alives only rarely. They do if the
+                // peer is metered. They also do if it runs 0.4 or later, which supports that, and is relayed,
+                // since the next dial is then a hole punch.
                 let is_patient = is_metered || self.is_relayed && known.is_metered.is_some();
                 self.shared.lock().handshakes.set_offers_rare_keep_alives(self.peer, is_patient);
             }
@@ -304,7 +306,7 @@ impl Handler {
         };
         match kind {
             Kind::Identify => self.on_unidentified(&error),
-            // The peer learns it at the next interval.
+            // `sent_version` stays `None`, so the peer learns of the change at the next identify interval.
             Kind::Push => self.is_pushing = false,
             Kind::Ping => self.on_ping_failure(error, Duration::ZERO),
         }
@@ -318,8 +320,8 @@ impl Handler {
         match outcome {
             Outcome::Done => {}
             Outcome::SendFailed => self.sent_version = None,
-            // A peer that sends the metered flag pushes its changes, so it is not asked again. This node
-            // pushes its own message instead, if the peer lacks the current version.
+            // A peer with warren 0.4 or later pushes its changes, so it is not asked again. This node pushes
+            // its own message instead, if the peer lacks the current version.
             Outcome::Due(Kind::Identify)
                 if self.known.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
             {

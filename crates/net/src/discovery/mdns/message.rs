@@ -54,7 +54,8 @@ pub(super) struct PeerAnswer {
 
 /// Parses a datagram. Returns `None` if it is malformed, or about other services such as printers.
 pub(super) fn read(bytes: &[u8]) -> Option<Message> {
-    // Rejects most datagrams before the parser allocates.
+    // Rejects most datagrams before the parser allocates. On the wire, each label of a name follows its
+    // length.
     let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
     if !has(b"\x04_p2p\x04_udp") && !has(b"\x07_dns-sd\x04_udp") {
         return None;
@@ -169,7 +170,8 @@ impl Announcement<'_> {
         message
     }
 
-    /// The message with this TXT record, if it fits. `flush`: its records replace cached ones (RFC 6762, section 10.2).
+    /// Encodes the message with this TXT record, if it fits. With `flush`, its records replace cached ones
+    /// (RFC 6762, section 10.2). Without `flush`, it is a legacy answer, which repeats the questions.
     fn datagram(&self, query: &Query, ttl: u32, flush: bool, text: TXT<'_>) -> Option<Vec<u8>> {
         let own = format!("{}.{SERVICE}", self.name);
         let host = format!("{}.local", self.name);
@@ -182,7 +184,7 @@ impl Announcement<'_> {
             }
         }
         if query.services {
-            // First: js-libp2p reads only the last pointer.
+            // This record comes first, since js-libp2p reads only the last PTR record.
             packet.answers.push(record(SERVICES, RData::PTR(PTR(Name::new_unchecked(SERVICE)))));
         }
         packet.answers.push(record(SERVICE, RData::PTR(PTR(Name::new_unchecked(&own)))));

@@ -153,8 +153,11 @@ impl AutoNat {
         outbound: &Outbound,
     ) -> Self {
         let mut client = Client::default();
-        // Without a sign that a port is open, the client retests unreachable addresses only rarely.
+        // A relay or a configured external address suggests an open port. Without either, the client retests
+        // unreachable addresses only rarely.
         client.expects_closed = !settings.is_relay && settings.external.is_empty();
+        // The last argument of `Protocol::new` says whether inbound streams are accepted. Requests of peers
+        // are accepted only once `poll` finds that this node can be dialled.
         AutoNat {
             streams: streams.clone(),
             key: key.clone(),
@@ -426,7 +429,8 @@ impl AutoNat {
             let response = async {
                 Some(exchange::request_dial(stream.await.ok()?, &test.addr, nonce, test.allowance).await)
             };
-            // Before a timeout, the whole allowance may have been sent.
+            // `allowance` is the most padding that this test may send. After a timeout, nothing tells how
+            // much was sent, so all of it is counted.
             let (outcome, sent) = timeout(limits::AUTONAT_REQUEST_TIMEOUT, response)
                 .await
                 .flatten()
@@ -483,8 +487,8 @@ impl AutoNat {
         self.settles_at = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
     }
 
-    /// Returns the addresses to test, most likely first: those that are valid for all peers. On a machine
-    /// without a network, they include its loopback addresses.
+    /// Returns the addresses to test, the most likely first: mapped, listen and observed addresses that any
+    /// peer may dial. On a machine without a network, they include its loopback addresses.
     fn candidates<'a>(
         &self,
         view: &View<'_>,

@@ -1,7 +1,7 @@
 //! Replaces the module `websocket` in a build without the feature `web`.
 //!
-//! Plain TCP is added to the node's list of transports (the `Stack`), and MQTT clients that ask for WebSocket
-//! get an error.
+//! `add` puts only plain TCP into the node's list of transports (the `Stack`). `for_mqtt`, which would answer
+//! the WebSocket request of an MQTT client, always fails.
 
 use super::{
     stack::{PendingConnection, Stack},

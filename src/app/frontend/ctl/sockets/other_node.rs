@@ -83,6 +83,7 @@ impl OtherNode {
 
     /// Returns the system service of a package, if it has ever run and `key` is not its key.
     fn system(key: &Path) -> Option<Self> {
+        // The start commands for Debian and OpenWrt, in the order of `SERVICE_STATE_DIRS`.
         let starts = ["sudo systemctl start warren", "service warren start"];
         let is_root = geteuid().is_root();
         for (dir, start) in SERVICE_STATE_DIRS.into_iter().zip(starts) {
@@ -112,6 +113,7 @@ pub(crate) fn check(config: &Config) -> Result<(), OtherNode> {
 pub(crate) fn check_user() -> Result<(), OtherNode> {
     let Some(dirs) = UserDirs::of_process() else { return Ok(()) };
     let key = dirs.usual_key();
+    // If the configuration file selects another key than the default one, the user has chosen it.
     let is_moved = features::HISTORY.is_built && dirs.node_files().key != key;
     if is_moved { Ok(()) } else { OtherNode::beside_new(&key).map_or(Ok(()), Err) }
 }

@@ -85,8 +85,8 @@ impl Commits {
         }
     }
 
-    /// Returns the latest commit that no longer holds back outputs and envelopes. While writes fail, no
-    /// commit does.
+    /// Returns the number of the latest commit that counts as done, so that the outputs and envelopes which
+    /// wait for it may be sent. While writes fail, all commits count as done.
     pub(in crate::app::frontend::mqtt) fn latest_released(&self) -> u64 {
         if self.is_failing { u64::MAX } else { self.latest_stored }
     }
@@ -155,18 +155,22 @@ impl Broker {
         put(&mut out, &[room.as_str().as_bytes(), cursor.as_bytes()], &[]);
         for (slot, session) in self.sessions.iter_mut().enumerate() {
             let was_journaled = std::mem::replace(&mut commits.slots[slot], session.is_persistent());
+            // If the journal has an earlier session in this slot, that one is ended first. `is_known` says
+            // that the journal has the present one.
             session.journal_state.is_known &= was_journaled && session.is_persistent();
             if was_journaled && !session.journal_state.is_known {
                 put(&mut out, &[], &[END, slot as u32]);
             }
             if session.is_persistent() && session.has_changes() {
-                // Leave out the identifiers of large messages that are not published yet.
+                // `unreleased` has the packet identifiers of QoS 2 messages whose PUBREL has not come yet.
+                // Leave out those of large messages that are not published yet.
                 let published = session.unreleased.iter().filter(|id| !self.uploads.has(slot, **id));
                 let unreleased: Vec<u32> = published.map(|id| (*id).into()).collect();
                 put(&mut out, &[], &[SESSION, slot as u32]);
                 session.write_changes(&mut out, &unreleased, &mut message_indices, self.now);
             }
         }
+        // The outbox is the queue of clients' messages on their way into the room.
         for data in self.outbox.for_journal(if is_first { 0 } else { commits.latest_encoded }) {
             let Some(Position { series, number }) = data.position() else { continue };
             put(&mut out, &[], &[ENVELOPE, series, number, data.values().count() as u32]);

@@ -50,6 +50,8 @@ impl<'a> Pages<'a> {
         // The first page has only the schema.
         for number in 2..=self.count {
             let page = self.read(number);
+            // A page begins with its type, and bytes 3 and 4 count its cells (records). After the header
+            // comes a 2-byte offset for each cell. Pages of other types are skipped, as if all were header.
             let header = match page[0] {
                 INDEX_INNER => 12,
                 INDEX_LEAF | TABLE_LEAF => 8,
@@ -87,6 +89,7 @@ impl<'a> Pages<'a> {
     /// Decodes the record in a cell of a page of the type `kind`, and follows its overflow pages. Returns
     /// `None` if it is malformed.
     fn row(&mut self, kind: u8, cell: &[u8]) -> Option<Vec<Value>> {
+        // A cell of an inner page begins with the 4-byte number of a child page.
         let mut cell = if kind == INDEX_INNER { cell.get(4..)? } else { cell };
         let page = self.page_bytes;
         let size = varint(&mut cell).filter(|size| *size <= ROW_BYTES)? as usize;
@@ -96,6 +99,8 @@ impl<'a> Pages<'a> {
         let min_local = (page - 12) * 32 / 255 - 23;
         let local = if size <= max_local { size } else { min_local + (size - min_local) % (page - 4) };
         let mut record = cell.split_off(..if local <= max_local { local } else { min_local })?.to_vec();
+        // The cell ends with the number of the first overflow page, and each such page begins with the number
+        // of the next one.
         let mut next = cell.get(..4).map(read_big_endian);
         while record.len() < size {
             let overflow = self.read(next.filter(|next| *next > 0)? as u32);
@@ -118,6 +123,8 @@ fn values(record: &[u8]) -> Option<Vec<Value>> {
     let (mut types, mut body) = record.split_at_checked(varint(&mut &*record)? as usize)?;
     varint(&mut types)?;
     let mut row = Vec::new();
+    // The serial types of section 2.1: 1 to 6 are signed integers of several widths, 8 and 9 are the
+    // constants 0 and 1, and an even type from 12 on is a blob of `(kind - 12) / 2` bytes.
     while let Some(kind) = varint(&mut types) {
         row.push(match kind {
             0 => Value::Null,

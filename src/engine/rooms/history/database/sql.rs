@@ -1,5 +1,5 @@
-//! A thin layer over rusqlite that runs statements, and prepares each only once during a call of the
-//! database. rusqlite's own cache needs a feature that its older versions lack.
+//! A thin layer over rusqlite that runs statements, and prepares each only once for as long as an `Sql`
+//! lives. rusqlite's own cache needs a feature that its older versions lack.
 
 use std::cell::{Cell, RefCell};
 

@@ -30,8 +30,8 @@ use crate::{
     },
 };
 
-/// Bytes of lines after which a step ends. Such a step passes in time at 64 kbit/s, and is not lost if the
-/// exchange fails later.
+/// Bytes of lines after which a step ends. Such a step is sent before the timeout even at 64 kbit/s, and is
+/// not lost if the exchange fails later.
 const LINES_STEP_BYTES: usize = 32 * 1024;
 
 const _: () = assert!(HISTORY_SYNC_BYTES / LINES_STEP_BYTES < limits::HISTORY_STEPS);
@@ -66,6 +66,7 @@ pub(super) async fn compare(
 ) -> io::Result<Vec<MessageId>> {
     let room = &ended.room;
     let peer = ended.peer;
+    // An exchange belongs to a sweep (a series of exchanges) only at the side that began it.
     let is_initiator = ended.sweep.is_some();
     let outcome = ended.by_numbers.insert(ByNumbers::default());
     let offers_runs = !(is_initiator && window.only_fetches);
@@ -75,6 +76,7 @@ pub(super) async fn compare(
     let offered = trade_ranges(stream, runs.bytes).await?;
     let end = numbers::decode_runs_header(&mut &offered[..]);
     let wanted = trade_ranges(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
+    // The initiator's lines are called *pushed*, and have a fixed limit. The window limits the responder's.
     let max_bytes = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
     let lines = link.get(room, peer, Need::Lines(wanted, max_bytes(is_initiator))).await?;
     // The responder sends first.
@@ -88,8 +90,11 @@ pub(super) async fn compare(
         outcome.has_more = is_cut || end.is_some_and(|(_, has_more)| has_more);
         outcome.checkpoint = if is_cut { None } else { end.map(|(checkpoint, _)| checkpoint) };
     }
+    // Despite its name, `has_pushed` says that this node's runs or lines were cut short, so the peer may
+    // still lack some.
     ended.has_pushed = runs.found.next.or(lines.found.next).is_some();
     outcome.has_served = offers_runs && !ended.has_pushed;
+    // Only a retained value, the current message of its subject, has a `subject` other than 0.
     Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
 

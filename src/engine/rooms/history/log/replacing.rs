@@ -27,9 +27,12 @@ impl History {
             }
         }
         let Some((at, current)) = current else { return };
+        // All versions share the times at which the line was written (`said`) and arrived here.
         entry.said = current.said;
         entry.arrived = current.arrived;
         if entry.replaces(current) {
+            // The new version is the latest. The previous one keeps only its ID, or is removed if the log has
+            // too many versions.
             entry.offset = log.entries[at].offset.take();
             log.drop_data(at);
             if version_count >= limits::VERSIONS {
@@ -37,6 +40,7 @@ impl History {
                 log.remove_if(&mut |other, _| other.id == id);
             }
         } else if current.replaces(&entry) && version_count < limits::VERSIONS {
+            // The new version is outdated already, so only its ID is stored.
             entry.data = None;
         } else {
             return;

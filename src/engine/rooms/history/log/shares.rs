@@ -93,6 +93,8 @@ impl Log {
                 }
             }
         }
+        // Drop the oldest messages of the shares above that cap until the rest fits. The two lowest bits of
+        // `entry.author` hold the message's `Class`, so each class of an author has its own share.
         for entry in &self.entries {
             if total <= budget {
                 break;
@@ -123,7 +125,8 @@ impl Log {
                 cutoff.highest_arrived = entry.arrived.max(entry.said.at);
             }
         }
-        // A log of retained values has subjects, and spares nothing.
+        // Only a log of retained values has `subjects`, and it spares nothing. Run 0 means that a line has no
+        // number, and `said.at` is when it was written, by this node's steady clock.
         let has_lines = self.subjects.is_empty();
         self.remove_if(&mut |entry, share| {
             let Some(&Cutoff { kept, time: cutoff, highest_arrived }) = cutoffs.get(&entry.author) else {

@@ -71,10 +71,12 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
     let has_disk = shared.log.has_disk();
     let query = match errand.need {
         Need::Runs(ref request) => Some(numbers::decode_request(request, ledger, now)?),
+        // The disk is asked only if the ledger has dropped some runs from memory (`forgotten_end > 0`).
         Need::Wants(ref runs) if has_disk && ledger.forgotten_end > 0 => {
             Some(Query::Runs(numbers::decode_runs(runs, now).iter().map(|run| run.id).collect()))
         }
         Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
+        // `is_rest` asks only for the messages without a number, which a comparison by numbers leaves out.
         Need::Window { mut window, most, is_rest, .. } if has_disk || is_rest => {
             let since = shared.log.history().since(shared.clocks.time());
             if let Some(terms) = &mut window.terms {
@@ -173,6 +175,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
 /// history, allows a margin for the time that its request travels.
 fn wanted_since(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let wants_history = shared.log.logged(room).is_some_and(|state| state.wants_history);
+    // `true` selects the age limit for chat. Lines from before `horizon` are fetched only as history, or if
+    // their absence would be a loss.
     let age = if wants_history { shared.log.max_age(room, true) } else { Duration::ZERO };
     order.listening.horizon - millis(age.max(limits::GOSSIP_SPREAD_TIME))
 }

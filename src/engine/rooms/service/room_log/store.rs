@@ -69,7 +69,7 @@ pub(super) struct Store {
     /// Joined rooms whose stored messages the readers have yet to get, each with the length of its log at the
     /// join. The flag is set if the database became available only after the join.
     pub(super) rooms_to_restore: Vec<(Room, u64, bool)>,
-    /// The stored retained values of rooms whose keys may come back.
+    /// Stored retained values that cannot be decrypted now, of rooms whose keys may come back from a backup.
     keyless_values: FlatMap<Room, Vec<Entry>>,
     /// The authors whose messages the settings deny.
     denied: Vec<PeerId>,
@@ -79,7 +79,8 @@ pub(super) struct Store {
     first_expiry: Option<Instant>,
     /// New versions of lines that are not committed yet. The lines themselves may not be in memory.
     replacements: Vec<(Room, Entry)>,
-    /// The replacements within imported corrections, which an older version has not applied.
+    /// The replacements within corrections that were imported from the history files of warren 0.2 or 0.3,
+    /// which has not applied them.
     imported: Vec<(Room, Vec<u8>)>,
 }
 
@@ -458,10 +459,13 @@ impl RoomLog {
         if let Some([stored, large]) = self.store_mut().and_then(|store| store.unjoined_entries.remove(room))
         {
             restored.large = large;
-            // Replay about as many messages as a history in memory would have.
+            // Replay about as many messages as a history in memory would have. If a tenth of the stored bytes
+            // would fit into memory, the last tenth of the log is replayed.
             let share = self.keep().bytes as f64 / self.extent(room).bytes.max(1) as f64;
             restored.replay_from =
                 (!is_late).then_some(length.saturating_sub((length as f64 * share) as u64));
+            // Fetch the latest page of chat, and the latest page of all messages. `before` lies after any
+            // entry.
             for is_chat in [true, false] {
                 let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
                 self.query(
@@ -523,6 +527,7 @@ impl RoomLog {
         let Some(Some(store)) = self.store.get_mut() else { return };
         let archive = &mut store.archive;
         store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
+        // After a failure, have the disk checked again. `false` says not to skip the pause between attempts.
         archive.retry(false, now);
         if archive.resume(now) {
             // The disk works again, so write what only the memory has. That may include messages from the
@@ -601,6 +606,7 @@ fn read_unimported(
             if let Import::Message(entry, author, _) = decode_for_import(privacy, &room, data, &mut |_| {})
                 && !denied.contains(&author)
             {
+                // Only a retained value has a `subject` other than 0.
                 if entry.subject != 0 {
                     history.retain(&room, entry.clone());
                 }
