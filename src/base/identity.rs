@@ -55,8 +55,8 @@ pub enum IdentityError {
     Encode(&'static str),
 }
 
-/// Returns advice on how to make a file private to its owner. To save space, the smallest build does not
-/// check the type of the file system.
+/// Returns advice on how to make a file private to its owner. To save space, the smallest build, which is
+/// recognised by its lack of the control socket, does not check the type of the file system.
 fn how_to_protect(path: &Path) -> String {
     let by_mount = if features::CONTROL.is_built { Mount::of(path).and_then(Mount::advice) } else { None };
     by_mount.unwrap_or_else(|| format!("run: chmod 600 '{}'", path.display()))
@@ -220,8 +220,9 @@ pub(crate) fn load_or_create_for(
     }
 }
 
-/// Whether a restore is running, or was interrupted halfway. If the key exists, an interrupted restore has
-/// changed either nothing or everything.
+/// Whether a restore is running, or was interrupted halfway. Both leave the folder `RESTORE_STAGE`. If the
+/// key exists, an interrupted restore has changed either nothing or everything, so only a running one counts,
+/// which holds the folder's lock.
 fn is_being_restored(key: &Path) -> bool {
     let stage = key.with_file_name(RESTORE_STAGE);
     store::exists(&stage) && (!store::exists(key) || store::lock(&stage, limits::CONTROL_LOCK).is_err())

@@ -26,8 +26,8 @@ use crate::mutex::Mutex;
 /// Whether this build has subsystems whose limits add up to more than the minimum budget.
 pub const IS_BUILT: bool = cfg!(feature = "memory-budget");
 
-/// The pause between two measurements of the sockets, as a multiple of the time that the last one took.
-/// Sockets are measured one by one.
+/// The pause between two measurements of the sockets, as a multiple of the time that the last one took: 1 ms
+/// of measuring gives a pause of 200 ms. Sockets are measured one by one, so many of them take long.
 const SOCKETS_PAUSE: u32 = 200;
 
 static METER: Mutex<Meter> = Mutex::new(Meter { socket_bytes: || 0, latest: None, waker: None });
@@ -81,6 +81,7 @@ pub fn usage(now: Instant) -> Option<Usage> {
         if now >= *sockets_due {
             let began = Instant::now();
             usage.sockets = socket_bytes();
+            // `INTERVAL[1]` is the maximum time between two measurements.
             *sockets_due = now + (began.elapsed() * SOCKETS_PAUSE).min(limits::INTERVAL[1]);
         }
         usage.process = machine::process_bytes();

@@ -48,6 +48,8 @@ impl ConfigFile {
                 "check" => Err("'check' cannot be in a file; use it on the command line".into()),
                 _ => line.add(given.mode, &mut values, &check_single_line),
             };
+            // `Some` is a value that was accepted as written, but looks like a list or seems to have a
+            // comment.
             if let Some(value) = added.map_err(|why| file.at(number, why))? {
                 let why = format!(
                     "all of '{value}' is one value; if that is meant, put it in quotes. A comment begins with ' # ', and \
@@ -145,6 +147,7 @@ fn join_wrapped_invitation<'a>(
     first: &str,
     following: impl Iterator<Item = &'a str>,
 ) -> Option<(String, usize)> {
+    // `?p` marks an invitation to a private room. Its secret comes last, so one that has it is complete.
     if !first.contains("?p") || Invitation::has_secret(first) {
         return None;
     }
@@ -173,10 +176,11 @@ fn option_lines(text: &str) -> impl Iterator<Item = (usize, Line<'_>)> {
 /// Validates the options of a single line, and ignores the errors that other lines may resolve.
 fn check_single_line(mut options: NodeOptions) -> Result<(), String> {
     if features::WEB.is_built {
-        // `web-host` needs `web`, which is in another line or on the command line. The check of all options
-        // reports if it is missing.
+        // `web-host` needs `web`, which may be in another line or on the command line, so `true` pretends
+        // that `web` is given. The check of all options reports if it is missing.
         super::web_hosts(&std::mem::take(&mut options.web_host), true).map_err(|e| e.to_string())?;
     }
+    // Names of contacts cannot be resolved yet, since another line may say where the contacts are stored.
     let options = if features::PAIRING.is_built { super::names::remove_names(options) } else { options };
     match check(options) {
         // The MQTT options depend on each other, so they are checked with all lines together.

@@ -295,6 +295,7 @@ pub(super) fn history(view: &View<'_>) -> Vec<String> {
     }
     // Attachments come in a list of their own, since their contents are too large for a message.
     for one in view.answer.list("large") {
+        // The first six digits of the ID are the short form that the user sees.
         let handle = one.text("messageId").get(..6).unwrap_or_default();
         let words = text::attachment(one.text("name"), count(one, "size"), handle);
         let room = text::room_name(one.text("room"), view.is_private);
@@ -362,6 +363,7 @@ pub(super) fn transfer(transfer: &JsonValue) -> String {
 }
 
 pub(super) fn transfer_state(transfer: &JsonValue) -> String {
+    // A `partial` transfer is that of a folder of which some files were omitted or renamed.
     text::one_line(&match (transfer.text("state"), transfer.text("cause")) {
         ("running", cause) => {
             let share = count(transfer, "offset") * 100 / count(transfer, "size").max(1);

@@ -2,8 +2,7 @@
 //! a private room's roster (its list of devices and invitations). All frontends show them unchanged.
 //!
 //! A *leaf* is a small device that takes part in a room through one member, its *hub*. A message to a leaf is
-//! called a *command*. An *owner* is a member that may invite and remove others, and a *contact* is a peer
-//! that the user has paired with. An *ephemeral* invitation makes its holders members only while it is valid.
+//! also called a *command*. An *owner* is a member that may invite and remove others.
 
 use super::text;
 use crate::{
@@ -14,6 +13,7 @@ use crate::{
     },
 };
 
+/// The note for an *ephemeral* invitation, which makes its holders members only while it is valid.
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
 
 /// Returns the notes for a new invitation, mainly on older versions that cannot honour its terms.
@@ -51,7 +51,7 @@ pub(super) fn for_new_invitation(
 }
 
 /// Describes what removing leaves has revoked, and what remains. `closed` is the invitation that the removal
-/// has closed, if any.
+/// has closed, if any, because whoever has the leaf's storage card can read it there.
 pub(super) fn for_leaf_removal(closed: Option<InvitationId>, access: &LeafAccess) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(id) = closed {
@@ -141,6 +141,7 @@ pub(super) fn for_member_removal(roster: &Roster, effects: &RemovalEffects) -> V
     notes
 }
 
+/// Returns the note for a *contact*, a peer that the user has paired with.
 fn contact_note(name: &Nick) -> String {
     format!("{name} stays a contact until 'warren contacts remove {name}'")
 }

@@ -44,8 +44,7 @@ pub struct Snapshot {
     pub dials: By<1>,
     /// Attempts at a direct connection since the start, by method and outcome.
     pub punches: By<2>,
-    /// Counts of the comparisons of this node's history with those of peers, and of their results, since the
-    /// start and by kind.
+    /// Comparisons of this node's history with those of peers, and their results, since the start, by kind.
     pub recalls: By<1>,
     /// DHT queries since the start, by kind and outcome.
     pub queries: By<2>,

@@ -18,6 +18,7 @@ use crate::base::{
 /// Returns the event that delivers a message. A report of lost messages from a leaf or its hub becomes an
 /// `Event::Gap`.
 pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
+    // `lost_lines` is set only for such a report. `device` is the leaf's name, or `None` if the hub reports.
     if features::LEAVES.is_built
         && let Some(count) = message.lost_lines()
     {

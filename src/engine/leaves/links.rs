@@ -1,14 +1,13 @@
 //! Schedules all links of a node: one for each leaf at a hub, or the one to the hub at a leaf.
 //!
 //! A *leaf* is a device that takes part in a room through one member, its *hub*, and a *link* is the stream
-//! between the two. It begins with *greetings*, and then carries *frames*, which are batches of messages. A
-//! *gap* is a placeholder for lost messages. A *crossing* is the stored record of how far messages have been
-//! exchanged with the *far end* of a link.
+//! between the two. It begins with a *greeting* from each end, and then carries *frames*, which are batches
+//! of messages.
 //!
 //! Received messages (*lines* in the code) are stored in *rounds*. A round is one commit to the history, with
-//! the messages of several links and their *marks*, the positions up to which each far end's log is stored.
-//! For sending, the links take turns at reading *pages* of the room's log from disk. All access to the rooms
-//! goes through a [`Bridge`].
+//! the messages of several links and their *marks*. A mark is the position in the log of a link's other end
+//! (its *far end*) up to which this node has stored the messages. For sending, the links take turns at
+//! reading pages of the room's log from disk. All access to the rooms goes through a [`Bridge`].
 
 use std::{
     collections::VecDeque,
@@ -74,8 +73,9 @@ pub(crate) struct Links {
     page_queue: VecDeque<PeerId>,
     /// The links whose received messages wait for a round, in the order of their turns.
     round_queue: VecDeque<PeerId>,
-    /// The links that may not send before a commit has recorded them. Without that record, a crash could make
-    /// this node forget the start to which the far end's mark refers.
+    /// The links that may not send before a commit has recorded them. A far end's mark names this node's log
+    /// by an ID that is new at each start of the node. Without that commit, a crash could make this node
+    /// forget the ID.
     unrecorded: FlatSet<PeerId>,
     /// The commit under way that records links.
     recording: Option<Recording>,
@@ -87,12 +87,13 @@ pub(crate) struct Links {
     round_due: Option<Instant>,
     /// When to poll all links, because some owe an acknowledgement or have unsent messages.
     sweep_due: Option<Instant>,
-    /// At a hub: when to look for links on which to send the clock.
+    /// At a hub: when to poll all links, so that those for which it is due send the hub's clock to the leaf.
     clock_due: Option<Instant>,
     /// When to poll again, unless the rooms wake the node.
     due: Option<Instant>,
     /// The token buckets for [`LEAF_RATE`]. A bucket outlasts its link.
     rate_buckets: FlatMap<PeerId, Bucket>,
+    /// This node's faults: the problems that it shows to the user.
     faults: FaultList,
     /// At a leaf: its active faults.
     own_faults: FaultKinds,
@@ -205,12 +206,14 @@ impl Links {
         bridge: &mut Bridge<'_>,
     ) -> Option<LinkOutput> {
         let log = bridge.ledger(&far.room)?.id;
+        // The *crossing* is the stored record of how far messages have been exchanged with this far end.
         let crossing = bridge.crossing(&far)?;
         if far.is_hub() {
             crossing.set_hub(author_of(&peer));
         }
         crossing.on_linked(greeting.stored(), greeting.stored_gaps, log);
         let LinkProgress { is_renamed, stored_gaps, .. } = *crossing;
+        // The log ID 0 means that there is no mark yet.
         if crossing.received().log == 0 {
             crossing.set_received(Mark { log: greeting.log, offset: 0 });
         }
@@ -220,7 +223,8 @@ impl Links {
         let missed = crossing.missed.clone();
         // The large payloads that the leaf has missed, and that the hub can send again.
         let values = bridge.missed_values(&far, &missed, greeting.largest);
-        // Set if messages for the far end may have been lost, for example in a crash or by a restore.
+        // Set if messages for the far end may have been lost, for example in a crash or by a restore. The far
+        // end is then owed a *gap*, a placeholder for those messages.
         let gap = bridge.owed_gap(&far, greeting.stored());
         let begins_with_gap = bridge.crossing(&far)?.report_gap(gap, greeting.stored_gaps);
         let (output, frames) = async_channel::unbounded();
@@ -236,7 +240,8 @@ impl Links {
         self.log_ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
-        // If the far end has messages of this node's present start, an earlier link was already recorded.
+        // If the far end has stored messages that this node sent since it last started, an earlier link was
+        // already recorded.
         link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
         link.set_stored_gaps(stored_gaps);
         if begins_with_gap {
@@ -336,6 +341,7 @@ impl Links {
         self.end_recording();
         self.poll_links(bridge, now);
         self.begin_recording(bridge, now);
+        // To *stage* is to hand a round's messages to the rooms, which store and then publish them.
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }
@@ -488,6 +494,7 @@ pub(super) fn fault_subject(name: &str) -> String {
 /// Clears the retain flag of the messages that would exceed a leaf's quota, and reports a fault for them.
 fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
     let mut values = None;
+    // Once loaded, `values` has the subject's hash and the size of each retained message of this leaf.
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
         let values = values.get_or_insert_with(|| bridge.retained_of(far));
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());

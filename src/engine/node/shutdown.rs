@@ -82,9 +82,9 @@ impl Node {
 
     /// Saves the state, says goodbye, closes all connections, and notifies the frontends.
     ///
-    /// This takes [`GOODBYE`], or as long as the router needs to release its port mappings. After a `quit`
-    /// command the node first waits until its messages have arrived. It also does so, for a shorter time, if
-    /// the MQTT server has delayed the shutdown.
+    /// This takes [`GOODBYE`], or as long as the home's router needs to release the port mappings. After a
+    /// `quit` command the node first waits until its messages have arrived. It also does so, for a shorter
+    /// time, if the MQTT server has delayed the shutdown.
     pub(super) async fn end(mut self) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
@@ -140,6 +140,7 @@ impl Node {
         let end = Instant::now() + timeout;
         let mut pings = 0;
         while Instant::now() < end {
+            // `is_checked` says that no pings are pending, and `follow_messages` sends a round of them.
             if !self.swarm.behaviour().mesh.has_unsent() && self.connections.is_checked() {
                 if pings == 2 {
                     return;

@@ -44,12 +44,13 @@ use self::{express::CopyCounters, places::PlaceCounts};
 use super::limits;
 use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES};
 
-/// Credit and acknowledgements are returned in steps of a quarter of the window, or of this many bytes if
-/// that is less.
+/// Credit is returned, and acknowledgements are requested, in steps of `min(window / 4, TUNNEL_STEP_BYTES)`.
+/// A *window* limits the bytes that are under way: unacknowledged in the log, or granted and unread in a
+/// channel.
 const TUNNEL_STEP_BYTES: usize = 128 * 1024;
 
-/// Number of bytes that may wait for a tunnel's stream, unless a quarter of the bytes in flight is more. They
-/// take 26 ms at 10 Mbit/s.
+/// Up to `max(TUNNEL_QUEUE_BYTES, bytes in flight / 4)` bytes may wait to be written to a tunnel's stream.
+/// 32 KiB take 26 ms at 10 Mbit/s.
 const TUNNEL_QUEUE_BYTES: usize = 32 * 1024;
 
 const DATA: u8 = 0;
@@ -84,7 +85,7 @@ pub(super) struct Session<E> {
     other: Option<SessionId>,
     pub(super) log: SendLog,
     pub(super) channels: Vec<(Channel, Option<E>)>,
-    /// The number of channels that each end takes.
+    /// The number of channels that each end accepts at once.
     places: PlaceCounts,
     next_channel: u32,
     /// The number of bytes received from the other end's current session.
@@ -210,6 +211,7 @@ impl<E> Session<E> {
     pub(super) fn receive(&mut self, mut bytes: &[u8]) -> Result<(), Reason> {
         while let [byte, ..] = bytes {
             let (id, missing) = self.data;
+            // Take the rest of a data frame's payload in one piece, and anything else byte by byte.
             let (taken, rest) = bytes.split_at(missing.min(bytes.len()).max(1));
             self.received = self.received.wrapping_add(taken.len() as u32);
             bytes = rest;
@@ -225,6 +227,8 @@ impl<E> Session<E> {
                 channel.take(new)?;
             }
         }
+        // Only a peer that sends requests and never acknowledges can fill the log this far. `Unsupported`
+        // also stands for a violation of the protocol.
         if self.log.bytes.len() > limits::TUNNEL_LOG_BYTES { Err(Reason::Unsupported) } else { Ok(()) }
     }
 
@@ -280,8 +284,10 @@ impl<E> Session<E> {
 }
 
 impl SendLog {
-    /// Sets the maximum window from `free`, the bytes that are left for all tunnels. Large windows share the
-    /// first half of the total, small ones the next quarter, and the rest is for new channels.
+    /// Sets the maximum window from `free`, the part of `TUNNEL_BYTES` (8 MiB for all tunnels) that is
+    /// unused. The window is `max(free - 4 MiB, (free - 2 MiB) / 16)`, within its fixed bounds. So large
+    /// windows share the first half of the total, small ones the next quarter, and the rest is for new
+    /// channels.
     pub(super) fn set_window_from_free_bytes(&mut self, free: usize) {
         self.max_window = (free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16)
             .max(free.saturating_sub(limits::TUNNEL_BYTES / 2))
@@ -289,8 +295,8 @@ impl SendLog {
     }
 
     /// Lowers the maximum window to what the process can afford. `window` is the size of one window that its
-    /// memory allows, and all tunnels hold `total_bytes`. Together they may hold two such windows, and beyond
-    /// that an eighth of one for each channel.
+    /// memory allows, and all tunnels hold `total_bytes`. The limit is what is left of two such windows,
+    /// `2 * window - total_bytes`, but at least `window / 8` and at most `window`.
     pub(super) fn limit(&mut self, window: usize, total_bytes: usize) {
         let left = window.saturating_mul(2).saturating_sub(total_bytes).clamp(window / 8, window);
         self.max_window = self.max_window.min(left.max(limits::TUNNEL_WINDOW));
@@ -487,7 +493,8 @@ fn find<E>(channels: &mut [(Channel, E)], id: u32) -> Option<&mut Channel> {
         .find(|channel| channel.id == id && channel.reset.is_none() && !channel.is_waiting())
 }
 
-/// Appends to a ring buffer. A ring touches all of its memory, so it grows by a quarter rather than doubling.
+/// Appends to a ring buffer. A ring cycles through its whole capacity, so spare capacity costs real memory.
+/// It therefore grows by a quarter rather than doubling.
 fn append(queue: &mut VecDeque<u8>, bytes: &[u8]) {
     if queue.capacity() - queue.len() < bytes.len() {
         queue.reserve_exact(bytes.len().max(queue.len() / 4));

@@ -50,6 +50,7 @@ impl Router {
     /// Records a message in its author's [`Cadence`]. If the message is periodic, returns when the previous
     /// burst began.
     pub(super) fn previous_burst(&mut self, entry: &StoredMessage) -> Option<Instant> {
+        // A route is what the trees record for one author in one topic.
         self.routes.iter_mut().find(|route| route.carries(entry))?.cadence.on_message(entry.at)
     }
 
@@ -80,6 +81,7 @@ impl Peer {
         let is_first = self.branch.notes.is_empty();
         let due =
             if is_first { Some(entry.at + limits::MAX_NOTE_DEFERRAL) } else { self.branch.deferred_until };
+        // `false` selects an announcement instead of a push. The result says whether notes are waiting now.
         if self.push_or_announce(entry, false, topics) {
             self.branch.deferred_until = due;
         }

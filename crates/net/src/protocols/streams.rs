@@ -135,7 +135,8 @@ impl Control {
     }
 
     /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream.
-    /// `share` is the number of streams that may wait for one peer.
+    /// `share` is the number of streams from one peer that may wait to be accepted. The queue for all peers
+    /// grows in proportion: it has `INBOUND_STREAMS` slots if `share` is `STREAMS_PER_PEER`.
     pub(super) fn offer(&self, name: StreamProtocol, signal: Waker, share: usize) {
         self.withdraw(&name);
         let mut waiting = Slots::new(limits::INBOUND_STREAMS * share / limits::STREAMS_PER_PEER);
@@ -196,8 +197,8 @@ impl Behaviour {
         self.control.offers.lock().named.insert(peer);
     }
 
-    /// Sets the record of dials by name, so that such peers are charged to the network of the address that
-    /// answered.
+    /// Sets the table of the IP addresses that answered dials of DNS names. A peer that was dialled by name
+    /// counts towards the per-network limits of that address.
     pub fn set_resolved_names(&mut self, resolved: ResolvedNames) {
         self.resolved = resolved;
     }
@@ -291,8 +292,8 @@ impl Handler {
         let origin =
             if offers.named.contains(&self.peer) { None } else { self.next_hop.origin(&offers.networks) };
         let caller = Caller { peer: self.peer, origin };
-        // If the protocol is not offered any more, or its streams are not accepted as fast as they come, the peer notices
-        // that this one is dropped.
+        // The stream is dropped if its protocol is not offered any more, or if the queue has no slot for it.
+        // The peer notices that, so it needs no other answer.
         let Some(offer) = offers.find(name) else { return };
         match offer.waiting.take(caller, stream, limits::STREAM_PATIENCE, Instant::now()) {
             Some(_) => {

@@ -34,8 +34,8 @@ pub(in crate::app::frontend) fn encode_with_joined_batches(event: &Event) -> Opt
     }
 }
 
-/// Encodes one line for each message of an event. `end` is the position after the last message. If
-/// `joins_batches`, a batch becomes a single line where possible.
+/// Encodes the messages of an event as lines of JSON, one for each line of a batch. `end` is the position
+/// after the last message. If `joins_batches`, a batch becomes a single line of JSON where possible.
 pub(super) fn encode_messages(event: &Event, end: Option<&Step>, joins_batches: bool) -> String {
     let (name, messages) = match event {
         Event::Message(message) | Event::Data(message) => ("message", std::slice::from_ref(message)),

@@ -18,26 +18,27 @@ use super::{ALPHABET, DIGITS, GROUP, GROUP_LENGTHS, RecoveryCode};
 /// Number of digits in a [`Head`]: as many as fit into 64 bits.
 const HEAD_DIGITS: usize = 12;
 
-/// Minimum number of letters after F in a candidate. A code has 28 on average, and one in 7 million has fewer
-/// than this. Numbers and hashes have none.
+/// Minimum number of letters after F in a *candidate*, a passage whose checksum is tested. A code has 28 on
+/// average, and one in 7 million has fewer than this. Numbers and hashes have none.
 const MIN_NON_HEX_LETTERS: u32 = 10;
 
 /// Minimum number of distinct digits in a candidate. A code has 27 on average, and one in 7 million has fewer
 /// than this.
 const MIN_DISTINCT_DIGITS: u32 = 18;
 
-/// A candidate with uneven groups needs one letter next to a numeral for this many pairs of adjacent
-/// characters. In a code every third pair is mixed, whereas logs keep words and numbers apart.
+/// In a candidate whose words differ in length, at least one in this many pairs of adjacent digits must be
+/// *mixed*: a letter and a numeral. In a code every third pair is, whereas logs keep words and numbers apart.
 const PAIRS_PER_MIXED: usize = 16;
 
 /// Length from which a word may be base32 or base64. People copy a code in shorter groups, or as it is
 /// written.
 const ENCODED_WORD_CHARS: usize = 2 * GROUP;
 
-/// Size of the ring buffer: a code's length, rounded up to the width of a mask.
+/// Size of the ring buffer: a code's length, rounded up to the width of the bit masks in `Scanner`.
 const RING: usize = u64::BITS as usize;
 
-/// The bit of a mask for the first digit of a code that ends at the latest one.
+/// The bit of a mask that stands for the first digit of the latest passage. So `mask % (2 * FIRST_DIGIT_BIT)`
+/// keeps only the bits of that passage.
 const FIRST_DIGIT_BIT: u64 = 1 << (DIGITS - 1);
 
 /// The entry in [`VALUES`] for a byte that may separate the groups of a code. Digits have lower values.
@@ -126,6 +127,7 @@ impl Scanner {
     /// the very end of `bytes` may be detected only with the next separator.
     pub(crate) fn feed(&mut self, bytes: &[u8], heads: &[Head]) -> Vec<u64> {
         let mut ends = Vec::new();
+        // A quick filter: bit `n` is set if the lowest six bits of some head have the value `n`.
         let last_bits = heads.iter().fold(0u64, |set, head| set | 1 << (head.0 % 64));
         let mut at = 0;
         while at < bytes.len() {
@@ -139,6 +141,7 @@ impl Scanner {
                 continue;
             }
             at += 1;
+            // U is no digit, but as a letter it does not end a word.
             let is_letter = matches!(byte, b'U' | b'u');
             if self.word_starts & FIRST_DIGIT_BIT != 0 && !is_letter {
                 let fills_lines =
@@ -175,6 +178,7 @@ impl Scanner {
             let value = u64::from(VALUES[bytes[count] as usize]);
             ring[(first + count) % RING] = bytes[count];
             values = values << 5 | value;
+            // `value >> 4` is 1 for the values 16 to 31, which are the letters after F.
             non_hex = non_hex << 1 | value >> 4;
             count += 1;
             if last_bits >> (values % 64) & 1 != 0 {
@@ -206,7 +210,8 @@ impl Scanner {
             starts >>= length;
             lengths |= 1 << length;
         }
-        // Line breaks may cut the usual groups anywhere.
+        // Reject words of many different lengths, unless none is longer than a group: line breaks may cut the
+        // usual groups anywhere.
         if !fills_lines && lengths.count_ones() > GROUP_LENGTHS && lengths >> (GROUP + 1) != 0 {
             return false;
         }
@@ -220,17 +225,20 @@ impl Scanner {
         for (at, &byte) in passage.iter().enumerate() {
             let value = VALUES[usize::from(byte)];
             seen |= 1 << value;
+            // If this digit does not begin a word, it forms a pair with the one before.
             if self.word_starts & FIRST_DIGIT_BIT >> at == 0 {
                 let before = passage[at - 1];
                 pairs += 1;
                 mixed += usize::from(before.is_ascii_digit() != byte.is_ascii_digit());
-                // The letters for 0 and 1 are written in either case.
+                // People write O, I and L for 0 and 1 in either case, so pairs with those values do not
+                // count.
                 let is_plain = value.min(VALUES[usize::from(before)]) > 1;
                 capitals += usize::from(is_plain && before.is_ascii_lowercase() && byte.is_ascii_uppercase());
             }
         }
         let has_any = |set: &[u8]| passage.iter().any(|byte| set.contains(byte));
-        // Base64 mixes the cases, and base32 of RFC 4648 has the letters that a code lacks in place of four numerals.
+        // Base64 mixes the cases. The base32 of RFC 4648 lacks 0, 1, 8 and 9, and has I, L and O, which a
+        // code as warren writes it lacks.
         let is_encoded = || capitals > 1 || !has_any(b"0189") && has_any(b"ILOilo");
         seen.count_ones() >= MIN_DISTINCT_DIGITS
             && (lengths.count_ones() == 1 || mixed >= pairs / PAIRS_PER_MIXED)

@@ -27,10 +27,10 @@ pub(crate) struct Header {
     pub(crate) run_age: u64,
     /// Milliseconds since the run's latest line, or 0 if not stated. Lines never state it, to save bytes.
     pub(crate) pause: u64,
-    /// Seconds by which the timestamp is ahead of the time to show.
+    /// Seconds by which the timestamp is ahead of the time that readers are shown.
     pub(crate) lead: u32,
-    /// Whether the author took that time from its neighbours. Such a time cannot confirm another node's
-    /// clock.
+    /// Whether the author took the shown time from its neighbours rather than from its own clock. Such a time
+    /// cannot confirm another node's clock.
     pub(crate) is_borrowed: bool,
     /// Liveness challenges and their answers, as `replay/echoes.rs` encodes them.
     pub(crate) echoes: Vec<u8>,
@@ -92,6 +92,7 @@ impl Unverified {
 
     pub(crate) fn header(&self) -> Header {
         let content = &self.content;
+        // In an announcement (kind 3), the `retain` flag means that the author is an MQTT broker.
         Header {
             place: SequenceNumber::decode(&content.place),
             run_age: content.run_age,

@@ -1,12 +1,9 @@
 //! Queries for a room's history, and their results. Readers and exchanges send them. The history in memory
 //! and the database answer the same queries.
 //!
-//! An *exchange* is one stream on which two neighbours compare their histories of a room. It covers a
-//! *window* of timestamps, on *terms* that say how much history the peer can keep. An *entry* is a stored
-//! message, and its *envelope* is its signed data, which can carry several lines. A *run* is the series of
-//! messages (*lines*) that an author numbers from 0 after a start. An *offset* is a position in a room's
-//! *log*, which has the room's messages in the order of their delivery. The *shown time* of a message is the
-//! time that readers see. Its timestamp may be ahead of that.
+//! An *exchange* is one stream on which two neighbours compare their histories of a room. An *entry* is a
+//! stored message, and its *envelope* is its signed data, which can carry several *lines* (texts or
+//! payloads). A *run* is the series of lines that an author numbers from 0 after a start.
 
 use std::ops::Range;
 
@@ -26,13 +23,15 @@ use crate::base::model::{MessageId, Timestamp, dating::Steady};
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
     /// A page of the entries that have a line with this offset or a later one, in the order of their offsets.
+    /// An *offset* is a position in the room's log, which has the messages in the order of their delivery.
     FromOffset(u64),
     /// A page of the entries before this shown time, timestamp and ID, the latest first. `is_chat` restricts
     /// it to [`Class::Chat`](super::Class::Chat).
+    /// The *shown time* is the time that readers see. The timestamp may be ahead of it.
     Page { before: (u64, Timestamp, MessageId), is_chat: bool },
-    /// A page of the runs that have had a new message since the room's count of arrivals was `after`
-    /// (`last_change`), and whose latest line was written at or after `since` (`last_written_at`). If there are more, the
-    /// page has those with the lowest `last_change`.
+    /// A page of the runs with `last_change > after` and `last_written_at >= since`. A run's `last_change` is
+    /// how many numbered messages had arrived in the room with the run's latest one. If more runs match than
+    /// fit, the page has those with the lowest `last_change`.
     Changed { after: u64, since: Steady },
     /// The runs with these IDs. Unknown ones are left out.
     Runs(Vec<RunId>),
@@ -40,9 +39,12 @@ pub(crate) enum Query {
     /// The result ends before it exceeds `max_bytes` bytes or [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW)
     /// entries.
     Lines { wants: Vec<Want>, after: Timestamp, max_bytes: usize },
-    /// The entries of a window that fit its terms, as `log/comparing.rs` selects them, sorted by timestamp
-    /// and ID. The result ends early if they are too many, or have more than `max_bytes` bytes. `only_unnumbered` selects
-    /// only unnumbered entries, regardless of the budget: the rest after a comparison by numbers.
+    /// The entries of a *window*, the range of timestamps that an exchange covers, sorted by timestamp and
+    /// ID. `log/comparing.rs` selects those that fit its *terms*, which say how much history the peer can
+    /// keep. The result ends early if they are too many, or have more than `max_bytes` bytes.
+    ///
+    /// `only_unnumbered` selects only the entries that belong to no run, regardless of the budget in the
+    /// terms. They are what remains to be compared after the runs were compared by their line numbers.
     Window { window: Window, max_bytes: usize, only_unnumbered: bool },
 }
 

@@ -1,5 +1,6 @@
-//! The versions of retained values, which decide between two values of a subject. `rivals.rs` applies these
-//! rules.
+//! The versions of retained values, which decide between two values of a subject. A *retained value* is the
+//! message that members keep as the current one of its *subject*, a label such as `kitchen/temp`. `rivals.rs`
+//! applies these rules.
 //!
 //! A value's **version** is the time at which it was written, or just above the version of the value that its
 //! writer had seen, if that is greater. So each subject has a hybrid logical clock. The greater version wins,
@@ -9,12 +10,9 @@
 //! - A fixed range of versions would have a greatest one, which nobody could replace. So the range ends at
 //!   [`CEILING`] plus the present time. A value beyond that is **void**, and loses against any other. No
 //!   clock, however wrong, produces such a version.
-//! - 0.2 and 0.3 write no version, so the timestamp counts instead. As in those releases, a value far in the
-//!   future is void. They cannot exceed a version that is ahead of the time, so a later value from them
-//!   **inherits** that version.
-//!
-//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. A value's *envelope* is its signed data. Numbers such as 0.2 are releases of warren.
+//! - warren 0.2 and 0.3 write no version, so the timestamp counts instead. As in those releases, such a value
+//!   is void if it is far in the future. A timestamp cannot exceed a version that is ahead of the time, so a
+//!   later value from those releases **inherits** the version of the value that it replaces.
 
 use crate::base::model::Timestamp;
 
@@ -26,13 +24,14 @@ pub(super) const LATEST: u64 = 1 << 62;
 pub(super) const CEILING: u64 = 1 << 63;
 
 /// The version of a retained value. It counts two steps for each step of a [`Timestamp`]. It is even if the
-/// envelope states it, and odd if it was derived from the timestamp or inherited. 0 means no version.
+/// value's *envelope* (its signed data) states it, and odd if it was derived from the timestamp or inherited.
+/// 0 means no version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(pub(crate) u64);
 
 impl Version {
-    /// Returns the version of a value with the timestamp `stamp`, whose envelope states the version `stated`,
-    /// or 0.
+    /// Returns the version of a value with the timestamp `stamp`. `stated` is the version in its envelope,
+    /// which is 0 if the envelope states none.
     pub(crate) fn of(stamp: Timestamp, stated: Version) -> Self {
         Version(if stated.0 == 0 { Self::at(stamp).0 | 1 } else { stated.0 & !1 })
     }

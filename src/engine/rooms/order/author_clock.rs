@@ -1,5 +1,6 @@
-//! Estimates an author's clock from its live messages. The estimate gives the age of a message, however wrong
-//! either node's clock is. In doubt, a message counts as younger. This module takes the time as an argument.
+//! Estimates an author's clock from its *live* messages, those that come by gossip. The estimate gives the
+//! age of a message, however wrong either node's clock is. In doubt, a message counts as younger. This module
+//! reads no clock itself.
 //!
 //! Gossip can also deliver old messages, which were queued while a connection was replaced. Those arrive in
 //! one burst. If messages keep arriving late, the link is slow or the author's clock was set back, and the
@@ -41,7 +42,8 @@ impl AuthorClock {
     pub(super) fn on_live(&mut self, time: Timestamp, now: Instant) {
         let (before, estimated_at) = self.reading.unwrap_or((time, now));
         let expected = before.ahead(now - estimated_at);
-        // The message with the least delay gives the best estimate, until the clock has drifted.
+        // The message with the least delay gives the best estimate, so keep the later of the two times. The
+        // old estimate first loses the allowed drift, so that it can follow a slow clock.
         let mut reading = expected.back((now - estimated_at) / DRIFT_DIVISOR).max(time);
         let is_late = reading > time.ahead(LATE_THRESHOLD);
         if is_late {
@@ -52,6 +54,8 @@ impl AuthorClock {
         if should_reset {
             reading = time;
         }
+        // A timestamp with a logical counter may follow another member's faster clock, so it must not move
+        // the estimate forward.
         let has_counter = time != Timestamp::from_ms(time.ms());
         if has_counter {
             reading = reading.min(expected);

@@ -12,7 +12,8 @@ use super::{lineage::Lineage, notice::State};
 /// The owners of a room at one moment.
 pub(super) struct Ownership {
     owners: Vec<PeerId>,
-    /// The owners' key that the last recovery before the notice has made, or `None` if there was no recovery.
+    /// The public owners' key that the latest recovery before the notice has introduced, or `None` if there
+    /// was no recovery. The *owners' key* is the key that all owners share, and that signs the notices.
     recovery: Option<Vec<u8>>,
     /// Whether this node knows the link of the room's recovery code, or the room has no code. Otherwise the
     /// node may learn of old recoveries later, and must not report them as new.

@@ -1,6 +1,6 @@
 //! Answers a waiting client, such as `warren pub`, once the *neighbours* (the connected members) have got its
 //! *lines* (messages) or are known not to. This node numbers its lines from 0 in each *run*, which begins at
-//! a start. A *gap* is a range of lines that a neighbour has given up waiting for.
+//! a start.
 //!
 //! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads
 //! again, an *exchange* of histories sends it the dropped lines, and the client's answer waits for the
@@ -30,8 +30,8 @@ use crate::{
 /// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
-    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a member that
-    /// stays or reads has their lines.
+    /// Confirmations in rooms where this node only sends, so that nobody can fetch its lines once it has
+    /// left. They move to `confirmations` once a member that stays in the room or reads there has the lines.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
     /// The lagging neighbours, at most [`limits::LAGGING_NEIGHBOURS`] for each joined room.
@@ -52,7 +52,7 @@ struct Confirmation {
 struct Lagging {
     room: Room,
     peer: PeerId,
-    /// A time before which no dropped message was written.
+    /// All dropped messages were written at or after this time.
     dropped_since: Timestamp,
     state: State,
     /// When the neighbour last made progress.
@@ -68,8 +68,8 @@ enum State {
     Stalled,
     /// The neighbour reads again, but may lack lines of this node before this number.
     Behind(u32),
-    /// The neighbour has delivered or given up all those lines. Its latest gap ends at `gap_end`, which is 0
-    /// without a gap.
+    /// The neighbour has delivered or given up all lines before the number in `Behind`. A *gap* is a range of
+    /// lines that it has given up waiting for. Its latest gap ends at `gap_end`, which is 0 without a gap.
     Passed { gap_end: u32 },
 }
 
@@ -133,8 +133,9 @@ impl Confirmations {
         self.lagging.extract_if(.., |other| other.room == *room && other.peer == *peer).next()
     }
 
-    /// Updates a lagging neighbour after an exchange. A node with 0.2 reports no progress, so it has caught
-    /// up when an exchange had nothing to send to it.
+    /// Updates a lagging neighbour after an exchange. A node with warren 0.2 reports no progress, so it
+    /// counts as caught up when an exchange ends without `has_pushed`, the flag that it may still lack
+    /// messages.
     pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
         let is_match = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
         let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
@@ -146,7 +147,8 @@ impl Confirmations {
             lagging.passed_lines = passed_lines;
             lagging.last_progress = shared.clocks.now();
         }
-        // Only a neighbour with 0.2 sends no terms.
+        // Only a neighbour with 0.2 sends no terms, which say how much history it can keep. `sweep` is set if
+        // this node began the exchange.
         let is_done = if ended.window.terms.is_some() { passed_lines >= until } else { !ended.has_pushed };
         if is_done && ended.result.is_ok() && ended.sweep.is_some() {
             lagging.state = State::Passed { gap_end: progress.gap_end };
@@ -164,6 +166,7 @@ impl Confirmations {
         let now = shared.clocks.now();
         for lagging in &mut self.lagging {
             let room = &lagging.room;
+            // A sweep is a series of exchanges, here over the time since the first dropped message.
             let sweep = Sweep::since(lagging.dropped_since);
             let peer = lagging.peer;
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
@@ -213,8 +216,8 @@ impl Confirmations {
                 State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || shared.clocks.now() >= lagging.last_progress + limits::CONFIRM_PATIENCE => {
-                    // A member waits longer than this before it gives up the lines that this node has
-                    // dropped.
+                    // The history may have dropped lines for lack of space. The neighbour waits longer than
+                    // this confirmation before it gives those up, so its state does not show the loss yet.
                     let has_dropped =
                         shared.log.extent(room).whole_since_ms > Some(lagging.dropped_since.ms());
                     if has_dropped && lagging.state != State::Stalled {

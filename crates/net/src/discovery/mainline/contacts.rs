@@ -45,7 +45,8 @@ const MAINLINE_BURST: u32 = DATAGRAM_QUEUE as u32;
 /// Interval between queries once [`MAINLINE_BURST`] is spent.
 const MAINLINE_PACE: Duration = Duration::from_millis(20);
 
-/// Maximum number of remembered nodes that have answered, and of those that have not. Each takes 80 bytes.
+/// Maximum number of remembered nodes that have answered. As many again may be remembered that have not. Each
+/// takes 80 bytes.
 const MAINLINE_CONTACTS: usize = 192;
 
 /// Initial back-off for a node that has never answered. It doubles with each lost query, up to an hour.
@@ -101,8 +102,8 @@ struct Contact {
     misses: Option<u8>,
     /// Time of the latest answer or lost query.
     at: Instant,
-    /// Whether the node has answered a BEP 44 query. Other nodes, such as Transmission's, may ignore those
-    /// and still be alive.
+    /// Whether the node has answered a get or put of a value (BEP 44). Other nodes, such as Transmission's,
+    /// may ignore those queries and still be alive.
     knows_values: bool,
 }
 
@@ -248,7 +249,7 @@ impl Contacts {
     ) -> Option<Transaction> {
         let (of_one, of_all) = self.take_tokens(to, now)?;
         let transaction = *node_id::hash(&self.secret, &self.counts.queries.to_be_bytes()).first_chunk()?;
-        // The mark tells other warren nodes not to query this one, which answers no queries.
+        // A marked ID tells other warren nodes not to query this one, which answers no queries.
         let random = node_id::marked(node_id::hash(&self.secret, &[]));
         let own = self.own[usize::from(to.is_ipv6())].map_or(random, |ip| node_id::bound_to(ip, random));
         let bytes = query.encode(&own, &target, transaction);
@@ -256,6 +257,7 @@ impl Contacts {
             return None;
         }
         self.bucket = Some(of_all);
+        // A bucket is the time at which it is full again. Full ones need no entry.
         self.buckets.retain(|_, full| *full > now);
         rate_limit::store(&mut self.buckets, HEARSAY_NETWORKS, Prefix::of(to.ip(), 128), of_one);
         self.hearsay.on_sent(to.ip(), now);
@@ -295,10 +297,12 @@ impl Contacts {
             }
             self.pending.remove(0);
             let old = self.known.get(&to).copied().unwrap_or(Contact::new(None, None, sent));
+            // A node that answered its latest query may merely lack BEP 44, so a lost get or put is no miss.
             let is_ignored = is_of_values && !old.knows_values && old.misses == Some(0);
             // Queries that were under way together count once.
             if old.at <= sent && !is_ignored {
-                // A node from the file counts as two misses at once, since it has had time to disappear.
+                // `first` applies if `misses` is `None`. For a node from the cache file, which has an ID, the
+                // first lost query counts as two, since the node has had time to disappear.
                 let first = 1 + u8::from(old.id.is_some());
                 let misses = old.misses.map_or(first, |misses| misses.saturating_add(1));
                 self.remember(to, Contact { misses: Some(misses), at: now, ..old });

@@ -85,6 +85,7 @@ impl Listener {
         self.uplink_listeners.clear();
         for exit in &uplinks {
             let addr = (exit.ip, self.bound.port()).into();
+            // `true` is `shared`: the wildcard listener has this port already.
             let bound = Self::bind(
                 addr,
                 limits::TCP_LISTEN_BACKLOG,
@@ -120,6 +121,7 @@ impl Listener {
                 if refused < limits::TCP_ACCEPT_SKIPS {
                     continue;
                 }
+                // Yield, so that a flood of refused connections does not hold up other tasks.
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }

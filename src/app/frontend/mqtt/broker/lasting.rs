@@ -1,16 +1,16 @@
 //! Encodes and decodes the record in which sessions survive a clean restart. `stored.rs` keeps the record in
 //! a file.
 //!
-//! The record includes the broker's *cursor*, which says how far the sessions have got the room's messages. A
-//! session's *deferred* messages are those that did not fit into its queue, and that it has yet to read from
-//! the room. A *slot* is a place in the broker's table of sessions.
+//! The record includes the broker's *cursor*: the position in the room up to which messages have been passed
+//! to the sessions. A session's *deferred* messages are those that did not fit into its queue, and that it
+//! has yet to read from the room.
 //!
 //! ```text
 //! sessions = room, cursor, seconds since 1970, session*        fields as in `session/record.rs`
 //! ```
-//! The first session is a placeholder without a name, which version 0.3 treats as a free slot. Its expiry and
-//! will delay fields hold the `seconds` and the `boot` of a [`BootTime`]. Only version 0.3 reads the seconds
-//! since 1970.
+//! The first session is a placeholder without a name, which warren 0.3 treats as a free entry in its table of
+//! sessions. Its expiry and will delay fields hold the `seconds` and the `boot` of a [`BootTime`]: when the
+//! record was written, from which `restore` computes its age. Only warren 0.3 reads the seconds since 1970.
 //!
 //! Another such placeholder precedes each session that has deferred messages. Its user field holds the record
 //! of `session/deferred.rs`.
@@ -33,8 +33,8 @@ use crate::{
 
 impl Broker {
     /// Encodes all sessions, after trimming their queues to `max` bytes in all. No client may be connected.
-    /// `cursor` is how far the sessions have got the room's messages. Returns `None` if there are no
-    /// sessions.
+    /// `cursor` is the position in the room up to which messages have been passed to the sessions. Returns
+    /// `None` if there are no sessions.
     pub(in crate::app::frontend::mqtt) fn sessions_record(
         &mut self,
         room: &Room,
@@ -119,6 +119,7 @@ impl Broker {
         session.queue.permissions = self.users.permissions(&session.user, &session.name);
         session.device = Device::new(&session.name, session.will.as_deref(), self.now);
         self.sessions.push(session);
+        // Any counted work makes the server run another turn.
         self.work += 1;
     }
 

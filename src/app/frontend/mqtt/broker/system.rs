@@ -29,8 +29,8 @@ const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of other brokers of the room whose state is published under `$SYS`.
 const MAX_OTHER_BROKERS: usize = 64;
 
-/// Number of values under `$SYS` beyond which the state of a further bridge is dropped. Each has at most 400
-/// bytes.
+/// Number of values under `$SYS` beyond which the state of a further *bridge* is dropped. A bridge is a
+/// broker such as mosquitto that connects to this one as a client. Each value has at most 400 bytes.
 const MAX_SYSTEM_VALUES: usize = 256;
 
 /// The names of the statistics under `$SYS/broker/`: first those of `Counts` in their order, and then those
@@ -135,8 +135,8 @@ impl Broker {
         }
     }
 
-    /// Publishes the changes in the states of the links. The topic of a link that is gone turns 0, and is
-    /// then deleted.
+    /// Publishes the changes in the states of the links. A link that is gone first gets the payload `0`
+    /// (down) if it was up, and its topic is then deleted.
     pub(in crate::app::frontend::mqtt) fn on_links(&mut self, mut links: Vec<LinkState>) {
         links.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
         links.shrink_to_fit();
@@ -177,6 +177,8 @@ impl Broker {
             subscriptions += session.subscriptions.iter().count();
         }
         let retained = self.retained.count();
+        // In the order of `STATISTICS`, where two counts have two names each: `connected` and `active`, and
+        // `disconnected` and `inactive`.
         let gauges = [
             connected,
             connected,
@@ -205,6 +207,7 @@ impl Broker {
     /// deletes the retained message.
     pub(super) fn set_system(&mut self, subject: &str, bytes: &[u8], qos: u8) {
         let values = &mut self.system.values;
+        // Count the search below towards the work that bounds one turn of the server.
         self.work += values.len();
         if let Some(at) = values.iter().position(|value| value.topic == subject) {
             if values[at].payload == bytes {

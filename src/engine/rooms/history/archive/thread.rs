@@ -124,8 +124,8 @@ impl Thread {
                 self.on_answer();
                 return Some(done);
             }
-            // The timer of the first check may have been started for an earlier job, so that check is not
-            // counted.
+            // The timer of the first check may have been started for an earlier job. The test below therefore
+            // uses `>`, which allows one check more than `max_checks`.
             self.check_timer = None;
             self.missed_checks += 1;
             if self.missed_checks > max_checks {

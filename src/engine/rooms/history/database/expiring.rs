@@ -2,12 +2,8 @@
 //! steps, since everything that a transaction removes passes through the write-ahead log.
 //!
 //! A room is *forgotten* once the user has left it. A *denied* author is one whose messages this node
-//! refuses, and an *envelope* is the signed data of a message. A *run* is the series of messages (*lines*)
-//! that an author numbers from 0 after a start. A *retained value* is the message that members keep as the
-//! current one of its *subject*, a label such as `kitchen/temp`. The *steady time* is this node's count of
-//! the milliseconds for which it has been running. The *books* are the database's options and counters, with
-//! a *tally* for each room. A *share* is the messages of one class (chat, data or deletions) of one author.
-//! `seq` is the primary key of a message's row.
+//! refuses, and an *envelope* is the signed data of a message. The *books* are the database's options and
+//! counters, with a *tally* for each room.
 
 use std::time::Duration;
 
@@ -23,14 +19,18 @@ use crate::{
     engine::rooms::history::record::Tidy,
 };
 
-/// How long the record of a run outlives its messages: three times as long as 0.3 can keep them.
+/// How long the record of a run outlives its messages: three times as long as warren 0.3 can keep them. A
+/// *run* is the series of messages that an author numbers from 0 after a start.
 const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// The limit of expiry, by the steady clock and by the wall clock. A message that arrived before either time
 /// has expired.
 #[derive(Clone, Copy)]
 struct Horizon {
+    /// By this node's count of the milliseconds for which it has been running.
     steady: Steady,
+    /// In milliseconds since 1970. `i64::MIN`, so that nothing expires by it, unless another clock confirms
+    /// this node's.
     wall_ms: i64,
 }
 
@@ -67,6 +67,7 @@ impl Work<'_> {
                 self.purge(room)?;
             }
         }
+        // The second result of `measure` is the size of the used pages.
         let exceeds_limit = self.space.measure(&self.sql)?.1 > self.space.bound;
         if self.prune_runs(long_ago)? || self.space.shrink(&self.sql)? {
             return Ok(true);
@@ -76,15 +77,18 @@ impl Work<'_> {
 
     /// Removes some expired messages of a room. Returns whether there were any.
     fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
+        // Some rooms keep their chat beyond the age limit, unless the user has set that limit with `--keep`.
         let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
         let tally = self.books.edit(room);
+        // Forget the evictions once all evicted messages would have expired anyway.
         if !keeps_chat && tally.evicted_arrival < horizon.steady {
             tally.evicted_ms = None;
             tally.unnumbered = None;
         }
         let mut expired = Vec::new();
         let max_rows = self.space.step_rows();
-        // A lane is a range of `seq` whose messages expire by the same rules, and so in the order of `seq`.
+        // `seq` is the primary key of a message's row. A lane is a range of `seq` whose messages expire by
+        // the same rules, and so in the order of `seq`.
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
             let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
             let start = lane_start(room, lane);
@@ -102,7 +106,8 @@ impl Work<'_> {
         Ok(!expired.is_empty())
     }
 
-    /// Removes some expired retained values of a room. Returns whether there were any.
+    /// Removes some expired retained values of a room. Returns whether there were any. A *retained value* is
+    /// the message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
     fn expire_retained(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let text =
             "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND (arrived < ? OR wall < ?)";
@@ -169,7 +174,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes some envelopes of the share that was denied last.
+    /// Removes some envelopes of the share that was denied last. A *share* is the messages of one class
+    /// (chat, data or deletions) of one author.
     pub(super) fn remove_denied_data(&mut self, room: RoomId) -> Result<()> {
         let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
@@ -196,9 +202,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes the messages with these `seq` until a step is full, but at least one. An eviction passes
-    /// `written_by_ms`, the latest shown time at which they can have been written. The history then counts as
-    /// complete only after them.
+    /// Removes the messages with these `seq` until a step is full, but at least one. An *eviction*, which is
+    /// a removal for lack of space, passes `written_by_ms`: the latest time at which they can have been
+    /// written, as readers see it. The history then counts as complete only after them.
     pub(super) fn remove(
         &mut self,
         room: RoomId,
@@ -213,10 +219,12 @@ impl Work<'_> {
                 self.sql.first(text, &[seq], numbers_of)?.ok_or(Failure::Damaged)?;
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
             self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
+            // Without its lowest two bits, a share's ID is that of its author.
             runs.push([room, id & !0b11, run]);
             if let Some(written_by_ms) = written_by_ms {
                 let shown = shown.min(written_by_ms);
                 let tally = self.books.edit(room);
+                // An author's *floor* is the time of its latest evicted message that has no run (`run == 0`).
                 let floors = tally.unnumbered.get_or_insert(tally.shared_floor());
                 if run == 0 {
                     floors.raise(((id & !0b11) as u64, 0), shown);

@@ -4,10 +4,7 @@
 //! Removing an owner needs a *succession*, which replaces the owners' shared key. A *head* is an owners' key
 //! that has not been replaced. `docs/design/succession.md` has the rules.
 //!
-//! The *lineage* is the chain of the owners' keys. A *fork* is a notice that has lost against a concurrent
-//! one. A *newcomer*, or *guest*, has joined with an invitation, and waits for a notice to list it. A
-//! *keeper* stores the room's messages but cannot read them. A *thief* is whoever has stolen an owner's key
-//! or the recovery code.
+//! A *newcomer*, or *guest*, has joined with an invitation, and waits for a notice to list it.
 
 use libp2p::PeerId;
 use prost::Message as _;
@@ -38,8 +35,8 @@ use crate::{
     },
 };
 
-/// Timestamps from this one on are about 4,000 years ahead. Only a thief writes them, in order to keep any
-/// later change from following.
+/// Timestamps from this one on are about 4,000 years ahead. Only a *thief*, who has stolen an owner's key or
+/// the recovery code, writes them: a later change would need an even greater timestamp.
 const FAR_FUTURE: u64 = 1 << 63;
 
 /// The next notice of a room, while it is being prepared.
@@ -49,6 +46,7 @@ pub(crate) struct Amendment<'a> {
     own: &'a Identity,
     /// The members and invitations, with the changes so far.
     state: State,
+    /// The chain of the owners' keys, with the changes so far.
     lineage: Lineage,
     /// The secret of the new owners' key, if the room gets one.
     successor: Option<Zeroizing<KeyBytes>>,
@@ -80,7 +78,9 @@ impl Access {
         Ok(amendment.sign()?.map(|issued| issued.notice))
     }
 
-    /// Starts an amendment, which already merges the forks and lists the newcomers.
+    /// Starts an amendment, which already lists the newcomers and merges the *forks*: the notices that have
+    /// lost against a concurrent one. Fails on a *keeper*, which stores the room's messages but cannot read
+    /// them.
     pub(in crate::engine::rooms::private) fn amend<'a>(
         &'a self,
         own: &'a Identity,
@@ -158,7 +158,7 @@ impl Access {
     }
 
     /// Returns a notice that only changes when invitations expire, or `None` if `new_end` applies to no open
-    /// one.
+    /// one. It is also `None` if this node is no owner, or has a `hold`: a reason not to write at present.
     fn move_expiries(
         &self,
         time: Timestamp,
@@ -256,6 +256,7 @@ impl Amendment<'_> {
         }
         let Some(member) = self.state.entry_mut(&peer.to_bytes()) else { return };
         member.remove(self.time.bits());
+        // `via` is the number of the invitation that has admitted the device.
         let via = member.via;
         let name = member.name.parse::<RosterName>();
         self.close(&|invited| {
@@ -264,8 +265,8 @@ impl Amendment<'_> {
         });
     }
 
-    /// Names a device. If `name` has only a person or is taken, the nickname or the end of the peer ID
-    /// becomes the device's part of the name.
+    /// Names a device. A full name has the form `person/device`. If `name` has only a person or is taken, the
+    /// nickname or the end of the peer ID becomes the device's part of the name.
     pub(crate) fn name(&mut self, peer: &PeerId, name: &RosterName, nick: Option<Nick>) {
         let bytes = peer.to_bytes();
         let id = peer.to_base58();
@@ -317,6 +318,7 @@ impl Amendment<'_> {
         let key = self.change_owners_key(Zeroizing::new(random()?))?;
         self.lineage.recover(&self.access.id, code, &key)?;
         let peer = self.own.peer.to_bytes();
+        // `seal` is the public key for which secrets are encrypted to this member.
         let seal = PartyKeys::of_member(self.own, &self.access.id)?.seal_key().into();
         let listed = self.state.entry(&peer).cloned().unwrap_or_default();
         self.state.set_member(Member { peer, seal, is_owner: true, ..listed });
@@ -341,8 +343,8 @@ impl Amendment<'_> {
         Roster { recovery_key, ..self.access.roster_of(room, &self.state, &Default::default(), sightings) }
     }
 
-    /// Signs the notice, with a succession if an owner is removed or a dispute between heads ends. Returns
-    /// `None` if there is nothing to change.
+    /// Signs the notice, with a succession if an owner is removed or if there are several heads (a
+    /// *dispute*), which the new key then replaces. Returns `None` if there is nothing to change.
     pub(in crate::engine::rooms::private) fn issue(mut self) -> Result<Option<Issued>, Denied> {
         if self.successor.is_none() {
             let heads = self.access.head_secrets().ok_or(Denied::NotInvited)?;
@@ -418,7 +420,8 @@ impl Amendment<'_> {
             state.past.insert(0, keys.ring.present().secret().to_vec());
         }
         state.past.truncate(limits::PRIVATE_EPOCHS);
-        // Each owners' key counts epochs from 0, so that nobody can use up the numbers of its successor.
+        // An *epoch* numbers the room's keys. Each owners' key counts epochs from 0, so that nobody can use
+        // up the numbers of its successor.
         let epoch = if successor.is_some() { 0 } else { access.revision.epoch };
         let epoch = epoch.checked_add(needs_new_key.into()).ok_or(FrameError::Key)?;
         lineage.endorse(&access.id, &signer(**owner)?);
@@ -431,7 +434,8 @@ impl Amendment<'_> {
             Draft { room: &access.id, epoch, time, secret: &secret, owner, state }.issue()
         };
         let mut notice = issue(if is_lineage_complete { &lineage } else { &[] })?;
-        // A thief that fills both the roster and the lineage must not prevent its removal.
+        // A notice that is too large is issued without the lineage. Otherwise a thief could prevent its own
+        // removal by filling both the roster and the lineage.
         if notice.len() > limits::NOTICE_BYTES {
             notice = issue(&[])?;
         }

@@ -109,6 +109,7 @@ impl Codecs {
 
     /// Registers the abridger of a topic that was just subscribed to. `access` is `None` for a public room.
     pub(crate) fn register(&self, topic: Option<TopicId>, access: Option<&Access>, mesh: &Router) {
+        // `link::IS_BUILT` says whether this build can abridge.
         if link::IS_BUILT
             && !self.is_plain
             && let Some(name) = topic.and_then(|topic| mesh.name(topic))

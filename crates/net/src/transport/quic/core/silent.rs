@@ -65,8 +65,8 @@ impl SilentAddresses {
         self.0.push(address);
     }
 
-    /// Records that `from` has sent a datagram. Returns whether the address counted as silent, so that dials
-    /// to it may be restrained.
+    /// Records that `from` has sent a datagram, which ends its silence. Returns whether it was silent until
+    /// now, in which case dials under way may still have a restraint.
     pub(super) fn on_datagram(&mut self, from: SocketAddr) -> bool {
         let address = self.0.iter_mut().find(|address| address.misses > 0 && address.remote == from);
         address.is_some_and(|address| std::mem::take(&mut address.misses) >= limits::QUIC_SILENT_DIALS)

@@ -23,7 +23,8 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    /// Verifies the peer's certificate `leaf`. Fails unless `others`, the number of further ones, is 0.
+    /// Verifies `leaf`, the peer's own certificate. Fails unless `others`, the number of further certificates
+    /// in its chain, is 0.
     fn verify(&self, leaf: &[u8], others: usize, now: UnixTime) -> Result<(), CertificateError> {
         if others > 0 {
             return Err(CertificateError::Count(others + 1));
