@@ -1,11 +1,14 @@
 //! `/warren/pulse/1.0.0`: heartbeats, by which nodes with `--offline-after` detect a silent member within
 //! seconds.
 //!
-//! Each node sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A
-//! beat is one byte: the sender's timeout, or [patience], in seconds. A watcher that misses a beat notifies
-//! the rooms, which ask for the member by gossip and give it time to answer. A member may have failed
-//! together with its watchers, so a watcher that misses a beat also pings its other neighbours. If all nodes
-//! did that, the pings of a large room would delay its beats.
+//! A *neighbour* is a member of a room to which this node is connected. Each node sends *beats* to a few
+//! neighbours, its *watchers*, so the cost does not grow with the room. A beat is one byte: the sender's
+//! [patience] in seconds, which is the timeout after which a silent member counts as offline.
+//!
+//! A watcher that misses a beat notifies the rooms. They *ask for* the member: they gossip a question, and
+//! give the member time to answer. A member may have failed together with its watchers, so a watcher that
+//! misses a beat also pings its other neighbours. Only watchers do so: if all nodes did, the pings of a large
+//! room would delay its beats.
 //!
 //! A node that can send but not receive keeps sending beats, so its watchers notice nothing. But it misses
 //! beats itself, and asks the room for their senders, which then ping it. So every node has to receive beats:
@@ -13,9 +16,6 @@
 //! pings a neighbour that stops its beats, since a node does that when it considers all others offline.
 //!
 //! This module closes no connection, so a node that was only slow comes back without a handshake.
-//!
-//! A *neighbour* is a member of a room to which this node is connected. A *review* is the regular pass in
-//! which a node chooses its watchers. A *doubt* is the suspicion that a member is offline.
 
 mod patience;
 
@@ -60,12 +60,14 @@ pub(crate) struct Pulse {
     watchers: FlatSet<PeerId>,
     /// The neighbours that are watchers because they have requested it.
     requesters: FlatSet<PeerId>,
-    /// When this node last had a peer to watch, or had no watcher to request beats from.
+    /// When this node last had no reason to request beats: it had a peer to watch, had no watcher to ask, or
+    /// had just sent a request.
     last_watching: Instant,
-    /// The neighbours that took part in this protocol at the latest review.
+    /// The neighbours that took part in this protocol at the latest *review*, the regular pass in which this
+    /// node chooses its watchers.
     reviewed_neighbours: FlatSet<PeerId>,
-    /// The peers for which a ping is under way. A second one would displace the stream of their regular
-    /// pings.
+    /// The peers for which this module has a ping under way. A second one would displace the stream on which
+    /// the connection's regular pings run.
     pings_under_way: FlatSet<PeerId>,
     /// When to review the neighbours, and look for further watchers.
     review_due: Instant,
@@ -128,7 +130,8 @@ impl Pulse {
         self.patience.is_some().then_some(self.review_due)
     }
 
-    /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in doubt.
+    /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in *doubt*,
+    /// which means suspected of being offline.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         // Each of these is a case in which the room was asked for a member that turned out to be alive.
@@ -141,9 +144,9 @@ impl Pulse {
             // Other members may have declared this node offline meanwhile.
             rooms.membership_mut().announce_in_turn(now);
         }
-        // The timeout's methods return fractions of it: `beat()` is the interval between beats, `silence()`
-        // the wait for a beat, `ping()` the time that a ping may take, and `slack()` the allowance for a late
-        // timer.
+        // The timeout's methods return fractions of it: `beat()` (36 %) is the interval between beats,
+        // `silence()` (45 %) the wait for a beat, `ping()` (15 %) the time that a ping may take, and
+        // `slack()` (5 %) the allowance for a late timer.
         let own_timeout = patience.timeout();
         rooms.membership_mut().set_patience(own_timeout);
         if now >= self.review_due {
@@ -285,8 +288,8 @@ impl Pulse {
         self.spawn(Box::pin(async move {
             Delay::new(delay).await;
             let began = Instant::now();
-            // The timeout is random, so that one neighbour times out first and asks the room on behalf of
-            // all.
+            // The timeout is random, 1.5 to 2.5 times `ping()`, so that one neighbour times out first and
+            // asks the room on behalf of all.
             match timeout_awake(own_timeout.ping() / 100 * fastrand::u32(150..250), own_timeout, exchange)
                 .await
             {
@@ -301,8 +304,8 @@ impl Pulse {
         self.protocol.spawn(task);
     }
 
-    /// Starts a task that reads a peer's beats until one is missed, or until the next one arrives if
-    /// `has_missed`.
+    /// Starts a task that reads a peer's beats until one is missed. `has_missed` says that the previous beat
+    /// was missed already: the task then also ends at the next beat, with `Recovered`.
     fn watch(
         &mut self,
         caller: Caller,
@@ -341,8 +344,8 @@ impl Pulse {
     }
 }
 
-/// Like `timeout`, but starts once more if this node was stalled when the time ran out. Its peers may share
-/// the busy processor.
+/// Like `timeout`, but waits a second time if the timer fired more than `slack()` late. This node was then
+/// stalled, and so may be the peer, if it shares the busy processor.
 async fn timeout_awake<T>(
     limit: Duration,
     own_timeout: OfflineAfter,

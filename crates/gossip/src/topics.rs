@@ -51,6 +51,7 @@ impl TopicId {
     /// Combines this topic with 8 bytes of a message's ID or of an author's peer ID into a *key* for the
     /// router's tables. The same message or author has a different key in each topic.
     pub(super) fn key(self, short: u64) -> u64 {
+        // The factor is 2^64 divided by the golden ratio. It spreads the small topic number over all 64 bits.
         short ^ (u64::from(self.0) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 

@@ -58,8 +58,8 @@ extern "C" fn report(signal: c_int, info: *mut siginfo_t, _: *mut c_void) {
     }
 }
 
-/// Whether the time no longer fits into 32 bits of seconds. Rust's standard library asks a 32-bit musl for
-/// the time in that form, and panics if the call fails.
+/// Whether the time no longer fits into 32 bits of seconds, in which case `clock_gettime` of a 32-bit musl
+/// fails. Rust's standard library makes the same call, and panics if it fails.
 fn is_past_2038() -> bool {
     // SAFETY: a zeroed timespec is valid, and clock_gettime may be called in a handler.
     unsafe { libc::clock_gettime(libc::CLOCK_REALTIME, &mut mem::zeroed()) != 0 }

@@ -28,8 +28,8 @@ pub struct Data {
     /// Whether members keep this as the subject's last payload, however old it gets. An empty retained
     /// payload deletes the one that they have kept.
     pub is_retained: bool,
-    /// The encoded position of the payload in a series, or empty if it belongs to none. A single byte is no
-    /// position: it marks a batch of several messages outside a series.
+    /// The encoded position of the payload in a series, or empty if it belongs to none. A position has at
+    /// least two bytes. A single byte instead marks the payload as a batch of messages outside a series.
     pub series: Vec<u8>,
 }
 
@@ -83,7 +83,7 @@ impl Subject {
         &self.0
     }
 
-    /// Returns a hash of the subject, which is never 0.
+    /// Returns a hash of the subject. It is never 0, so that callers can use 0 for "no subject".
     pub fn hash(&self) -> u64 {
         let hash = sha256(self.0.as_bytes());
         hash.first_chunk().map_or(1, |bytes| u64::from_be_bytes(*bytes).max(1))

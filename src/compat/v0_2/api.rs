@@ -291,8 +291,9 @@ pub struct Message {
 }
 
 impl Message {
-    /// Calls `each` with a message for each value if this is a batch, and otherwise with this message. The ID of a value
-    /// is that of the batch, with the value's index XORed into the last two bytes.
+    /// Calls `each` with a message for each value if this is a *batch*, one message that carries several
+    /// values, and otherwise with this message. The ID of a value is that of the batch, with the value's
+    /// index XORed into the last two bytes.
     pub fn unpack(&self, each: &mut dyn FnMut(&Message)) {
         model::Message::from(self.clone()).unpack(&mut |value| each(&value.clone().into()));
     }

@@ -58,8 +58,9 @@ impl Blobs {
                     receipt.result = Some(result);
                     return true;
                 }
-                // The write has failed. The client is told so, unless the body has yet to be published, which
-                // still happens.
+                // The body should be on disk but cannot be written, so the client gets `NotStored`. The
+                // exception is `Answer::Body`, for a body that is stored before its message is sent: the
+                // client should still go on to publish it.
                 if entry.is_write_awaited && !matches!(result, Ok(Answer::Body(_))) {
                     result = Err(Refusal::NotStored(self.failure.clone()));
                 }

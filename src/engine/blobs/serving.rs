@@ -23,8 +23,9 @@ use crate::{
 };
 
 impl Blobs {
-    /// Starts a task that reads a peer's next message. Without `room_and_proof`, that is the hello. Otherwise `room_and_proof`
-    /// has the room and this node's proof for it, which is sent before the question is read.
+    /// Starts a task that reads a peer's next message. If `room_and_proof` is `None`, that is the hello.
+    /// Otherwise the task first sends this node's own proof of access to the room, and then reads the
+    /// question.
     pub(super) fn read_next_message(
         &mut self,
         caller: Caller,
@@ -88,7 +89,8 @@ impl Blobs {
         self.protocol.serve_for(limits::BODY_TURN, caller, send, Outcome::Nothing);
     }
 
-    /// Starts a task that sends a peer the pieces of a complete body.
+    /// Starts a task that sends a peer the pieces of the complete body at index `at` of the cache. The hashes
+    /// of the pieces come first, unless the peer `has_hashes` already.
     fn serve(&mut self, caller: Caller, mut stream: Stream, at: usize, has_hashes: bool) {
         let entry = &self.cache.entries[at];
         let room = entry.room.clone();
@@ -120,6 +122,7 @@ impl Blobs {
         if view.rooms.membership().is_keeper_of(room) {
             let at = self.cache.find_or_insert(room, body.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
+            // An entry that no message refers to expires at once, as does the one that was just inserted.
             let is_new = entry.expiry == Expiry::Immediate;
             // The rank is the body's priority against eviction. It can only fall, so that a member that has
             // not heard of a replacement cannot revive the replaced value.
@@ -130,6 +133,7 @@ impl Blobs {
                 entry.expiry = Expiry::Claimed(entry.assumed_claim(view.rooms.clocks().steady()));
                 entry.published_at = view.rooms.clocks().seems_young(body.time).then_some(view.now);
             }
+            // Search again if a whole round of asking peers has finished before this offer.
             if is_new || entry.search.round > 0 {
                 entry.start_search(view.now);
             }

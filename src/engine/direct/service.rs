@@ -5,8 +5,7 @@
 //! and `receiving` answers the requests of peers.
 //!
 //! The *journal* is the state file of the letters. A peer's *mailbox* is another node, which stores the
-//! peer's letters while the peer is offline, and the peer's *card* tells senders how to use that mailbox. A
-//! *verdict* is a peer's answer to an offered letter. A peer is *silenced* if it is muted or denied.
+//! peer's letters while the peer is offline, and the peer's *card* tells senders how to use that mailbox.
 
 mod receiving;
 mod sending;
@@ -104,7 +103,8 @@ enum Effect {
 
 /// The result of a task on a stream.
 pub(crate) enum Outcome {
-    /// A peer has sent a request, and waits for the verdict.
+    /// A peer has sent a request, and waits for the *verdict*: the answer that says whether its letter is
+    /// taken.
     Requested(Caller, Box<Stream>, Request),
     /// The attempt with this number to offer a letter has finished.
     Offered(u32, io::Result<Verdict>),
@@ -341,8 +341,8 @@ impl Mail {
         }
     }
 
-    /// Sends a text to a peer, or to each of a person's devices that is not muted, and adds the letters to
-    /// `sent`. A failure for one device does not stop the others.
+    /// Sends a text to a peer, or to each of a person's devices that is not *silenced* (muted or denied), and
+    /// adds the letters to `sent`. A failure for one device does not stop the others.
     fn send_to_all(
         &mut self,
         name: &PeerName,
@@ -513,8 +513,8 @@ impl Mail {
         }
     }
 
-    /// Handles the end of a write. The node keeps working if the disk fails, but see
-    /// [`Self::verdict_after_write`].
+    /// Handles the end of a write. The node keeps working if the disk fails, but may then tell senders to
+    /// keep their copies: see [`Self::verdict_after_write`].
     fn on_written(&mut self, result: io::Result<()>) {
         let failure = result.err().map(|e| e.to_string());
         let is_new_failure = self.journal.on_written(failure.is_none());
@@ -548,7 +548,8 @@ impl Mail {
     }
 
     /// Returns the verdict for a letter that was accepted from `hop`, which is its author or this node's
-    /// mailbox. While the disk fails, the hop must keep its copy until the letter is read or handed over.
+    /// mailbox. While the disk fails, the verdict is `Full`, so that the hop keeps its copy. That lasts until
+    /// the hop's letters are read here or, if this node holds them as a mailbox, handed to their recipient.
     fn verdict_after_write(&self, hop: &PeerId) -> Verdict {
         let is_at_risk = |letter: &Letter| match letter.state {
             MailState::Unread => letter.from == *hop || self.config.is_mailbox(hop),

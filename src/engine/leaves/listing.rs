@@ -28,6 +28,8 @@ impl Leaves {
             let is_up = self.leaf.hub().is_some_and(|(peer, _)| self.links.has(peer));
             return Vec::from_iter(leaf::HUB.parse().ok().map(|name| LinkState { name, is_up }));
         }
+        // The registry identifies a room by its meeting point (its name in the DHT), which it calls the
+        // fleet.
         let fleet = rooms.membership().meeting_point(room);
         let enrolled = self
             .hub

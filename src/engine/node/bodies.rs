@@ -47,6 +47,7 @@ pub(super) struct Publication {
 
 impl LargeValues {
     pub(super) fn new(config: &Config, rooms: &Rooms, streams: &Streams, now: Instant) -> Self {
+        // With `--plain` the node sends only bare text, so it stores no bodies.
         let budget = if config.plain { 0 } else { config.keep.bytes };
         let bodies = Optional::new(|| {
             let is_lazy = settings::disk(config).is_lazy;
@@ -156,6 +157,8 @@ impl LargeValues {
     pub(super) fn on_quit(&mut self, request: Request, rooms: &Rooms, mesh: &Router) {
         if let Some((bodies, view)) = self.bodies(rooms, mesh) {
             for room in view.rooms.membership().room_names() {
+                // `u32::MAX` covers all of this node's messages, and `None` means that no client awaits an
+                // answer.
                 bodies.confirm(room.clone(), u32::MAX, None, &view);
             }
         }

@@ -30,6 +30,7 @@ impl Node {
     /// Handles one command, after checking that a remote client (the web page, or a peer that controls this
     /// node) may give it.
     pub(super) fn on_request(&mut self, request: Request) {
+        // The WebTransport address changes with the wall clock and has no timer, so each request updates it.
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
         if request.is_remote
             && let Some(refusal) = self.refuse_remote(&request.command)
@@ -78,6 +79,7 @@ impl Node {
             Command::Mainline(is_on) => return self.choose_mainline(is_on, request.answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Qr(rows) if features::QR.is_built => Ok(Answer::Qr(rows)),
+            // `Handle` and the frontends deal with these themselves, so they should not get here.
             Command::Part(_) | Command::InMode(..) | Command::ClientTask(_) | Command::Qr(_) => {
                 Err(Refusal::LocalOnly)
             }
@@ -89,6 +91,7 @@ impl Node {
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.connectivity().nat_info())),
             Command::Reload => return self.reloads.begin(request.answer),
+            // The event loop takes `Quit` before it calls this function.
             Command::Quit => Ok(Answer::Done),
         };
         reply(&request.answer, result);
@@ -235,6 +238,7 @@ impl Node {
                 Err(Refusal::RecoveryCode)
             }
             Command::Mail(command) => {
+                // Charge the following heap allocations to direct messages, for the metrics.
                 Account::Mail.switch();
                 return self.mail.with(|mail| {
                     mail.on_command(command, answer, &mut self.rooms, &self.leaves, &mut self.seen)
@@ -385,7 +389,7 @@ impl Node {
         Answer::Muted(peers)
     }
 
-    /// Returns the total traffic. It is zero in a build without the web page.
+    /// Returns the total traffic. Only the web page needs it, so it is zero in a build without the page.
     fn total_traffic(&self) -> [u64; 2] {
         if features::WEB.is_built { self.traffic.of(None) } else { [0; 2] }
     }

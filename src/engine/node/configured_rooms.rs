@@ -24,8 +24,8 @@ impl RoomChanges {
     /// Compares two configurations. Fails if the node would be in too many rooms afterwards.
     pub(super) fn between(old: &Config, new: &Config, rooms: &Rooms) -> Result<Self, Refusal> {
         let membership = rooms.membership();
-        // A new invitation counts even if its room's name is not new, and replaces a public room of that
-        // name.
+        // `secrets` has the invitations to private rooms. The room of a new invitation is joined even if the
+        // old configuration had its name. If the node is in a public room of that name, it leaves that one.
         let is_invited =
             |room: &Room| new.secrets.iter().any(|secret| secret.0 == *room && !old.secrets.contains(secret));
         let is_replaced = |room: &Room| is_invited(room) && !membership.is_private(room);
@@ -50,8 +50,8 @@ impl RoomChanges {
     }
 }
 
-/// Returns a complaint if the file that should name the rooms is empty, so that the public lobby would take
-/// the place of the user's rooms.
+/// Returns a complaint if the file that should name the rooms is empty, although the user has set rooms
+/// explicitly or the node has private ones. The public lobby would then take the place of the user's rooms.
 pub(super) fn empty_file_complaint(config: &Config, rooms: &Rooms) -> Option<String> {
     let file = config.source.empty_file.as_ref()?;
     (config.source.has_explicit_rooms || rooms.membership().has_private())

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 /// Time after which a connection that no protocol uses is closed. It is long because a bootstrap peer without
-/// a common room is idle but wanted, and `CONNECTIONS` limits how many connections peers can make the node
-/// keep.
+/// a common room is idle but wanted. That is safe, since the separate limit `CONNECTIONS` bounds how many
+/// connections peers can make the node keep.
 pub const IDLE_CONNECTION: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// If a timer fires this late, or the wall clock gains this much on the monotonic clock, the machine has

@@ -178,8 +178,8 @@ impl StateFile {
         Some(bytes)
     }
 
-    /// Allows writes to a disk that is later mounted over the directory, where they replace the unread file.
-    /// Call this before the first write.
+    /// Allows writes to a disk that is later mounted over the directory. Normally they would fail, since they
+    /// replace a file on that disk which was never read. Call this before the first write.
     pub fn follow_later_mounts(&mut self) {
         if let Some(writer) = self.writer.as_mut().and_then(Arc::get_mut) {
             writer.follows_mounts = true;
@@ -287,7 +287,8 @@ impl StateFile {
         if !std::mem::replace(&mut queue.has_thread, true) {
             drop(queue);
             let shared = writer.clone();
-            // Without a thread, write here: blocking the node is better than losing the data.
+            // If no thread can be started, write on this one, without pausing for retries: blocking the node
+            // is better than losing the data.
             if on_thread::detach(move || shared.work(true)).is_err() {
                 writer.work(false);
             }
@@ -334,7 +335,8 @@ impl Writer {
             if let Some(bytes) = queue.bytes.take() {
                 let is_appended = queue.is_appended;
                 let is_damaged = queue.is_damaged;
-                // After a failure, appended bytes could land behind a torn record.
+                // After a failure, appended bytes could land behind a torn record. So the append is skipped,
+                // and fails with the earlier error.
                 let earlier = if is_appended { queue.failure.clone() } else { None };
                 drop(queue);
                 let failure = earlier.or_else(|| self.write(&bytes, is_appended, is_damaged));

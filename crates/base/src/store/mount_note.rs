@@ -126,7 +126,8 @@ impl MountNote {
         self.set(dir, self.other_disk(dir), faults);
     }
 
-    /// Like [`Self::update`], but a directory on the note's own disk also gets an entry.
+    /// Like [`Self::update`], but a directory on the note's own disk gets an entry with an empty mount point,
+    /// so that `has` finds it.
     pub fn enter(&mut self, dir: &Path, faults: &FaultList) {
         self.set(dir, Some(self.other_disk(dir).unwrap_or_default()), faults);
     }
@@ -153,7 +154,7 @@ impl MountNote {
             faults!(faults, Kind::Damaged).occur(&name, message);
         }
 
-        // Scripts may use a new directory each time.
+        // Scripts may use a new directory each time, so a note that is half full drops those that are gone.
         if encode(&self.entries).len() as u64 > MOUNT_NOTE_BYTES / 2 {
             self.entries.retain(|dir, _| Path::new(dir).exists());
         }
@@ -186,7 +187,9 @@ impl Entry {
         self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.top(&path)))
     }
 
-    /// Whether a mount has another point than this entry. Without `/proc` there is no mount, and nothing is known.
+    /// Whether `mount`, on which this entry's point lies now, is mounted at a different path, so that nothing
+    /// is mounted at the point itself. Without `/proc`, `mount` is `None`: nothing is known, and this is
+    /// `false`.
     fn is_elsewhere(&self, mount: Option<&Mount>) -> bool {
         mount.is_some_and(|mount| mount.point != self.point)
     }

@@ -75,8 +75,8 @@ impl BootstrapPeers {
         Self { targets, is_steady: false, friends: Vec::new() }
     }
 
-    /// Replaces the bootstrap addresses. Unchanged targets keep their state, and new ones are not dialled if
-    /// `is_connected` returns true. Existing connections are not closed.
+    /// Replaces the bootstrap addresses. Unchanged targets keep their state, and a new one is not dialled if
+    /// `is_connected` returns true for its peer. Existing connections are not closed.
     pub fn replace(
         &mut self,
         addrs: impl IntoIterator<Item = Multiaddr>,
@@ -180,7 +180,7 @@ impl BootstrapPeers {
     }
 
     /// Returns the log level for the failure of dial `id`. Only the first failure of an outage is a warning,
-    /// since a chat displays warnings. Call it before [`Self::failed`] or [`Self::failed_at_once`].
+    /// since warnings interrupt the user's chat. Call it before [`Self::failed`] or [`Self::failed_at_once`].
     #[doc(hidden)]
     pub fn report_failure(&mut self, id: ConnectionId) -> log::Level {
         let target = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id));
@@ -192,7 +192,8 @@ impl BootstrapPeers {
     }
 
     /// Records that dial `id` reached this node itself. This is not a fault: all nodes of a group may share
-    /// one list of names, and the name may resolve differently later. Call it instead of [`Self::on_error`].
+    /// one list of host names, and this name may lead to another node later. Call it instead of
+    /// [`Self::on_error`].
     pub fn on_itself(&mut self, id: ConnectionId, cause: HostError, now: Instant) {
         if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {
             target.health.on_itself(cause, now);
@@ -253,6 +254,7 @@ impl BootstrapPeers {
             if let DialState::Connected(since) = target.state
                 && target.peer == Some(peer)
             {
+                // Only a connection that has lasted resets the back-off.
                 if now.duration_since(since) >= limits::REDIAL_SETTLED {
                     target.delay = REDIAL_FIRST;
                 }

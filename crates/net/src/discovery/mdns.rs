@@ -65,7 +65,7 @@ pub struct Behaviour {
     names: Vec<String>,
     /// Whether the interfaces have changed since the sockets were updated.
     has_changed: bool,
-    /// Timer for rotating the segments, if there are more than can run at once.
+    /// Ends the current turn. If there are more segments than can run at once, they take turns.
     turn: Option<Delay>,
     sockets: Vec<(Segment, Socket)>,
     /// Segments whose socket failure has been logged.
@@ -118,6 +118,7 @@ impl Behaviour {
     }
 
     fn may_use(&self, index: u32) -> bool {
+        // The lookup returns 0 for an unknown name, so index 0 must not match.
         self.names.is_empty()
             || index != 0 && self.names.iter().any(|name| netlink::without::index(name) == index)
     }
@@ -164,7 +165,7 @@ impl Behaviour {
         self.has_changed = true;
     }
 
-    /// Applies all interface changes since the last call.
+    /// Applies all interface changes since the last call, and starts the turns if some segments have to wait.
     fn update_segments(&mut self) {
         let now = Instant::now();
         if self.core.waiting() == 0 {
@@ -234,7 +235,7 @@ impl Behaviour {
             && Pin::new(&mut *turn).poll(cx).is_ready()
         {
             *turn = Delay::new(limits::MDNS_TURN);
-            // It is polled again, so that it wakes this task.
+            // The new timer wakes this task only after it was polled once, so request another poll.
             cx.waker().wake_by_ref();
             self.core.end_turn(Instant::now());
             self.has_changed = true;

@@ -150,6 +150,7 @@ impl Nat {
         endpoint: &ConnectedPoint,
         is_direct: bool,
     ) {
+        // `true` reports the connection as open, and `false` in `on_closed` as closed.
         self.traversal.stun.on_connection(id, endpoint, true);
         self.traversal.on_connected(peer, is_direct, endpoint.is_listener(), Instant::now(), &mut Uncounted);
     }
@@ -167,7 +168,7 @@ impl Nat {
         match (before, after) {
             (_, None) => {
                 self.traversal.on_disconnected(&peer);
-                // The servers change only when the next relay identifies itself.
+                // The STUN client keeps its list of servers until the next relay identifies itself.
                 self.relays.remove(&peer);
             }
             (Some(Path::Direct), Some(Path::Relayed)) => {

@@ -105,6 +105,7 @@ impl Transport {
     }
 
     fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
+        // The port may be shared only if another listener of this transport has it, in the same IP family.
         let shared = self.listeners.iter().any(|ours| {
             ours.bound.port() == addr.port() && ours.bound.is_ipv4() == addr.is_ipv4() && addr.port() != 0
         });

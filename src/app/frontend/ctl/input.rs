@@ -23,7 +23,8 @@ pub(super) struct InputLines {
     number: usize,
     /// Maximum size of a message, in bytes.
     max_bytes: usize,
-    /// The line that was found but not yet returned: its range in the splitter, or `None` if it is too long.
+    /// The line that was found but not yet returned, or a read error. The inner `Option` is the line's range
+    /// in the splitter, or `None` if the line is too long.
     ahead: Option<io::Result<Option<Range<usize>>>>,
     /// The last line, with its escape sequences decoded.
     unescaped: Vec<u8>,
@@ -104,6 +105,7 @@ impl InputLines {
         while self.ahead.is_none() {
             if let Some(line) = self.splitter.next() {
                 self.number += 1;
+                // An empty line is counted, but skipped.
                 self.ahead = (!line.as_ref().is_ok_and(Range::is_empty)).then_some(Ok(line.ok()));
                 continue;
             }

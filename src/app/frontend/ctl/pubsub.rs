@@ -6,8 +6,7 @@
 //!
 //! A *subject* is a label such as `kitchen/temp`, which makes a message data for programs instead of chat. A
 //! *retained* message is kept as the current value of its subject. The client *visits* the room, which means
-//! that the node is in it for as long as the client is connected. A *neighbour* is a member to which the node
-//! has a connection.
+//! that the node is in it for as long as the client is connected.
 
 use std::{
     collections::VecDeque,
@@ -81,6 +80,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
     limit_first_answer(Some(wait));
+    // `--queue` needs a lasting node, so starting a temporary one is made to fail. The message follows below.
     let start: Start<'_> = if args.queue { &|_| Err(String::new()) } else { start };
     let (mut client, is_temporary) = match room_guard::open(&room, room_kind, args.control, own, start) {
         Err(CtlError::Start(_)) if args.queue => {
@@ -189,7 +189,8 @@ struct Publisher {
     room_wait_timed_out: bool,
     /// Whether `--queue` was given, so that the node accepts messages even without a receiver.
     is_queued: bool,
-    /// Whether the node preserves the order of several commands in flight. A node of 0.3 does not.
+    /// Whether commands can be *chained*: several are in flight, and the node preserves their order. A node
+    /// of 0.3 does not. It is recognised by its answer to `visit`, which has neither `queue` nor `noQueue`.
     can_chain: bool,
     /// Whether to explain once why a message has to wait. This is set if the node has *leaves* (devices that
     /// take part in the room only through it), but none of them receives the subject.
@@ -211,6 +212,7 @@ impl Publisher {
         let mut failed = 0;
         loop {
             let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
+            // Wait for one line. Then add those that need no waiting, up to what `window` commands can carry.
             while (ready.is_empty()
                 || ready.len() < self.window * BATCH_LINES
                     && bytes < self.window * LINES_READ_BYTES
@@ -266,7 +268,8 @@ impl Publisher {
             ready.iter().skip(lines_in_flight).take(BATCH_LINES).map_while(|line| line.as_ref().ok())
         {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
-            // A plain line needs no escaping in JSON. Any other may grow to six times its size.
+            // A plain line has no control character, quote, backslash or DEL, and needs no escaping in JSON.
+            // Any other may grow to six times its size, as in `\u0001`.
             let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
             if series::BATCH.len() + envelope_bytes + size >= limits::TEXT_BYTES {
                 full_envelope_lines = texts.len();
@@ -296,8 +299,9 @@ impl Publisher {
         let command =
             Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
         let command = command.flag_if("queue", self.is_queued).flag_if("chained", lines_in_flight > 0);
-        // If the node refuses for lack of a receiver, `send` does the waiting.
+        // `impatient`: the node refuses at once if there is no receiver, and `send` then does the waiting.
         let command = command.flag_if("impatient", self.wait < PUBLISH_PATIENCE);
+        // `brief`: the answer has only the count of the sent lines (`sent`), and not their `messageIds`.
         let command = command.flag_if("brief", self.can_chain && !self.is_json);
         self.client.send_without_waiting(command.text("text", &texts.join("\n")).number("id", 0))?;
         self.in_flight.push_back(texts.len());
@@ -312,6 +316,7 @@ impl Publisher {
         let Some(count) = self.in_flight.pop_front() else { return Ok(false) };
         let began = Instant::now();
         let expected = self.sent + count;
+        // Batches all have the ID 0. The counter supplies the IDs for the answers that `--json` prints.
         self.client.sent_commands += 1;
         let (answer, refusal) = match self.client.next_answer() {
             Ok(answer) => (answer.value, None),
@@ -341,7 +346,7 @@ impl Publisher {
         self.window = if self.can_chain && is_fast { MAX_COMMANDS_IN_FLIGHT } else { 1 };
         write(printed).map_err(CtlError::Stdio)?;
         // Discard the answers to the commands chained to an incomplete one, since the node sends none of
-        // their lines. Only a disk failure is noticed too late for that, and it ends this program.
+        // their lines. It may have sent some if the cause is a disk failure, but that ends this program.
         while self.sent < expected && self.in_flight.pop_front().is_some() {
             match self.client.next_answer() {
                 Ok(_) | Err(CtlError::Refused(_)) => {}
@@ -362,10 +367,11 @@ impl Publisher {
         if self.is_json { print_json(Err(refused)).map(|()| false) } else { Err(refused) }
     }
 
-    /// Waits until the node's neighbours have all sent messages, or checks that the node still has the queued
-    /// ones.
+    /// Waits until the node's *neighbours*, the members to which it is connected, have all sent messages.
+    /// With `--queue`, checks instead that the node still has them.
     fn confirm(&mut self) -> Result<(), CtlError> {
-        // A single message cannot push itself out of the queue.
+        // Nothing needs a check if no message was sent, or only one was queued: only later messages could
+        // have pushed it out of the queue.
         if self.sent <= usize::from(self.is_queued) {
             return Ok(());
         }

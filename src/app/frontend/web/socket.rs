@@ -41,10 +41,10 @@ pub(super) async fn serve(
     slot: Sender<Infallible>,
 ) {
     let events = handle.subscribe_limited(limits::WEB_EVENT_BYTES);
-    // This tells the node that a user sees the messages.
+    // The page shows messages to a user, so the node may count it as a receiver.
     events.listen();
-    // Otherwise an answer waits until the previous one is acknowledged. If this fails, answers are only
-    // slower.
+    // With Nagle's algorithm, an answer would wait until TCP has acknowledged the previous one. If this
+    // fails, answers are only slower.
     let _ = stream.get_ref().set_nodelay(true);
     let socket = match stream.get_ref().try_clone() {
         Ok(copy) => SharedSocket { stream, frames: Mutex::new(Frames::new(copy, early)) },
@@ -57,7 +57,7 @@ pub(super) async fn serve(
         logs::debug!("a WebSocket has failed: {e}");
     }
     handle.disconnected().await;
-    // The client may be gone, or may not read it.
+    // The close has a timeout, since the client may be gone, or may never read the close frame.
     timeout(limits::WEB_CLOSE, socket.close(close_frame(&run))).await;
     drop(slot);
 }
@@ -103,7 +103,7 @@ impl SharedSocket {
     /// would be reset, and the last messages might be lost.
     async fn close(&self, frame: Option<CloseFrame>) -> io::Result<()> {
         self.frames().close(frame)?;
-        // This returns an error when the close frame is written.
+        // The result is ignored, since the flush can report "closed" as an error once the close frame is out.
         let _ = self.flush().await;
         self.stream.get_ref().shutdown(Shutdown::Write)?;
         let mut bytes = [0; 1024];
@@ -161,6 +161,7 @@ impl LineSource for LineReader<'_> {
     }
 }
 
+/// Waits until the stream is readable if `is_reader`, and otherwise until it is writable.
 async fn wait(stream: &Async<TcpStream>, is_reader: bool) -> io::Result<()> {
     if is_reader { stream.readable().await } else { stream.writable().await }
 }
@@ -199,7 +200,7 @@ pub enum Next {
     WaitRead,
     /// Wait until the stream is writable.
     WaitWrite,
-    /// Pause, because other tasks must run.
+    /// The limit of bytes between two pauses is used up. Let other tasks run, then call `Frames::end_pause`.
     Pause,
     /// The client has closed the connection.
     Closed,
@@ -210,7 +211,8 @@ impl<S: Read + Write> Frames<S> {
     pub fn new(stream: S, early: Vec<u8>) -> Self {
         let config = WebSocketConfig::default()
             .read_buffer_size(limits::WEB_READ_BYTES)
-            // Written frames wait for a flush. The callers limit them.
+            // With a buffer this large, frames are written only by a flush. The callers limit what they
+            // queue.
             .write_buffer_size(usize::MAX - 1)
             .max_message_size(Some(limits::WEB_MESSAGE_BYTES))
             .max_frame_size(Some(limits::WEB_MESSAGE_BYTES));

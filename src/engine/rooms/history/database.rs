@@ -4,9 +4,7 @@
 //! A query borrows a [`View`], and a change borrows a [`Work`]. The submodules add their methods to those two
 //! types. Nothing in memory grows with the number of messages, and no statement has to sort.
 //!
-//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk. The *steady
-//! time* is this node's count of the milliseconds for which it has been running. Numbers such as 0.2 are
-//! releases of warren.
+//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk.
 
 mod books;
 mod checking;
@@ -92,8 +90,9 @@ struct Work<'a> {
 }
 
 impl Database {
-    /// Opens or creates the database in a directory, and imports the files of 0.2 and 0.3. `describe` decodes
-    /// a message of those files and decides whether it is imported. It is called twice for some messages.
+    /// Opens or creates the database in a directory, and imports the history files of warren 0.2 and 0.3.
+    /// `describe` decodes a message of those files and decides whether it is imported. It is called twice for
+    /// some messages.
     ///
     /// # Errors
     /// `InvalidData` if the file is damaged, belongs to another program or was written by a later version.
@@ -159,7 +158,8 @@ impl Database {
         self.space.step_bytes() as usize
     }
 
-    /// Commits the open transaction. An error discards the transaction.
+    /// Commits the open transaction, together with `steady`: this node's count of the milliseconds for which
+    /// it has been running. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
         if !self.file.is_in_transaction() && !self.books.are_options_new && self.rollback_error.is_none() {
             return Ok(());
@@ -200,14 +200,14 @@ impl Database {
 
     /// Closes the database after a failure, and returns a trace by which [`Self::resume`] can recognise it.
     pub(crate) fn close(mut self) -> Trace {
-        // This keeps SQLite from removing the write-ahead log by its name, which may now be a file on another
-        // disk.
+        // Marking the file as not sound keeps SQLite from removing the write-ahead log. It would do that by
+        // the log's path, which may now lead to a file on another disk.
         self.file.is_sound = false;
         self.books.trace()
     }
 
-    /// After the database was opened again, continues with the start number in `trace`, as if it had stayed
-    /// open. It does so only if this is the database that was closed, and returns whether it is.
+    /// Makes a reopened database continue as if it had stayed open: the reopening does not count as a new
+    /// start of the node. It does so only if `trace` is from this same database, and returns whether it is.
     pub(crate) fn resume(&mut self, trace: Trace) -> bool {
         self.books.resume(trace)
     }

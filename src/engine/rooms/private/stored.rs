@@ -28,7 +28,9 @@ use crate::base::{
 /// The first line of the file.
 const MAGIC: &[u8] = b"warren private rooms 1\n";
 
-/// Maximum size of the file, in bytes.
+/// Maximum size of the file, in bytes. A room's record has up to `2 + FORKS` notices: the current one, one
+/// that has shut this node out, and the forks. It also has the chain of the owners' keys (the lineage), what
+/// this node has seen of each device (the sightings), the secrets of earlier epochs, and some small fields.
 pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
     * ((2 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
         + limits::LINEAGE_BYTES
@@ -86,6 +88,7 @@ pub(crate) fn left_rooms(bytes: &[u8]) -> Vec<Room> {
 
 /// Returns the room name in a truncated record. `bytes` begins with the record's length, which is a varint.
 fn truncated_record_name(bytes: &[u8]) -> Option<Room> {
+    // Skip the varint, whose last byte is the first one without the high bit.
     let mut bytes = &bytes[bytes.iter().position(|byte| *byte < 0x80)? + 1..];
     let mut room = StoredRoom::default();
     // The name is the first field, and stays when a later one fails.
@@ -95,6 +98,7 @@ fn truncated_record_name(bytes: &[u8]) -> Option<Room> {
 
 /// Restores a room as open or closed. Returns `None` if this identity cannot use the record.
 fn restore_status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
+    // Only a closed room stores a secret: the one that may open it.
     if room.secret.is_empty() {
         return restore_access(room, own).map(RoomStatus::Open);
     }

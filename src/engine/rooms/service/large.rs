@@ -44,7 +44,7 @@ pub(crate) struct Reference {
 /// The author and the timestamp of a line that may refer to a body.
 pub(crate) type Referrer = (Author, Timestamp);
 
-/// The message for whose sake a body is kept.
+/// The message that refers to a body, and so is the reason for keeping that body.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Claim {
     /// The hash of the subject if the value is retained, or else 0.

@@ -69,7 +69,7 @@ impl Moderation {
 
     /// Like [`Self::admit_within_rate`], for an envelope from a neighbour's history. `time_and_lines` has its
     /// timestamp and its number of messages. `author_rates` counts what each author has sent within the
-    /// comparison of histories that started at `began`. See [`Authors::take_old`].
+    /// comparison of histories that started at `began`. See [`Authors::try_charge_fetched`].
     pub(super) fn admit_fetched(
         &self,
         author: &PeerId,
@@ -111,7 +111,7 @@ impl Moderation {
         self.muted_leaves = leaves;
     }
 
-    /// Whether a subject is under the name of a muted leaf of this hub.
+    /// Whether the first level of a subject names a muted leaf of this hub, as `pump` does in `pump/temp`.
     pub(super) fn is_of_muted_leaf(&self, room: &Room, subject: &str) -> bool {
         let is_match = |(other, name): &(Room, Nick)| other == room && name.as_str() == leaf::scope(subject);
         features::LEAVES.is_built && self.muted_leaves.iter().any(is_match)

@@ -41,7 +41,7 @@ impl Outlet {
         !self.logs_problems
     }
 
-    /// Queues a warning for the frontends, and logs it if no person reads them.
+    /// Queues a warning for the frontends, and also logs it if no person reads their events.
     pub(super) fn report(&mut self, problem: String) {
         if self.logs_problems && !self.problems.contains(&problem) {
             logs::warn!("{problem}");
@@ -49,8 +49,8 @@ impl Outlet {
         self.notify(problem);
     }
 
-    /// Queues a warning for the frontends without logging it, for a problem that is reported as a standing
-    /// fault anyway. The frontends may not have subscribed yet, so the event waits for the next poll.
+    /// Queues a warning for the frontends without logging it, for a problem that the node's list of faults
+    /// reports anyway. The frontends may not have subscribed yet, so the event waits for the next poll.
     pub(super) fn notify(&mut self, problem: String) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);

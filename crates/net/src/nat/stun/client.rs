@@ -117,7 +117,8 @@ pub struct Client {
     /// still admit packets from them, which would falsify a filtering test.
     contacted: Deque<(IpAddr, Instant), { limits::STUN_QUIET_ADDRESSES }>,
     counters: ClientCounters,
-    /// Whether to withhold mapping tests that could make the NAT change the external port.
+    /// Whether step 3 may withhold its requests to the alternate port, so that the NAT keeps the external
+    /// port.
     pub(super) keeps_port: bool,
 }
 
@@ -172,8 +173,8 @@ impl Client {
         self.advance(family, now);
     }
 
-    /// Handles a received datagram. Returns `false` if it is not a response, in which case it may be for the
-    /// server.
+    /// Handles a received datagram. Returns `false` if it is not a response, in which case it may be a
+    /// request for this node's own STUN server.
     ///
     /// Every response is consumed, whether it is accepted or dropped and [counted](Self::counters).
     pub fn handle_input(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
@@ -275,6 +276,7 @@ impl Client {
             {
                 Purpose::Filtering(_) if ignores_change => {}
                 Purpose::Filtering(change) => {
+                    // The NAT has let this response in, so it is not the gateway of the module documentation.
                     self.checks[family as usize].withholds_port_test = false;
                     self.emit(Event::Tested(transaction.test(change, true, now)));
                 }
@@ -322,6 +324,8 @@ impl Client {
         {
             check.alternate = Some((transaction.target, other));
             let local = transaction.target.local;
+            // Only an IPv4 NAT that has changed the address but preserved the port can be such a `masquerade`
+            // gateway as the module documentation describes.
             check.withholds_port_test =
                 self.keeps_port && mapped.is_ipv4() && mapped != local && mapped.port() == local.port();
             self.test_filtering(transaction.target, other, now);
@@ -386,6 +390,8 @@ impl Client {
         let mut remaining = self.transactions.iter().filter(of_family);
         let is_done = remaining.clone().next().is_none();
         let check = &mut self.checks[family as usize];
+        // The check settles once a server has responded, and all that is left are requests of step 1 that
+        // have gone unanswered several times.
         let settles = check.has_response
             && remaining.all(|transaction| {
                 transaction.purpose == Purpose::Server && transaction.sends >= limits::STUN_SETTLED_SENDS

@@ -141,7 +141,7 @@ impl Listener {
             if let Some(event) = self.events.pop_front() {
                 return Poll::Ready(event);
             }
-            // A closed listener has reported that already, and is removed.
+            // A closed listener has returned its `ListenerClosed` above, upon which the transport removes it.
             let Some(receiver) = &mut self.receiver else { return Poll::Pending };
             match std::task::ready!(receiver.poll_next_unpin(cx)) {
                 Some(ListenerEvent::Reserved(addrs)) => {

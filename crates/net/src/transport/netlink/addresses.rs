@@ -96,8 +96,8 @@ pub(crate) fn interface_of(ip: IpAddr) -> Option<u32> {
     listed(&dump_addresses().ok()?).iter().find(|assigned| assigned.ip == ip).map(|assigned| assigned.index)
 }
 
-/// Returns all addresses as netlink messages. If netlink fails, the messages are built from what [`without`]
-/// finds.
+/// Returns all addresses as netlink messages. If netlink fails, the messages are built from the addresses
+/// that the module [`without`] finds without netlink.
 fn dump_addresses() -> io::Result<Vec<u8>> {
     dump(RTM_GETADDR).or_else(|error| {
         let known = without::addresses().ok_or(error)?;
@@ -112,6 +112,7 @@ pub(super) fn encoded(entry: &Assignment, flags: u8) -> Vec<u8> {
         IpAddr::V4(ip) => (2, ip.octets().to_vec()),
         IpAddr::V6(ip) => (10, ip.octets().to_vec()),
     };
+    // `struct ifaddrmsg`: family, prefix length, flags, scope and interface index.
     let header = [&[family, entry.prefix, flags, 0][..], &entry.index.to_ne_bytes()].concat();
     message(RTM_NEWADDR, 0, &[header, encoded_attribute(IFA_ADDRESS, &ip)].concat())
 }

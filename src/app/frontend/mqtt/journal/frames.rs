@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! file  = first line, [salt of 32 bytes, frame+]
-//! frame = length u32, the same inverted, commit in ChaCha20-Poly1305
+//! frame = length (u32, big-endian), the length with all bits inverted, commit in ChaCha20-Poly1305
 //! ```
 //! Each frame has its own key, which HKDF derives from the node's identity, the salt and the frame's offset.
 //! So a frame decrypts only at its own offset in its own file. Blocks of an earlier file that a power cut has

@@ -4,12 +4,8 @@
 //! The [`Head`] applies to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
 //! class (chat, data or deletions) of one author in a room.
 //!
-//! A *start* is one start of the node. A *run* is the series of messages (*lines*) that an author numbers
-//! from 0 after a start. A room's *ledger* records which of each author's numbered messages have arrived. The
-//! *steady time* is this node's count of the milliseconds for which it has been running. The *shown time* of
-//! a message is the time that readers see. Its timestamp may be ahead of that. A *floor* summarises the runs
-//! that the history has forgotten, so that their lines are not accepted twice. A room is *forgotten* once the
-//! user has left it, and the messages of a *denied* author are not accepted.
+//! A *start* is one start of the node, and a *line* is a message. A *run* is the series of lines that an
+//! author numbers from 0 after a start.
 
 use std::{path::Path, time::Duration};
 
@@ -32,8 +28,8 @@ use crate::{
     },
 };
 
-/// Maximum number of shares that a room's tally holds itself, at 20 bytes each. A message of such a share
-/// changes two pages fewer.
+/// Maximum number of shares that a room's tally holds itself, at 20 bytes each. Counting a message in such a
+/// share changes two database pages fewer, since the table `shares` and its index are not touched.
 const MAX_RECENT_SHARES: usize = 16;
 
 /// The options and counters, and their state before the open transaction.
@@ -42,7 +38,8 @@ pub(super) struct Books {
     pub(super) head: Head,
     /// The head as it was before the open transaction.
     committed: Head,
-    /// The start number and the steady time in the head as it was loaded, last committed, and last written.
+    /// Three copies of the head's start number and steady time: `[0]` as loaded from the file, `[1]` as last
+    /// committed, and `[2]` as last written, by a commit that may have failed. `resume` compares them.
     commit_stamps: [(i64, Steady); 3],
     rooms: FlatMap<RoomId, Tally>,
     /// The tallies that the open transaction has touched, as they were before. `None` for a new room.
@@ -67,7 +64,8 @@ pub(super) struct Head {
     /// The number of this start. It counts the starts that have written anything.
     #[prost(int64, tag = "1")]
     pub(super) start: i64,
-    /// The latest steady time that the database has seen.
+    /// The latest *steady time* that the database has seen. That is this node's count of the milliseconds for
+    /// which it has been running.
     #[prost(int64, tag = "2")]
     pub(super) steady: Steady,
     /// The latest `--keep`. `u64::MAX` is `forever`.
@@ -84,10 +82,12 @@ pub(super) struct Head {
 /// The counters and the state of one room.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Tally {
-    /// The room's name. Empty if the room is forgotten, and its rows are still being removed.
+    /// The room's name. Empty if the room is *forgotten*: the user has left it, and its rows are still being
+    /// removed.
     #[prost(string, tag = "1")]
     pub(super) name: String,
-    /// The length of the room's log. This field and the next two belong to the room's ledger.
+    /// The length of the room's log. This field and the next two belong to the room's *ledger*, which records
+    /// which of each author's numbered messages have arrived.
     #[prost(uint64, tag = "2")]
     pub(super) length: u64,
     /// The number of numbered messages that have arrived.
@@ -111,7 +111,8 @@ pub(super) struct Tally {
     /// The most recently changed shares. Their rows in the table `shares` are out of date.
     #[prost(message, repeated, tag = "9")]
     recent_shares: Vec<Share>,
-    /// The earliest shown time of a message, in milliseconds since 1970.
+    /// The earliest *shown time* of a message, in milliseconds since 1970. That is the time that readers see.
+    /// A message's timestamp may be ahead of it.
     #[prost(uint64, optional, tag = "10")]
     pub(super) oldest_ms: Option<u64>,
     /// The latest shown time of an evicted message.
@@ -129,7 +130,7 @@ pub(super) struct Tally {
     /// and queries skip the others.
     #[prost(uint32, tag = "15")]
     pub(super) kinds: u32,
-    /// The summary of the runs that were pruned.
+    /// The *floors*, which summarise the runs that were pruned, so that their lines are not accepted twice.
     #[prost(message, required, tag = "16")]
     pub(super) floors: Floors,
     /// Whether the room has lines of this node that no other member has yet.
@@ -152,7 +153,8 @@ pub(super) struct Share {
     pub(super) cost: i64,
 }
 
-/// A share of a denied author, whose envelopes are being removed step by step. Queries return none of them.
+/// A share of a *denied* author, whose messages are no longer accepted. The stored ones (its *envelopes*) are
+/// being removed step by step, and queries return none of them.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Denial {
     #[prost(sfixed64, tag = "1")]
@@ -168,6 +170,7 @@ impl Books {
         let default_bytes = super::file::default_bytes(path);
         let mut books = Books { is_age_given: keep.age.is_some(), default_bytes, ..Books::default() };
         sql.each("SELECT room, record FROM books", &[], &mut |row| {
+            // The row with room ID 0 is the head.
             match row.get(0)? {
                 0 => books.head = unseal(row, 1).ok_or(Failure::Damaged)?,
                 room => books.rooms.insert(room, unseal(row, 1).ok_or(Failure::Damaged)?),

@@ -8,10 +8,7 @@
 //! decrypted yet. The database then records which of its messages are done, so that those are not imported
 //! again after they have expired.
 //!
-//! 0.2 and 0.3 are earlier releases of warren. An *envelope* is a signed message as it travels. A *run* is
-//! the series of messages (*lines*) that an author numbers from 0 after a start. An *offset* is a position in
-//! a room's *log*, which has the room's messages in the order of their delivery. A *retained value* is the
-//! message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
+//! 0.2 and 0.3 are earlier releases of warren.
 
 use std::{cmp::Reverse, fs, io, path::Path};
 
@@ -34,15 +31,15 @@ use crate::{
     engine::rooms::history::{Entry, disk, record::Import, runs::Run},
 };
 
-/// The default size limit of an imported history, as a multiple of `--keep-bytes`. 0.3 gave its large values
-/// as much, and its messages half as much.
+/// The default size limit of an imported history, as a multiple of `--keep-bytes`. 0.3 allowed 8 times
+/// `--keep-bytes` for its large values, and 4 times for its messages.
 const IMPORTED_LIMIT_FACTOR: u64 = 8;
 
 /// Maximum memory for the messages that an import reads ahead, unless `--keep-bytes` is less. They are sorted
 /// again after each file.
 const IMPORT_AHEAD_BYTES: u64 = 4 << 20;
 
-/// Decides what to do with an envelope from a file.
+/// Decides what to do with an *envelope* (a signed message, as it travels) from a file.
 type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
 
 /// A message that was read from a file.
@@ -61,7 +58,8 @@ struct Source<'a> {
     path: &'a Path,
     /// The SHA-256 of the file, by which the table `imports` identifies it.
     hash: [u8; 32],
-    /// A bit for each message, which is set if only a later start can import that message.
+    /// A bit for each message of the file, set if only a later start can import that message. The table
+    /// `imports` stores these bits in its column `open`.
     postponed: Vec<u8>,
     /// Whether the database has the bits of `postponed` already.
     is_postponed_stored: bool,
@@ -115,8 +113,8 @@ impl Database {
         let numbers =
             disk::own_files(dir, &self.file.faults).map_err(|e| super::Failure::from(e).explain(dir))?;
         let paths: Vec<_> = numbers.into_iter().map(|number| disk::path(dir, number)).collect();
-        // Ages are counted back from `newest`. If the latest file shows that the clock is behind, that is the
-        // time of the newest message.
+        // The age of a message is counted back from `newest`. That is normally `now`. If the clock is behind
+        // the messages in the files, it is the time of the newest message.
         let mut newest = now;
         for bytes in paths.iter().rev().filter_map(|path| disk::read(path, &self.file.faults)) {
             disk::decode(&bytes, &mut |room, data| {
@@ -129,8 +127,8 @@ impl Database {
             }
         }
         let may_grow = self.books.head.bytes.is_none();
-        // A new database derives its size limit from `--keep-bytes`. One that an earlier start has written
-        // keeps its limit.
+        // Without `--keep-disk`, a new database (`start` is 1) derives its size limit from `--keep-bytes`.
+        // One that an earlier start has written keeps its limit.
         let derives_limit = may_grow && self.books.head.start == 1 && !paths.is_empty();
         if derives_limit {
             self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * IMPORTED_LIMIT_FACTOR));
@@ -138,6 +136,7 @@ impl Database {
         }
         let mut ahead = ReadAhead::default();
         for (number, path) in paths.iter().enumerate() {
+            // After the last file, nothing is held back.
             let max_bytes =
                 if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
             let read = self.read_source((number, path), newest, describe, &mut ahead);
@@ -266,15 +265,16 @@ impl Work<'_> {
         {
             self.import(old)?;
         }
-        // 0.3 may have run with a larger `--keep-bytes` than this start has.
+        // Double the limit if the used pages exceed it: 0.3 may have run with a larger `--keep-bytes` than
+        // this start has.
         if may_grow && self.space.measure(&self.sql)?.1 > self.space.bound {
             self.books.head.bytes = Some(2 * self.books.bytes());
         }
         Ok(())
     }
 
-    /// Appends a message to its room's log, and updates the retained value of its subject and the record of
-    /// its run.
+    /// Appends a message to its room's *log*, which has the messages in the order of their delivery. Skips a
+    /// duplicate, and merges another version of a stored message with that message.
     fn import(&mut self, OldMessage { room, mut entry, author, nick, .. }: OldMessage) -> Result<()> {
         let room = self.books.find_or_add(&room);
 
@@ -288,12 +288,17 @@ impl Work<'_> {
         tally.length = length;
         tally.changes = changes;
         self.add(room, &entry)?;
+        // A *retained value* is the message that members keep as the current one of its subject, a label such
+        // as `kitchen/temp`. This message becomes that value, unless the stored one is newer or was not
+        // imported. Subject 0 means that the message is not retained.
         let text = "SELECT 1 FROM retained WHERE room = ? AND subject = ? AND (NOT imported OR (time, id) >= (?, ?))";
         let subject = entry.subject as i64;
         let time = time_column(entry.time);
         if subject != 0 && self.sql.number(text, &[&room, &subject, &time, &entry.id])?.is_none() {
             self.retain(room, &entry, true)?;
         }
+        // A *run* is the series of messages that an author numbers from 0 after a start. Run 0 means that the
+        // message belongs to none.
         if entry.place.run == 0 {
             return Ok(());
         }

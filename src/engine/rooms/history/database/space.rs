@@ -14,23 +14,23 @@ use crate::base::{
     store::Disk,
 };
 
-/// Maximum bytes that the database leaves free on its disk as headroom. Beyond [`limits::MIN_DISK_BYTES`],
-/// it leaves as many bytes free as it takes, up to this. A tenth of a router's flash is less than one large
-/// transaction, and jffs2 gets very slow when it is nearly full.
+/// Maximum bytes that the database leaves free on its disk as headroom. On a smaller disk, the headroom is
+/// half of the usable space beyond [`limits::MIN_DISK_BYTES`]. Leaving a tenth of the disk would not do: on a
+/// router's flash that is less than one large transaction, and jffs2 gets very slow when it is nearly full.
 pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
 
-/// The database may always take the size of its file system divided by this, since a large one that is nearly
-/// full still has gigabytes free.
+/// The database may always take `disk size / GRANTED_DIVISOR` (1 GB of 1 TB), but at most half of the usable
+/// space. A large file system that is nearly full still has gigabytes free.
 const GRANTED_DIVISOR: u64 = 1000;
 
-/// While the database has the only copy of some lines, it leaves only the size of a large disk divided by
-/// this free, plus the headroom.
+/// While the database has the only copy of some lines, it may fill a large disk until only
+/// `disk size / QUEUE_FREE_DIVISOR + HEADROOM_BYTES` is free.
 const QUEUE_FREE_DIVISOR: u64 = 100;
 
 /// Maximum pages that one row adds beside its data, if its table and each index have to split.
 const ROW_PAGES: u64 = 8;
 
-/// The write-ahead log gets the size limit divided by this.
+/// The write-ahead log gets an eighth of the size limit. A transaction is due at an eighth of the log's part.
 const WAL_DIVISOR: u64 = 8;
 
 /// Maximum bytes of the write-ahead log. A start after a crash reads all of it.
@@ -47,8 +47,8 @@ pub(super) const MIN_DATA_BYTES: u64 = 96 * 1024;
 
 const _: () = assert!(limits::MIN_DISK_BYTES >= 2 * (MIN_PAGES * limits::PAGE_BYTES + MIN_DATA_BYTES));
 
-/// Free pages are returned to the file system when they exceed the size of the file divided by this. Fewer
-/// are soon used again.
+/// Free pages are returned to the file system when they exceed an eighth of the file. Fewer are soon used
+/// again.
 const FREE_PAGES_DIVISOR: u64 = 8;
 
 /// The size limits of the files, and the space that the open transaction uses. All sizes are in bytes.
@@ -137,6 +137,7 @@ impl Space {
             || file.owes_checkpoint()
             || (self.is_due() && file.wal_bytes() > self.wal_limit)
         {
+            // `true`: also empty the log after copying it into the main file.
             file.checkpoint(true);
         }
         if self.has_evicted {
@@ -238,7 +239,8 @@ fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
     disk.map_or(Allowed { usual: u64::MAX, for_retained: u64::MAX }, |disk| allowed_of(disk, taken))
 }
 
-/// Returns the bytes that the disk allows while lines are queued. A router's flash has nothing to spare.
+/// Returns the bytes that the disk allows while lines are queued. It is 0, which raises no limit, for a small
+/// disk: a router's flash has nothing to spare.
 fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
     let free = disk.size / QUEUE_FREE_DIVISOR + HEADROOM_BYTES;
     if disk.size < limits::SMALL_DISK_BYTES {

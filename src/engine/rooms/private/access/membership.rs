@@ -4,9 +4,9 @@
 //! The holders of an *ephemeral* invitation are never listed. They stay newcomers until the invitation
 //! expires.
 //!
-//! An *admission* is a newcomer's proof of its invitation. The *roster* is the notice's list of members and
-//! invitations, merged with the *forks*, which are notices that have lost against a concurrent one. A
-//! *keeper* stores the room's messages, but cannot read them.
+//! An *admission* is a newcomer's proof of its invitation. In the code, `state` is the notice's list of
+//! members and invitations. The *roster* is that list merged with the *forks*, which are notices that have
+//! lost against a concurrent one.
 
 use libp2p::PeerId;
 
@@ -21,8 +21,8 @@ use crate::{
     },
 };
 
-/// Number of newcomers from which on a further one evicts an ephemeral newcomer. Each takes about 300 bytes.
-/// An evicted newcomer proves its invitation again with its next message.
+/// Once there are this many newcomers, each further one evicts an ephemeral newcomer. Each takes about 300
+/// bytes. An evicted newcomer proves its invitation again with its next message.
 const MAX_NEWCOMERS: usize = 2 * limits::PRIVATE_MEMBERS;
 
 impl Access {
@@ -34,7 +34,8 @@ impl Access {
         let is_owner = listed.is_some_and(|listed| listed.is_owner);
         let is_newcomer = keys.newcomers.contains_key(peer);
         let is_admitted = listed.is_some() || is_newcomer;
-        // An ephemeral member may have moved to another invitation.
+        // An admission is examined if the peer is neither an owner nor a newcomer yet, or if an ephemeral
+        // member has moved to another invitation. `via` is the number of the invitation that admitted it.
         let is_new_admission = |admission: &&Admission| {
             !is_owner && !is_newcomer
                 || keys.ephemeral(peer).is_some_and(|known| known.via != admission.invitation)
@@ -123,7 +124,8 @@ impl Access {
         has_expired.unwrap_or_else(|| own.any(|invited| invited.has_expired(seconds(now))))
     }
 
-    /// Whether an invitation for `role` would give this node more access than it has.
+    /// Whether an invitation for `role` would give this node more access than it has. The lowest role is the
+    /// *keeper*, which stores the room's messages but cannot read them.
     pub(in crate::engine::rooms::private) fn would_gain(&self, role: Role, now: Timestamp) -> bool {
         match role {
             Role::Owner => !self.is_owner(),
@@ -139,7 +141,8 @@ impl Access {
         keys.roster().invitations.iter().any(|invited| invited.is_closed && invited.number() == id.0)
     }
 
-    /// Whether the chosen lifetime of an open invitation ends between two times, in seconds since 1970.
+    /// Whether an open invitation expires between `before` and `now`, in seconds since 1970. Invitations with
+    /// the default lifetime (`lifetime` 0) do not count.
     pub(in crate::engine::rooms::private) fn has_lifetime_ended(&self, before: u32, now: u32) -> bool {
         let mut open = self.member().into_iter().flat_map(|keys| keys.state.open_invitations());
         open.any(|invited| invited.lifetime != 0 && invited.has_expired(now) && !invited.has_expired(before))
@@ -163,7 +166,8 @@ impl Access {
         })
     }
 
-    /// Whether a peer was allowed to send a message at `time`.
+    /// Whether a peer was allowed to send a message at the past `time`. Unlike `admits`, this records
+    /// nothing.
     pub fn admitted(&self, peer: &PeerId, admission: Option<&Admission>, time: Timestamp) -> bool {
         let Some(keys) = self.member() else { return false };
         let was_over = |invited: &InvitationEntry| {
@@ -263,7 +267,8 @@ impl Access {
     }
 
     /// Whether a peer has the permissions of a member. An owner grants them to a newcomer at once, since it
-    /// is about to list it. Other members wait for the listing, unless the newcomer is ephemeral.
+    /// is about to list it. Other members wait for the listing, unless the newcomer is ephemeral. Nobody has
+    /// them while the key that signed the notice has a successor or is disputed.
     pub(crate) fn grants(&self, peer: &PeerId) -> bool {
         self.member().filter(|keys| keys.is_undisputed()).is_some_and(|keys| {
             self.includes(peer) || keys.owner.is_some() && keys.newcomers.contains_key(peer)
@@ -278,8 +283,8 @@ impl Access {
         all
     }
 
-    /// Returns the other members and newcomers that joined with the same invitation as `peer`. Returns `None`
-    /// if `peer` is neither listed nor a newcomer.
+    /// Returns the other members and newcomers that joined with the same invitation as `peer`, or an empty
+    /// list if `peer` is ephemeral. Returns `None` if `peer` is neither listed nor a newcomer.
     pub fn companions(&self, peer: &PeerId) -> Option<Vec<PeerId>> {
         let keys = self.member()?;
         let all: Vec<&Member> = keys.roster().current_members().chain(keys.newcomers.values()).collect();

@@ -3,8 +3,7 @@
 //! an `Access`, and a closed room has a `ClosedRoom`.
 //!
 //! The *lineage* is the chain of the owners' keys, which decides who may sign a notice. A *recovery code* is
-//! a secret that makes any node an owner. It is *disputed* if it was replaced by two different codes. A
-//! *ticket* is the part of an invitation or code that opens notices.
+//! a secret that makes any node an owner.
 
 use super::PrivateEvent;
 use crate::{
@@ -44,13 +43,15 @@ impl KnownRoom {
         event
     }
 
-    /// Ends a dispute over the recovery code if `bundle` comes from the side whose invitation the user has
-    /// accepted. This node then adopts the lineage that a newcomer with that invitation would get.
+    /// Ends a dispute over the recovery code, which arises when the code was replaced by two different codes.
+    /// The user chooses a side by accepting its invitation. If `bundle` comes from that side, this node
+    /// adopts the lineage that a newcomer with that invitation would get.
     fn follow_choice(&mut self, bundle: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
         let mut closed = ClosedRoom::new(self.chosen_invitation.clone()?, Revision::default());
         let mut lineage = closed.open(bundle, own).ok()?.lineage;
         let access = self.last_access_mut()?;
         lineage.absorb(access.id(), &access.lineage);
+        // Adopt it only if it knows both replacements (`has_rival`), and can tell which of them is valid.
         if lineage.is_code_disputed() || !lineage.has_rival() {
             return None;
         }
@@ -95,7 +96,8 @@ impl KnownRoom {
 }
 
 impl ClosedRoom {
-    /// Creates the state of a room whose new notice shuts this node out.
+    /// Creates the state of a room whose new notice shuts this node out. It keeps this node's *ticket*, the
+    /// part of an invitation or code that opens notices. The issue date 0 says that no invitation is pending.
     fn shut_out_by(access: &Access, notice: &Notice) -> Self {
         let (role, seed) =
             access.ticket().map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
@@ -108,6 +110,7 @@ impl ClosedRoom {
     /// [`Denied::NotInvited`] if a new notice shuts this node out. Any other error means that the notice
     /// changes nothing.
     fn open(&mut self, mut bundle: NoticeBundle<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
+        // A notice of this room is new if it is later than the refused one, or has another owners' key.
         let is_new = |notice: &Notice| {
             notice.room() == Some(self.secret.room)
                 && (!self.secret.is_of(&notice.owner) || notice.revision() > self.refused)
@@ -119,9 +122,11 @@ impl ClosedRoom {
             former.spare_ticket = is_invited.then(|| self.secret.ticket());
             bundle.notice = if notice.is_some() { bundle.notice } else { &[] };
             match (former.receive(bundle, own), &notice) {
+                // The former access has accepted this notice, so the room is open again.
                 (Ok(Update::State | Update::Key), _) if **former.notice() == *bundle.notice => {
                     return self.former.take().ok_or(Denied::Forged);
                 }
+                // The notice shuts this node out again, and there is no new invitation to try.
                 (Err(_), Some(notice)) if !is_invited => {
                     let closed = ClosedRoom::shut_out_by(former, notice);
                     self.secret = closed.secret;
@@ -129,11 +134,12 @@ impl ClosedRoom {
                     self.notice = Some(bundle.notice.into());
                     return Err(Denied::NotInvited);
                 }
-                // The former lineage proves recoveries that the invitation's key cannot.
+                // The former lineage includes the invitation's key, so its refusal is final: it proves
+                // recoveries that a newcomer, who has only that key, cannot check.
                 (Err(_), Some(notice)) if former.lineage.keys().any(|key| self.secret.is_of(key)) => {
                     return Err(self.record_refusal(notice));
                 }
-                // An invitation may name a key to which the former lineage does not lead.
+                // An invitation may name a key to which the former lineage does not lead. Try as a newcomer.
                 (_, Some(notice))
                     if is_invited && former.lineage.recovery_before(&notice.owner).is_none() => {}
                 (Err(_), _) => {}
@@ -167,6 +173,7 @@ impl ClosedRoom {
         if self.has_recovery_secret() {
             lineage.add_typed_code(&self.secret.room, trusted_key, &offered_lineage);
         }
+        // The signer must be a head: an owners' key that was neither succeeded nor overruled.
         if !lineage.heads().contains(&&*notice.owner) {
             return Err(Denied::Forged);
         }
@@ -201,8 +208,8 @@ impl ClosedRoom {
         if let Some(root) = offered_lineage.bound_root(&ticket.seed) {
             return Ok((root, Ticket { seed: bound_reader(&ticket.seed, root)?, ..ticket }));
         }
-        // A code from 0.4 names no first key. Its holder sees the roster before it acts, and writes nothing
-        // until then.
+        // A code from warren 0.4 is *unbound*: it names no first key, so only its public key (the seal) can
+        // be compared. Its holder sees the list of members before it acts, and writes nothing until then.
         let is_unbound = offered_lineage.claimed_seal().is_some_and(|seal| is_seal_of(&ticket.seed, seal));
         // A replaced code is let through: it fails to open the notice, and the user then gets the reason.
         let is_replaced = offered_lineage.code().is_some_and(|code| !self.secret.is_of(&code.to));

@@ -2,7 +2,7 @@
 //! prefixed with its length as one byte.
 //!
 //! Each peer sends a *hello*, which describes how its NAT assigns external ports. The initiator then sends
-//! *go*, and both begin to send datagrams that contain the token.
+//! *go*, and both begin to send datagrams that contain the hello's token, which identifies the punch.
 //!
 //! ```text
 //! hello: kind (1 endpoint-independent, 2 sequential, 3 random), IPv4 address (4), port (2, big-endian),
@@ -10,10 +10,11 @@
 //! go:    empty
 //! ```
 //! A *block* is the small set of ports that some carrier NATs give each customer. Blocks use fields that
-//! version 0.1 of warren sends as 0 and ignores, so that version treats a block as the whole range:
-//! - kind 1: step is 1 if the node probes within blocks;
-//! - kind 3: a nonzero step holds the [`Block`]'s offset (4 bits) and its size minus one (12 bits), and port
-//!   is the block's first port.
+//! version 0.1 of warren sends as 0 and ignores, so that version takes a NAT with a block for a random one:
+//! - kind 1: step is 1 if the node can restrict its probes to the peer's block;
+//! - kind 3: a nonzero step holds the [`Block`]'s offset (high 4 bits) and its size minus one (low 12 bits),
+//!   and port is the block's first port. The offset is the number of bits by which ports are rotated left
+//!   before they are compared with the block.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 

@@ -52,6 +52,7 @@ impl Chain {
             .ok()?
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertificate(certified)));
+        // Where AES is slower than ChaCha20, this server chooses the cipher instead of the client.
         config.ignore_client_order = !provider::has_aes();
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -71,6 +72,7 @@ fn block(text: &mut &str, label: &str) -> Option<Vec<u8>> {
 /// Extracts the P-256 public key from a certificate (RFC 5280, section 4.1).
 fn public_key(certificate: &[u8]) -> Result<&[u8], Malformed> {
     let mut body = Reader::new(certificate).inside(SEQUENCE)?.inside(SEQUENCE)?;
+    // The version, which may be absent.
     body.optional(der::context(0))?;
     // Serial number, algorithm, issuer, dates and subject.
     for tag in [INTEGER, SEQUENCE, SEQUENCE, SEQUENCE, SEQUENCE] {
@@ -83,6 +85,7 @@ fn public_key(certificate: &[u8]) -> Result<&[u8], Malformed> {
 /// Extracts the secret from an `ECPrivateKey` (RFC 5915), which may be wrapped in PKCS #8.
 fn secret_key(encoded: &[u8]) -> Result<&[u8], Malformed> {
     let mut key = Reader::new(encoded).inside(SEQUENCE)?;
+    // Both formats begin with a version. In PKCS #8, the algorithm follows, and then the wrapped key.
     key.contents(INTEGER)?;
     if key.optional(SEQUENCE)?.is_some() {
         key = key.inside(OCTET_STRING)?.inside(SEQUENCE)?;
