@@ -324,8 +324,8 @@ impl Room {
     }
 
     /// Returns the send mode for a message that has already waited for `waited`. The node itself may hold a
-    /// message for up to `PUBLISH_PATIENCE`. If less than that is left of this handle's timeout, the mode
-    /// tells the node not to wait for a peer that has just disconnected.
+    /// message for up to `PUBLISH_PATIENCE`. If less than that is left of `self.patience`, the mode tells the
+    /// node not to wait for a peer that has just disconnected.
     fn mode_after(&self, waited: Duration) -> SendMode {
         SendMode { is_impatient: self.patience.saturating_sub(waited) < PUBLISH_PATIENCE, ..self.mode }
     }
@@ -335,7 +335,7 @@ impl Room {
         let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
     }
 
-    /// Sends one message. While no member is reachable, retries until this handle's timeout has passed.
+    /// Sends one message. While no member is reachable, retries until `self.patience` has passed.
     async fn send(&self, content: Content) -> Result<()> {
         let began = Instant::now();
         loop {

@@ -136,7 +136,7 @@ pub struct Connections {
     network: NetworkWatch,
     /// When to check all connections, if the network of this machine has changed.
     check_due: Option<Instant>,
-    /// Whether that check is needed even without a change, as after sleep.
+    /// Whether the check at `check_due` is needed even without such a change, as after sleep.
     has_slept: bool,
     /// When all connections were last checked.
     checked: Option<Instant>,
@@ -156,7 +156,8 @@ pub struct Connections {
     dead_connections: tcp::DeadConnections,
 }
 
-/// Whether the build has [`comebacks`]. The smallest builds omit them to save space.
+/// Whether the build has [`comebacks`]. They do not use STUN: that feature only stands for "not one of the
+/// smallest builds", which omit them to save space.
 const HAS_COMEBACKS: bool = features::STUN.is_built;
 
 /// The state of the periodic check of the connections that carry this node's messages.
@@ -350,8 +351,8 @@ impl Connections {
         always.into_iter().chain(others).flatten().chain(dials).min()
     }
 
-    /// Dials, checks and closes connections as far as that is due. `messages` are the numbers of messages
-    /// that this node has sent and shown.
+    /// Dials, checks and closes connections as far as that is due. `messages.0` is the number of messages
+    /// that this node has sent so far, and `messages.1` the number that it has shown.
     pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         if features::PRIVATE.is_built {
             self.hurry_key_holders(rooms, now);
@@ -446,6 +447,7 @@ impl Connections {
         network: &mut dyn Network,
         now: Instant,
     ) -> Change {
+        // A connection is *wanted* if a frontend has requested it.
         let is_wanted = self.table.asked.remove(&id).is_some();
         self.bootstraps.connected(id, peer, now);
         let is_known = self.table.has(&peer);
@@ -559,6 +561,7 @@ impl Connections {
 
     /// Handles the result of a ping, and closes the connection if it is dead.
     fn on_checked(&mut self, checked: Checked, network: &mut dyn Network) {
+        // `is_alive`: the ping finished in time, even with an error. `is_echoed`: the peer answered it.
         let Checked { peer, connection: id, is_alive, is_echoed } = checked;
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         // A browser may be asleep, as with a hidden page, so a missing answer does not count against it.

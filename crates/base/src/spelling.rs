@@ -88,7 +88,7 @@ pub fn ip(host: &str) -> Option<IpAddr> {
 /// interfaces.
 ///
 /// # Errors
-/// The cause, without the value.
+/// Why the text is no address. The message does not quote the text.
 pub fn multiaddr(text: &str) -> Result<Multiaddr, String> {
     if text.len() > limits::COMMAND_WORD_BYTES {
         return Err(format!("it has more than {} bytes", limits::COMMAND_WORD_BYTES));
@@ -105,6 +105,7 @@ pub fn multiaddr(text: &str) -> Result<Multiaddr, String> {
     let mut is_case_sensitive = false;
     for part in text.split('/').map(str::trim).filter(|part| !part.is_empty()) {
         let part = if is_case_sensitive { part.into() } else { part.to_ascii_lowercase() };
+        // The value after one of these protocols keeps its case.
         is_case_sensitive = ["p2p", "ipfs", "certhash", "ip6zone"].contains(&part.as_str());
         addr = addr + "/" + &part;
     }

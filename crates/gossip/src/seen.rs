@@ -1,7 +1,7 @@
 //! Bounded sets of 64-bit IDs.
 //!
-//! The router detects duplicate messages with [`Seen`]. The much smaller [`RecentIds`] holds what it knows
-//! about each peer, such as the messages that the peer has.
+//! The gossip router detects duplicate messages with [`Seen`]. The much smaller [`RecentIds`] holds what the
+//! router knows about each peer, such as the messages that the peer has.
 
 use std::{
     collections::{HashSet, VecDeque},

@@ -1,7 +1,8 @@
 //! The Cargo features of this build, as constants.
 //!
-//! Code is left out by an ordinary `if` on them, and the compiler drops what cannot run. Only a feature that brings a crate
-//! has `#[cfg]`, on the lines that declare its modules. A file named `inert` then stands in for each such module.
+//! Code is left out by an ordinary `if` on them, and the compiler drops what cannot run. `#[cfg]` is used
+//! only for a feature that adds a dependency, on the `mod` lines of the modules that use it. In a build
+//! without that feature, a stub named `inert` stands in for each such module.
 
 /// Defines a constant for each feature, which is `true` if the build has it. `Cargo.toml` describes them.
 macro_rules! features {

@@ -157,7 +157,7 @@ macro_rules! arguments {
 pub(super) use arguments;
 
 /// Returns the entry of `words` that is closest to a mistyped `word`, with the leading dashes of `word`.
-/// Returns `None` if no entry is close enough.
+/// Returns `None` if that takes more than 3 edits, or more than half the name's length, rounded up.
 pub(super) fn closest_match(word: &str, words: &[&str]) -> Option<String> {
     let name = word.trim_start_matches('-').replace('-', "_");
     let dashes = &word[..word.len() - word.trim_start_matches('-').len()];

@@ -49,8 +49,8 @@ pub(super) fn resolve_with_stored_contacts(mut options: NodeOptions) -> Result<N
     Ok(options)
 }
 
-/// Removes the values with names, to validate a single line of a file. Another line may determine where the
-/// contacts are stored.
+/// Removes the values that name a contact, so that one line of a configuration file can be validated alone.
+/// The names cannot be resolved yet, since another line may determine where the contacts are stored.
 pub(super) fn remove_names(mut options: NodeOptions) -> NodeOptions {
     replace(&mut options, &ContactList::default());
     options
@@ -94,8 +94,9 @@ fn read(kept: Option<&Kept>) -> ContactList {
 /// Replaces names by peer IDs, and returns an error for the first name that `list` does not know. With an
 /// empty list, an error therefore means that the options have a name.
 ///
-/// The former name of a contact still refers to that contact. A value with any other name is left out, so a
-/// removed contact loses its permissions. In `--deny`, it stays denied.
+/// The former name of a contact still refers to that contact. A value with an unknown name, or with the name
+/// of a removed contact, is left out, so that contact loses its permissions. Only in `--deny` is the name of
+/// a removed contact still resolved, so that it stays denied.
 fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError> {
     let mut error = None;
     for (option, values) in [

@@ -84,6 +84,7 @@ pub(crate) fn invite(args: cli::Invite) -> Result<(), Fault> {
 
 /// Implements `warren page`.
 pub(crate) fn page(args: cli::Page) -> Result<(), Fault> {
+    // `client` names the missing feature in its error. Without browser support, that is to be WebSocket.
     client(if features::HAS_BROWSERS { features::CONTROL } else { features::WEBSOCKET }, || {
         ctl::print_page(args)
     })
@@ -225,8 +226,8 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     on_thread::start_reactor().map_err(|e| format!("the system refuses a thread ({e})"))?;
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
-    // Catch signals so that an interrupted command still says goodbye to its peers. ssh stops its
-    // ProxyCommand with SIGHUP.
+    // Catch signals so that an interrupted command still says goodbye to its peers. With `is_user` that
+    // includes SIGHUP, with which ssh stops its ProxyCommand.
     let signals = Signals::stop(is_user).map_err(|e| e.to_string())?;
     let stop_handle = handle.clone();
     let run = move || {
@@ -261,8 +262,8 @@ fn configure(args: cli::NodeOptions, has_user_identity: bool) -> Result<Config, 
     config.publish = Default::default();
     config.inviters = Default::default();
     config.drop_forwards();
-    // The node remembers state, so it has the user's nickname. If it joins a room while it pairs with another
-    // node, that room is available to a later `warren run`.
+    // With the user's identity, the node remembers its state across restarts, and so has the user's nickname.
+    // If it joins a room while it pairs with another node, that room is available to a later `warren run`.
     config.history = None;
     config.remembers = has_user_identity && !config.source.forbids_remembering;
     config.mail.is_off = true;
@@ -285,7 +286,8 @@ fn configure(args: cli::NodeOptions, has_user_identity: bool) -> Result<Config, 
 fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     detach_errors();
     let mut config = configure(options, true)?;
-    // If the lock file or the socket cannot be created, the command runs a node itself.
+    // If the lock file or the socket cannot be created, exit quietly. The command that has started this
+    // process then runs a node itself.
     let Some(files) = SharedNodeFiles::of(&config) else { return Ok(()) };
     let began = Instant::now();
     let host = loop {

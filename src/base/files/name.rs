@@ -6,8 +6,8 @@ use crate::base::{limits, model::is_invisible};
 /// Maximum length of an extension, with its dot, that is preserved when a name is shortened or numbered.
 const FILE_EXTENSION_BYTES: usize = 24;
 
-/// Maximum length of the stem in a [`plain`] name. With all additions, the name fits in the 143 bytes of
-/// eCryptfs.
+/// Maximum length of the stem in a [`plain`] name. With its prefix, number and extension, the name then fits
+/// in the 143 bytes that eCryptfs allows.
 const PLAIN_STEM_BYTES: usize = 80;
 
 /// Sanitizes a file name that a peer has sent.
@@ -19,7 +19,9 @@ pub(crate) fn safe(name: &str) -> String {
     let mut safe = String::new();
     let mut before = ' ';
     for c in name.chars() {
-        // Joiners, variation selectors and tags belong to the spelling of Persian, Indic and Mongolian words, and of emoji.
+        // Joiners, variation selectors and tags belong to the spelling of Persian, Indic and Mongolian words,
+        // and of emoji. So they are kept after a non-ASCII character, and U+FE0F also in a keycap emoji,
+        // where it follows `#` or a digit.
         let is_spelling = matches!(c, '\u{180b}'..='\u{180f}' | '\u{200c}' | '\u{200d}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}')
             && (!before.is_ascii() || c == '\u{fe0f}' && matches!(before, '#' | '0'..='9'));
         let is_bad = is_invisible(c) && !is_spelling
@@ -36,7 +38,7 @@ pub(crate) fn safe(name: &str) -> String {
 pub(crate) fn plain(name: &str) -> String {
     let name = name.trim_end_matches('.').replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "_");
     let (stem, extension) = split(&name);
-    // Windows reserves names such as `aux.c`.
+    // The leading `_` avoids the names that Windows reserves, such as `aux.c`.
     ["_", &stem[..stem.len().min(PLAIN_STEM_BYTES)], extension].concat()
 }
 

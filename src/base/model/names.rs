@@ -112,8 +112,9 @@ impl PeerName {
     }
 }
 
-/// A member's recent nicknames, each as its `Look` and the number that `add` got as `order` at its first use.
-/// A name thus stays *taken* after the member has changed it: others who adopt it are shown as not the first.
+/// A member's recent nicknames, each with its position among all nickname changes in the room when the member
+/// first used it. A name thus stays *taken* after the member has changed it: others who adopt it are shown as
+/// not the first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UsedNames(Vec<(Look, u32)>);
 
@@ -188,7 +189,9 @@ fn is_ignored(c: char) -> bool {
 fn plain_form(c: char) -> char {
     let code = u32::from(c);
     let plain = match code {
+        // Full-width `!` to `~`.
         0xff01..=0xff5e => code - 0xfee0,
+        // Mathematical letters: each style has 52, `A` to `Z` and then `a` to `z`.
         0x1d400..=0x1d6a3 => match (code - 0x1d400) % 52 {
             upper @ 0..26 => upper + u32::from('A'),
             lower => lower - 26 + u32::from('a'),

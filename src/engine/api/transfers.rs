@@ -40,9 +40,10 @@ pub(crate) mod obstacle {
     pub(crate) const TOO_OLD: &str =
         "the peer's warren is too old for folders and bundles; upgrade it, or send single files";
     pub(crate) const TOO_MANY: &str = "too many transfers are open; wait for one, or cancel it";
-    /// The prefix of the cause for a folder that has arrived, but not exactly as it was offered.
+    /// The prefix of `Transfer::cause` for a folder that has arrived with *exceptions*: entries that are
+    /// missing or renamed.
     pub(crate) const PARTIAL: &str = "arrived with exceptions: ";
-    /// The prefix of the cause for a folder that already has such exceptions when it is offered.
+    /// The prefix of `Transfer::cause` for a folder that already has exceptions when it is offered.
     pub(crate) const OFFERED_PARTLY: &str = "offered with exceptions: ";
 }
 

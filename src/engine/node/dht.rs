@@ -77,6 +77,7 @@ impl Dht {
                  more traffic than in the private DHT"
             );
         }
+        // `false`: inbound streams are not accepted until `set_server` offers the protocol.
         let protocol = Protocol::new(streams, kademlia::protocol(dht), limits::DHT_SERVED, false);
         let mut rendezvous = Rendezvous::new(fastrand::f64());
         rendezvous.is_metered = config.is_metered;
@@ -192,6 +193,8 @@ impl Dht {
         if *routes != kademlia.routes() {
             *routes = kademlia.routes();
             logs::debug!("{routes} nodes of the DHT are known");
+            // The first DHT peer makes announcements possible. Delay them briefly while a reservation at a
+            // relay is pending, so that they can include the address at that relay.
             if *routes == 1 && swarm.behaviour().relay_client.reservations().is_awaited() {
                 rendezvous.hold(now + limits::DHT_PROVIDE_DELAY);
             }
@@ -346,6 +349,8 @@ impl Network for KademliaIo<'_> {
         let exchange = async move { wire::exchange(&mut open.await?, frame, wanted).await };
         self.protocol.spawn(io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).map(move |result| {
             let answer = result.and_then(|answer| {
+                // An announcement (`is_record`) has no answer but the end of the stream. For any other
+                // request, that end is an error.
                 answer.or(ticket.is_record.then(Message::default)).ok_or(io::ErrorKind::UnexpectedEof.into())
             });
             if let Err(e) = &answer {

@@ -93,8 +93,8 @@ impl Listening {
         self.0[index].state = ListenState::Omitted;
     }
 
-    /// Handles the loss of an address of a listener. Returns whether that was the listener's only address. If
-    /// so, the caller has to remove the listener, and the next attempt is due.
+    /// Handles the loss of an address of a listener. Returns `true` if the listener is bound to that one IP
+    /// address, not to a wildcard. The caller then has to remove the listener, and the next attempt is due.
     pub(super) fn on_expired(&mut self, listener: ListenerId, now: Instant) -> bool {
         let is_lost = |entry: &&mut ListenAddr| {
             let has_specific_ip = scope::ip_of(&entry.addr).is_some_and(|ip| !ip.is_unspecified());

@@ -23,8 +23,8 @@ use crate::{
 };
 
 /// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650
-/// bytes. This is longer than a round trip over a mobile network. The ping gets that much less time, so a
-/// dead link is noticed just as soon.
+/// bytes. This is longer than a round trip over a mobile network. The ping's timeout is shortened by this
+/// time, so a dead link is noticed just as soon.
 const MESH_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A connection to a relay that has migrated to another uplink, and the new connection that replaces it. A
@@ -145,9 +145,10 @@ impl Connections {
                 }
                 return Some(rtt);
             }
-            // Only QUIC then detects a peer that hangs. The transport still detects a dead link.
+            // Without pings, a peer whose program hangs is detected only over QUIC. Every transport still
+            // detects a dead link.
             Err(ping::Failure::Unsupported) => logs::debug!("{peer} does not answer pings"),
-            // The ping has waited for the CPU, or behind the data that fills a slow link.
+            // Keep the connection: the ping has waited for the CPU, or behind data that fills a slow link.
             Err(_) if self.is_strained || network.is_taking(&peer, connection) => {}
             Err(e) => {
                 logs::info!("{peer} does not answer, closing the connection: {e}");
@@ -194,6 +195,8 @@ impl Connections {
     /// Periodically checks the connections that carry this node's messages, as long as it sends new ones.
     /// `sent_count` is the number of messages so far.
     pub(super) fn check_mesh(&mut self, sent_count: u32, network: &mut dyn Network, now: Instant) {
+        // The check has two steps. Peers are first asked for a sign of life on the gossip stream, at the end
+        // of this function. After `MESH_ANSWER_TIMEOUT`, this block pings those that have stayed silent.
         if link::IS_BUILT && self.mesh_check.has_asked {
             if self.mesh_check.due.take_if(|due| *due <= now).is_none() {
                 return;

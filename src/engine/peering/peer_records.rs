@@ -1,11 +1,8 @@
 //! The methods of the connection manager for `engine/meeting`, which finds the address records of peers in
-//! the mainline DHT.
+//! the mainline DHT, BitTorrent's public DHT.
 //!
-//! The addresses in a record are *hearsay*: they may be those of a third party, so packets to them are
-//! rate-limited.
-//!
-//! An *address record* is the entry in which a peer publishes where it can be reached. The *mainline DHT* is
-//! BitTorrent's public DHT.
+//! An *address record* is the entry in which a peer publishes where it can be reached. Its addresses are
+//! *hearsay*: they may be those of a third party, so packets to them are rate-limited.
 
 use std::time::Instant;
 
@@ -74,8 +71,8 @@ impl Connections {
 /// Returns the addresses from a record that may get packets now. They are hearsay, and together count as one
 /// dial.
 ///
-/// The hole punch of a member or a contact has a budget of its own. A home behind a NAT answers no dial, so
-/// dials use up the budget for that home's network within a minute. Only a hole punch can then still make a
+/// With `is_trusted`, the hole punch has a budget of its own. A home behind a NAT answers no dial, so dials
+/// use up the budget for that home's network within a minute. Only a hole punch can then still make a
 /// connection.
 fn addrs_within_budget(
     book: &Book,

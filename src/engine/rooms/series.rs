@@ -22,12 +22,12 @@ use crate::base::model::{Content, Data, limits};
 /// The subject of an envelope with several values.
 pub const BATCH: &str = "$batch";
 
-/// Bytes of [`Data::series`] without properties.
+/// Bytes of [`Data::series`] without properties: 4 of `id`, 4 of `number` and 1 of `qos`.
 pub const HEADER_BYTES: usize = 9;
 
-/// Values of `id` and `number`, read as one `u64`, from this one up mean "no position". Such a header only
-/// carries the properties of a single value. Nodes before 0.5 read it as a position and drop repeated ones,
-/// so its lower bits are random.
+/// A [`Data::series`] has no position if its first 8 bytes (`id` and `number`), read as one `u64`, are at
+/// least this. It then only carries the QoS and the properties of a single value. Nodes before 0.5 read those
+/// bytes as a position and drop repeated ones, so the lower 31 bits are chosen at random.
 const UNNUMBERED: u64 = u64::MAX << 31;
 
 /// The position of an envelope in its series.
@@ -60,7 +60,7 @@ pub struct Values<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// Returns the length of the value's record in bytes.
+    /// Returns the length of the value's record in bytes. The QoS and the three lengths take 7.
     pub fn size(&self) -> usize {
         7 + self.subject.len() + self.properties.len() + self.bytes.len()
     }
@@ -151,6 +151,7 @@ impl Content {
 
     /// Whether the content is for people: a text, an action, or a batch of texts.
     pub(crate) fn is_chat(&self) -> bool {
+        // A `series` of the single byte 1 marks a batch of texts.
         self.data().is_none_or(|data| data.series == [1] && data.is_batch())
     }
 

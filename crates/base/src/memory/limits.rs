@@ -30,18 +30,19 @@ pub(super) const EXHAUSTED_MARK: usize = 14;
 /// Interval at which work that waits for memory checks again.
 pub const RETRY: Duration = Duration::from_millis(250);
 
-/// The mark above which the stores' minimum sizes are halved. A full set of retained messages and heavy
-/// traffic leave no space for more.
+/// The mark above which the stores' minimum sizes (see `Terms::floor_part`) are halved. A full set of
+/// retained messages and heavy traffic leave no space for more.
 pub(super) const LAST_MARK: usize = 15;
 
-/// The marks at which a store stops growing and starts shrinking.
+/// The rules by which one store uses the budget: the marks at which it stops growing and starts shrinking,
+/// and its minimum size.
 #[derive(Clone, Copy)]
 pub struct Terms {
     /// The mark up to which the store may grow.
     pub(super) stops: usize,
     /// The mark above which the store shrinks. A burst of traffic between the two marks evicts nothing.
     pub(super) shrinks: usize,
-    /// Divisor of the budget that the store may always hold, up to [`LAST_MARK`].
+    /// The store may hold at least `budget / floor_part` bytes, unless usage is above [`LAST_MARK`].
     pub(super) floor_part: usize,
 }
 
@@ -56,7 +57,8 @@ pub const LARGE_VALUES: Terms = Terms { stops: 12, shrinks: 13, floor_part: 12 }
 #[allow(dead_code, reason = "only the MQTT server uses it")]
 pub const SESSIONS: Terms = Terms { stops: 13, shrinks: EXHAUSTED_MARK, floor_part: 24 };
 
-/// Minimum and maximum time between two measurements. Each costs a router half a millisecond.
+/// Minimum and maximum time between two measurements of the memory in use. Each costs a router half a
+/// millisecond.
 pub(super) const INTERVAL: [Duration; 2] = [Duration::from_millis(40), Duration::from_secs(10)];
 
 /// The budget from which socket buffers and cached files are left to the kernel, which gives a socket a 128th
@@ -69,6 +71,6 @@ pub const UNREAD_PART: usize = 4;
 /// Divisor of the budget for a buffer that is sized once, such as the database's page cache.
 pub const BUFFER_PART: usize = 32;
 
-/// Divisor of the budget for one QUIC stream on a small machine. On the smallest that is 256 KiB, or 40
-/// Mbit/s at 50 ms, which is about what its processor can decrypt.
+/// Divisor of the budget for one QUIC stream on a small machine. With `LEAST_BYTES` that is 256 KiB, or 40
+/// Mbit/s at a round trip of 50 ms, which is about what such a machine's processor can decrypt.
 pub const STREAM_PART: usize = 48;

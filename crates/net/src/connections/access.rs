@@ -39,7 +39,8 @@ impl AccessLists {
         }
     }
 
-    /// Carries over from `before` the peers that were found at bootstrap addresses without a peer ID.
+    /// Completes new lists that replace `before`: carries over the peers that were found at bootstrap
+    /// addresses without a peer ID.
     pub fn after(mut self, before: &AccessLists) -> Self {
         for (addr, peer) in &mut self.anonymous {
             *peer = before.anonymous.iter().find(|(other, _)| other == addr).and_then(|(_, peer)| *peer);
@@ -64,6 +65,7 @@ impl AccessLists {
         if !features::ACCESS_LISTS {
             return;
         }
+        // `addr` matches if it is the bootstrap address, with or without `/p2p/PEER` at the end.
         let is_there = |bootstrap: &Multiaddr| {
             let mut parts = addr.iter();
             bootstrap.iter().all(|part| parts.next() == Some(part))

@@ -155,6 +155,8 @@ impl Transport for Stack {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Connecting, io::Error>> {
         let mut polled = self.transports.iter_mut().map(|transport| transport.poll(cx));
         let Some(Poll::Ready(event)) = polled.find(Poll::is_ready) else { return Poll::Pending };
+        // `finish` needs the address from which the packets come. For a circuit, the relay's address is in
+        // `local_addr`.
         let from = match &event {
             TransportEvent::Incoming { local_addr, .. } if scope::is_circuit(local_addr) => {
                 local_addr.clone()

@@ -44,7 +44,8 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     }
     rest = rest.trim();
     while let Some(operand) = operands.next() {
-        // The last operand gets the rest of the line.
+        // The last operand gets the rest of the line. If that is a free text (`Times::Many`), its leading
+        // white space is not trimmed here.
         let given;
         (given, rest) = match operands.peek() {
             Some(next) if next.times == Times::Many => first_word(rest),

@@ -4,8 +4,7 @@
 //! runs OpenSSH with `warren forward --stdio` as its `ProxyCommand`.
 //!
 //! A *channel* is a byte stream to a service of a peer, and an `Upgrade` is the request that makes the node
-//! open one or listen for a forwarded port. If no node is running, `Start` starts a temporary one. A
-//! *contact* is a peer that this node has paired with, and knows by a name.
+//! open one or listen for a forwarded port. If no node is running, `Start` starts a temporary one.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -136,10 +135,12 @@ pub(super) fn reconnect(
 pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let mut words = args.peer;
     let mut at = 0;
+    // Skip the options of ssh and their values. The next word is the destination.
     while let Some(count @ 1..) = words.get(at).map(|word| ssh_option_words(word)) {
         at += count;
     }
     let Some(destination) = words.get_mut(at) else {
+        // These two options only print the version or the supported algorithms, and need no destination.
         if words.first().is_some_and(|word| word == "-V" || word == "-Q") {
             return Ok([vec!["ssh".into()], words].concat());
         }
@@ -149,6 +150,7 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let (user, rest) = destination.split_at(destination.rfind('@').map_or(scheme, |at| at + 1));
     let port_start = if scheme > 0 { rest.find(':') } else { None };
     let (name, port) = rest.split_at(port_start.unwrap_or(rest.len()));
+    // A *contact* is a peer that this node has paired with, and knows by a name.
     let (peer, is_contact) = match name.parse()? {
         PeerName::Id(peer) => (peer.to_base58(), false),
         word => match connect(args.control.clone()) {
@@ -245,7 +247,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         == Err(Errno::INTR)
     {}
     if let Some(mut client) = client {
-        // A slow peer may need long for the last of the input.
+        // A slow peer may take a long time to receive the rest of the input.
         client.answer_timeout = TUNNEL_PATIENCE * 2;
         client.next_upgrade_answer().map_err(|e| CtlError::Failed(e.to_string()))?;
     }

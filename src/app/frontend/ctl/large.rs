@@ -29,7 +29,8 @@ use crate::{
 /// has the payload answers within milliseconds.
 const PART_GRACE: Duration = Duration::from_secs(2);
 
-/// Sends a large payload, and returns the node's answer to the last part.
+/// Sends a large payload, and returns the node's answer to the last part. `is_queued` and `is_impatient` are
+/// the flags of `SendMode`.
 pub(super) fn send(
     client: &mut ControlClient,
     room: &Room,

@@ -95,12 +95,14 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     };
     let (UserCommand { command, asked }, mut call) = job.build_command(json_command)?;
     if let Command::History { .. } = command {
+        // End the page exactly at its limit, even within a millisecond, since no further page is requested.
         call = call.flag("exact", true);
     }
     // `--all` is refused for `inbox`, since listing an inbox marks its messages as read.
     if job.node.is_all() && name != "inbox" {
         return job.node.ask_all(&command, &call, &asked, job.is_json);
     }
+    // These two commands need only the node's stored state, so a temporary node is enough for them.
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
     let (mut client, is_temporary) =
         job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
@@ -216,6 +218,8 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
 
 /// Offers to turn on the DHT that an invitation needs. With `--json`, no question is asked.
 fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlError> {
+    // The last argument is a field that the node's reply must have for the user to be asked. No reply has the
+    // field "", and `unasked` adds no condition, since `offer` requires that field anyway.
     if !mainline::offer(client, TO_JOIN, if is_json { "" } else { "unasked" })? {
         print_error(
             "from another network, the invitation needs BitTorrent's DHT, which is off here; \
@@ -279,6 +283,7 @@ fn send(job: &Job<'_>) -> Result<(), CtlError> {
     if job.has("text") {
         return send(&job.words("text").join(" "));
     }
+    // The lines are chat texts instead of data, and are not escaped.
     let mut lines = InputLines::new(false, false)?;
     while let Some(next) = lines.next() {
         let (line, text) = next?;

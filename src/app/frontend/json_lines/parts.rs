@@ -142,7 +142,8 @@ impl<'a> Parts<'a> {
 /// Submits a search, and queues its answer.
 async fn search(parsed: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
     let Parsed { command, name, id, typed, warning } = parsed;
-    // Only a stopping node refuses commands. A closed channel makes the writer report that.
+    // Only a stopping node refuses commands. The fallback is a receiver whose sender is dropped, from which
+    // the task that writes the client's answers learns that the node has stopped.
     let answer = handle.enqueue(command).await.unwrap_or_else(|_| async_channel::bounded(1).1);
     // The client may be gone.
     let _ =

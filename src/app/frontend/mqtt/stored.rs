@@ -13,9 +13,7 @@
 //! unresponsive after a start. A new session would replace the stored one, with its subscriptions and its
 //! messages.
 //!
-//! The *history* is the node's store of the room's messages. A *commit* is one write to the journal. Both
-//! files include the broker's *cursor*, which says how far it has read the room, so `room.cursor` is set once
-//! sessions were restored.
+//! The *history* is the node's store of the room's messages. A *commit* is one write to the journal.
 
 use std::{
     path::{Path, PathBuf},
@@ -44,8 +42,8 @@ use crate::{
 /// Interval between checks of whether a session file has become readable. A check does not touch the disk.
 const UNREADABLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The messages of stored sessions may use `--keep-bytes` divided by this, within
-/// [`limits::MQTT_STORED_BYTES`]. That is 1 MB of a router's flash.
+/// The messages of stored sessions may use a quarter of `--keep-bytes`, clamped to the range
+/// [`limits::MQTT_STORED_BYTES`]. On a router that is 1 MB of flash.
 const STORED_BUDGET_DIVISOR: usize = 4;
 
 /// Identifies the session file and the version of its format.
@@ -236,6 +234,9 @@ impl SessionFile {
         };
         self.restore(files, broker, room);
         if let Some(journal) = &mut self.journal {
+            // Move the sessions to the journal, unless it gets no commits or none were restored. Both files
+            // include the *cursor*, which says how far the broker has read the room, so `room.cursor` is set
+            // once sessions were restored.
             if !broker.commits.is_on || room.cursor.is_none() {
                 journal.clear();
             } else if !journal.write_now(broker, room) {
@@ -301,6 +302,7 @@ impl SessionFile {
         room: &mut RoomLink,
     ) {
         let journal = self.journal.insert(journal);
+        // The cursor is set already if sessions were restored from the session file.
         if room.cursor.is_none() {
             // The lost end of a damaged journal may have had messages of this node's own clients.
             broker.may_lack_own_messages = journal.was_damaged;

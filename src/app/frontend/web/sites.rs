@@ -17,8 +17,8 @@ const PROXY_HEADERS: [&str; 6] =
 #[derive(Default)]
 pub(super) struct Sites {
     named: Vec<NamedSite>,
-    /// Whether a name must belong to a proxy: it has an explicit port, or the server listens only on
-    /// loopback.
+    /// Whether the options imply a reverse proxy: a `--web-host` has an explicit port, or is given although
+    /// the server listens only on loopback.
     has_proxy: bool,
 }
 
@@ -79,9 +79,10 @@ impl Sites {
 
     /// Whether the IP address of a connection may be that of a proxy, and so proves nothing.
     ///
-    /// A proxy may rewrite `Host` and add no field, and its client chooses all other fields. Such a request
-    /// looks exactly like one from this machine, so a node that has a proxy trusts the address of no request.
-    /// Without `--web-host`, a tunnel or proxy counts as loopback.
+    /// A proxy may rewrite `Host` and add no header field, and its client chooses all other fields. Such a
+    /// request looks exactly like one from this machine, so with `has_proxy` this is true for every request.
+    /// Without `--web-host` it is never true, so a request through a local tunnel or proxy counts as one from
+    /// loopback.
     pub(super) fn may_be_proxied(&self, request: &Request) -> bool {
         self.has_proxy
             || !self.named.is_empty() && PROXY_HEADERS.iter().any(|name| request.header(name).is_some())

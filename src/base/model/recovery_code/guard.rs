@@ -43,7 +43,8 @@ struct Stream {
     scanner: Scanner,
     /// Number of digits of a rejected code that are still expected in the following lines.
     expected_digits: u64,
-    /// When those digits are no longer expected.
+    /// When those digits are no longer expected. The time allowed is `INVITATION_REST`, the same as for the
+    /// rest of a wrapped invitation.
     rest_deadline: Instant,
     /// Whether the rejected line was in capitals, in which case the rest will be too.
     is_in_capitals: bool,
@@ -144,6 +145,10 @@ impl Stream {
 }
 
 /// Whether a line starts with further groups of a code, rather than being an ordinary message in between.
+///
+/// Only the first two words count. One must be at least as long as a group, and neither may have a `u`, which
+/// Crockford's base32 lacks. Words with lower-case letters could be prose. They pass only if the code was not
+/// in capitals, and either they have exactly the length of a group or one mixes letters and numerals.
 fn may_continue(line: &[u8], is_in_capitals: bool) -> bool {
     let line = String::from_utf8_lossy(line);
     // A line break may have cut the first group.
@@ -151,6 +156,7 @@ fn may_continue(line: &[u8], is_in_capitals: bool) -> bool {
     let has = |test: fn(&u8) -> bool| first.iter().any(|word| word.iter().any(test));
     let is_mixed =
         |word: &&[u8]| word.iter().any(u8::is_ascii_digit) && word.iter().any(u8::is_ascii_alphabetic);
+    // In a line with dashes, the first word need not be a whole group.
     let is_grouped = first.iter().skip(line.contains('-').into()).all(|word| word.len() == GROUP);
     first.iter().any(|word| word.len() >= GROUP)
         && !has(|byte| byte.eq_ignore_ascii_case(&b'u'))

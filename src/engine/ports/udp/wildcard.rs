@@ -18,14 +18,14 @@ impl Wildcard {
         // `quinn_udp` turns fragmentation off, as QUIC needs. It is turned on again below for large
         // datagrams.
         let state = quinn_udp::UdpSocketState::new(socket.into()).ok();
-        // An IPv4 socket rejects the second option.
+        // The results are ignored, since an IPv4 socket rejects the option for IPv6.
         let _ = sockopt::set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::WANT);
         let _ = sockopt::set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::WANT);
         state.map(Wildcard)
     }
 
-    /// Returns the number of bytes, the size of each datagram among them, the sender, and the destination
-    /// address.
+    /// Returns the number of bytes read, the size of one datagram, the sender, and the destination address.
+    /// The first two differ if the kernel has joined several datagrams of that size in `buffer` (GRO).
     pub(super) fn receive(
         &self,
         socket: &Socket,

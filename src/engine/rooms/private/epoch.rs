@@ -1,5 +1,6 @@
-//! The keys of one *epoch* of a private room: the period until a removal changes the room's secret. That
-//! secret yields the gossip topic, and the keys that encrypt and sign *frames*, the room's messages.
+//! The keys of one *epoch* of a private room: the period until the removal of a member changes the room's
+//! secret. That secret yields the gossip topic, and the keys that encrypt and sign *frames*, the room's
+//! messages.
 
 use std::fmt;
 
@@ -35,7 +36,7 @@ impl Epoch {
     /// Derives the keys of an epoch from its secret.
     ///
     /// # Errors
-    /// None for a random secret.
+    /// The derived bytes are no valid key, which does not happen with a random secret.
     pub(super) fn new(secret: &KeyBytes) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-epoch", secret);
         let signer = keys.signer()?;
@@ -83,6 +84,8 @@ impl Epoch {
         salt: &[u8],
         message: &[u8],
     ) -> Result<Vec<u8>, FrameError> {
+        // The plaintext is the message's length in 2 bytes, the message, and zeros up to the next frame size.
+        // The 16 further bytes of capacity are for the cipher's tag.
         let size = limits::FRAME_SIZES
             .into_iter()
             .find(|size| message.len() + 2 <= *size)

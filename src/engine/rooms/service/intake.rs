@@ -5,9 +5,8 @@
 //! *stale* if its timestamp cannot rule out a replay. Its author is then asked for an *echo*, the answer to a
 //! challenge.
 //!
-//! A *line* is one message of a user or program, and a *run* is the lines that an author has numbered since
-//! one start. An *announcement* says that its author is online. A *neighbour* is a connected member, and an
-//! *exchange* compares its history with this node's.
+//! A *line* is one message of a user or program. An *announcement* says that its author is online, and a
+//! *neighbour* is a connected member.
 
 mod fetched;
 
@@ -40,7 +39,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Intake {
     replay: Replay,
-    /// The messages of plain rooms that were already shown.
+    /// The messages that were already shown in *plain* rooms, which carry bare text instead of envelopes.
     plain_seen: Seen,
     /// The rooms in which a fetched message was unreadable. Their histories are compared again after the
     /// owners' next *notice*, the room's signed state, which may bring the key.
@@ -166,8 +165,9 @@ impl Intake {
                 }
                 Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
                 Freshness::Stale => {
-                    // A stale line may be genuine. An exchange then fetches it by its number, which is safe
-                    // against replays.
+                    // A stale line may be genuine. So request an *exchange*, which compares the neighbour's
+                    // history with this node's. It fetches the line by its number, which is safe against
+                    // replays. `run` is 0 if the line has no number, and `is_said` means that a user sent it.
                     if sequence_number.run != 0 && envelope.body.is_said() {
                         shared.exchanges.request(
                             room,
@@ -182,8 +182,9 @@ impl Intake {
         Err(validation)
     }
 
-    /// Checks that a message with a valid signature is no replay, and advances the hybrid clock. `from` is
-    /// the address of the peer that delivered the message. `is_live` is set if that peer is the author.
+    /// Checks that a message with a valid signature is no replay, and advances the hybrid logical clock, from
+    /// which this node's timestamps come. `from` is the address of the peer that delivered the message.
+    /// `is_live` is set if that peer is the author.
     fn check_time(
         &mut self,
         envelope: &Envelope,
@@ -333,8 +334,8 @@ fn accept_live(
 ) {
     let room = &envelope.room.clone();
     let place = header.place;
-    // A new run of line numbers shows that the member has restarted, perhaps without seeming to leave. The
-    // member has to learn the others' names again.
+    // A *run* is the lines that an author has numbered since one start. A new run shows that the member has
+    // restarted, perhaps without seeming to leave. The member has to learn the others' names again.
     let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
     // `Body::Here` is an announcement.
     if matches!(envelope.body, Body::Here(..))
@@ -354,12 +355,13 @@ fn accept_live(
         shared.log.store_post(room, &post, entry, &shared.clocks);
     }
     let author = post.author;
+    // `true`: this node has not had the post before.
     shared.log.push(room, post, true, &shared.clocks);
     shared.acknowledge(room, &author, cx.mesh);
 }
 
-/// Validates a message as a keeper, which cannot decrypt it: a member must have made the message, and it must
-/// be new.
+/// Validates a message as a *keeper*, a node that stores a private room's messages but cannot decrypt them. A
+/// member must have made the message, and it must be new.
 fn validate_as_keeper(
     room: &Room,
     data: &[u8],

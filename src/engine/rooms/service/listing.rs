@@ -42,7 +42,7 @@ pub(crate) struct Listing {
     before: (u64, Timestamp, MessageId),
     /// The lines collected so far, the latest first.
     lines: Vec<Message>,
-    /// How many of `lines` count against the limit.
+    /// How many of `lines` count against `limit`. Large values count only with `has_attachments`.
     counted_lines: usize,
     /// The time at which the page ends so far.
     oldest_ms: u64,
@@ -127,6 +127,7 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
     'entries: for entry in &found.entries {
         listing.before = entry.page_key();
         let lines = lines_of(room, entry, &listing.wanted, listing.has_attachments, shared);
+        // `Earlier::Last` asks for retained values, which are listed even if their entry has expired.
         if !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks) {
             continue;
         }
@@ -155,6 +156,7 @@ fn new_listing(
     (wanted, Paging { has_attachments, is_exact }): (&Earlier, Paging),
     shared: &Shared,
 ) -> Listing {
+    // The number of lines by which a page may exceed `limit` to finish its oldest millisecond.
     let surplus =
         (shared.log.keep().bytes / limits::HISTORY_PAGE_LINE_BYTES).max(limits::HISTORY_PAGE_SURPLUS);
     Listing {
@@ -178,8 +180,8 @@ impl Listing {
         {
             return false;
         }
-        // A program written for 0.2 does not see large values, and would mistake a page of them for the end
-        // of the history.
+        // Large values do not count unless the client has asked for attachments. A program written for 0.2
+        // does not see them, and would mistake a page of them for the end of the history.
         let is_counted = self.has_attachments || !line.content.data().is_some_and(Data::is_large);
         if is_counted || self.lines.len() < self.limit {
             self.oldest_ms = line.time_ms;

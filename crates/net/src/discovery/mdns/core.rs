@@ -66,12 +66,12 @@ pub(super) struct Transmit {
 #[derive(Debug)]
 pub(super) struct Core {
     peer: PeerId,
-    /// Random, and new after each start.
+    /// The name under which this node announces itself. It is random, and new after each start.
     name: String,
     random: fastrand::Rng,
     /// Listen addresses of this node.
     listen: Vec<Multiaddr>,
-    /// Each with the number of its interface.
+    /// The networks of this machine, each with the number of its interface.
     subnets: Vec<(u32, Subnet)>,
     /// Decides which segments mDNS runs on, if there are more than the limit.
     queue: SegmentQueue,
@@ -99,7 +99,7 @@ struct SegmentState {
     /// When to send the next answer, if one was requested.
     answer_due: Option<Instant>,
     last_answer: Option<Instant>,
-    /// Whether a query for services is to be answered.
+    /// Whether the next answer also has to answer a query for the list of service types.
     services: bool,
     /// Limits the unicast answers to plain DNS resolvers.
     legacy: RateLimit,
@@ -172,6 +172,7 @@ impl Core {
 
     /// Starts mDNS on the segments that are selected now, and stops it on the others.
     fn select(&mut self, now: Instant) {
+        // `has_others` excludes loopback, link-local IPv6 networks and point-to-point links.
         let with_others = self.subnets.iter().filter(|(_, subnet)| subnet.has_others());
         let all = with_others.map(|(index, subnet)| Segment { index: *index, v6: subnet.ip.is_ipv6() });
         self.queue.set(&all.collect::<Vec<_>>());
@@ -252,6 +253,7 @@ impl Core {
 
     /// Handles expired timers.
     pub(super) fn handle_timeout(&mut self, now: Instant) {
+        // `stale` are the segments with records that expire soon. An early query may renew those.
         let stale = self.known.expire(now, &mut self.events);
         for segment in self.segments().collect::<Vec<_>>() {
             let delay = self.delay();
@@ -313,8 +315,8 @@ impl Core {
         let still = |ttl: u32| u64::from(ttl) * 2 >= limits::MDNS_TTL.as_secs();
         let is_known = query.known.iter().any(|(name, ttl)| *name == self.name && still(*ttl));
         let Some(state) = self.state(segment) else { return };
-        // All peers will answer that query, and this node receives the answers too (section 7.3), so it skips its own
-        // next query. A query of this node itself does not count.
+        // If another node asks for all peers, this node receives the answers too (section 7.3), so it skips
+        // its own next query. A query that arrives just after this node's own is taken to be that one.
         let is_other = state.last_query.is_none_or(|last_query| last_query + limits::MDNS_QUERY_FIRST <= now);
         if is_other && query.peers && query.known.is_empty() && state.interval >= limits::MDNS_QUERY_SHARED {
             state.wait(now, jitter);

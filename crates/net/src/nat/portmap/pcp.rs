@@ -123,6 +123,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
     if version != VERSION {
         return Some(Reply::OtherVersion);
     }
+    // The header has the version, the opcode, a reserved byte, the result code, the lifetime (`l`), the epoch
+    // (`e`) and 12 reserved bytes.
     let (&[_, _, _, code, l0, l1, l2, l3, e0, e1, e2, e3], rest) = bytes.split_first_chunk()?;
     if code == UNSUPP_VERSION {
         return Some(Reply::OtherVersion);
@@ -133,6 +135,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
         ANNOUNCE => Some(Reply::Announced { epoch }),
         MAP => {
             let (nonce, rest) = rest.split_first_chunk::<12>()?;
+            // `i` is the internal port, and `x` the external one.
             let (&[protocol, _, _, _, i0, i1, x0, x1], rest) = rest.split_first_chunk()?;
             let ip = Ipv6Addr::from(*rest.first_chunk::<16>()?);
             Some(Reply::Mapped(Mapped {

@@ -30,6 +30,7 @@ impl PortMapping {
             // IPv6 needs no mapping, but a pinhole in the router's firewall.
             let pinholes =
                 settings.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());
+            // With a secret from the node's key, a restarted node can take over its earlier PCP mappings.
             let secret = key.and_then(|key| key.derive_secret(b"warren pcp nonces"));
             let (mapper, driver) =
                 PortMapper::with_secret(super::Config { pinholes, ..Default::default() }, secret);
@@ -71,7 +72,8 @@ impl PortMapping {
         }
     }
 
-    /// Renews the mappings early, because a peer connected through a relay. A mapping may have been lost.
+    /// Renews the mappings early, because a peer connected through a relay instead of directly. That suggests
+    /// that the router has lost a mapping.
     pub fn on_relayed(&self) {
         if let Some(mapper) = &self.mapper {
             mapper.check(Suspicion::Relayed);

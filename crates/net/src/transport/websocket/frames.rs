@@ -43,7 +43,8 @@ pub(super) struct Framed {
     max_frame_bytes: u32,
     /// A client masks its frames, a server does not.
     is_client: bool,
-    /// The header that is being received, followed by the payload if it is a control frame.
+    /// The header that is being received, followed by the payload if it is a control frame. The longest case
+    /// is a control frame, with 2 bytes of header, 4 of mask and `SHORT` of payload.
     header: [u8; 6 + SHORT],
     /// The number of bytes in `header` so far.
     filled: usize,
@@ -91,6 +92,7 @@ impl Framed {
             CLOSE | PING | PONG if is_final && short <= SHORT => short,
             _ => return Err(MALFORMED),
         };
+        // The lengths 126 and 127 mean that the real length follows, in 2 or 8 bytes.
         let mask_at = match short {
             126 => 4,
             127 => 10,

@@ -53,7 +53,8 @@ impl KeyDecoder {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Whether more text is buffered that does not begin with a slash or a control character.
+    /// Whether more text is buffered, and does not begin with a slash (a command) or a control character. The
+    /// editor uses this to recognize pasted text if the terminal has no bracketed paste.
     pub(super) fn has_text(&self) -> bool {
         self.bytes.trim_ascii_start().first().is_some_and(|byte| !matches!(*byte, b'/' | ..=0x1f))
     }
@@ -105,6 +106,7 @@ impl KeyDecoder {
     fn sequence(&mut self) -> Option<(usize, Option<Keystroke>)> {
         let second = *self.bytes.get(1)?;
         if second != b'[' && second != b'O' {
+            // Terminals send Alt-B, Alt-F and Alt-Backspace as an escape followed by that key.
             let key = match second {
                 b'b' => Some(Keystroke::WordLeft),
                 b'f' => Some(Keystroke::WordRight),
@@ -114,12 +116,14 @@ impl KeyDecoder {
             };
             return Some((2, key));
         }
+        // The sequence is `ESC [` or `ESC O`, optional parameters, and a final byte from `@` to `~`.
         let Some(final_index) = self.bytes[2..].iter().position(|byte| (0x40..=0x7e).contains(byte)) else {
             // No terminal sends so long a sequence, so treat the rest as text.
             return (self.bytes.len() > MAX_SEQUENCE_BYTES).then_some((2, None));
         };
         let parameters = &self.bytes[2..2 + final_index];
         let final_index = 2 + final_index;
+        // A second parameter is a modifier such as Ctrl, as in `ESC [ 1 ; 5 C`.
         let is_modified = parameters.contains(&b';');
         let key = match (self.bytes[final_index], parameters) {
             (b'A', _) => Some(Keystroke::Up),

@@ -71,7 +71,7 @@ pub(super) struct File {
     /// The device and inode of the main file when it was opened.
     identity: Option<(u64, u64)>,
     pub(super) is_on_fat: bool,
-    /// Whether the file has been read without finding damage. Otherwise nothing is written to it.
+    /// Whether the file has been read without finding damage. Until then, nothing is written to it.
     pub(super) is_sound: bool,
     /// The size limit of the log in bytes, and the number of pages in it at which a commit runs a checkpoint.
     wal_limits: Cell<(u64, u64)>,
@@ -172,7 +172,7 @@ impl File {
     pub(super) fn check_wal(&self) -> Result<bool> {
         let path = wal_of(&self.path);
         let lost = wal::lost_commits(&files::open(&path)?);
-        // A power cut can tear the last commit on a sound disk, too.
+        // One lost commit is not reported: a power cut can tear the last one on a sound disk, too.
         if lost > 1 {
             let name = path.display();
             let message = format!(
@@ -187,7 +187,8 @@ impl File {
         Ok(lost > 0)
     }
 
-    /// Limits the log to `bytes`. The limit holds if no transaction takes more than three quarters of it.
+    /// Limits the log to `bytes`. A checkpoint runs once a quarter of that is used, so the limit holds if no
+    /// transaction takes more than three quarters.
     pub(super) fn limit_wal(&self, bytes: u64, page_bytes: u64) -> Result<()> {
         let sql = Sql::new(&self.connection);
         self.wal_limits.set((bytes, bytes / 4 / page_bytes));
@@ -241,7 +242,8 @@ impl File {
         self.owes_checkpoint.get()
     }
 
-    /// Copies the log into the main file, unless a backup is under way.
+    /// Copies the log into the main file, unless a backup is under way. `empties_wal` also truncates the log,
+    /// except on FAT.
     pub(super) fn checkpoint(&self, empties_wal: bool) {
         let pragma =
             if empties_wal && !self.is_on_fat { "wal_checkpoint(TRUNCATE)" } else { "wal_checkpoint" };
@@ -299,7 +301,8 @@ impl Drop for File {
 pub(super) fn peek(path: &Path) -> Result<Connection> {
     let name: String =
         path.as_os_str().as_encoded_bytes().iter().map(|byte| format!("%{byte:02x}")).collect();
-    // SQLite would create a missing log.
+    // `unix-none` reads the log without locking. It would create a missing log, so without one the file is
+    // opened as immutable.
     let mode = if length(path) > 0 && length(&wal_of(path)) > 0 { "vfs=unix-none" } else { "immutable=1" };
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
     let connection = Connection::open_with_flags(format!("file:{name}?{mode}"), flags)?;

@@ -54,7 +54,7 @@ impl PunchBudget {
         self.0.push(Spent { mappings, expiry: now + life, missed });
     }
 
-    /// Returns the limits for the next punch. There are none unless this node's NAT has a block.
+    /// Returns the limits for the next punch. It is unlimited unless `own`, this node's NAT, has a block.
     pub(super) fn allowance(&self, own: Option<Nat>, now: Instant) -> Allowance {
         let mut allowance = Allowance { search: usize::MAX, other: usize::MAX, backed_off: Vec::new() };
         let Some(Nat::Block { block, .. }) = own else { return allowance };
@@ -68,9 +68,11 @@ impl PunchBudget {
             }
         }
         let left = block.spare().saturating_sub(held);
-        // A failed search is not repeated for a long time. So do not start one with few probes, while earlier
-        // punches hold more than half of the mappings.
+        // A failed search is not repeated for a long time, so it should not start with few probes. Allow none
+        // while earlier punches hold more than half of the spare mappings.
         allowance.search = if left < held { 0 } else { left };
+        // If each mapping may occupy a port of the block, other punches are limited too, and a search leaves
+        // some mappings for them.
         if !block.reuses_ports {
             allowance.search = allowance.search.saturating_sub(limits::PUNCH_SEARCH_RESERVE);
             allowance.other = left;
