@@ -119,6 +119,7 @@ impl Paths {
         resolved: ResolvedNames,
         outbound: &Outbound,
     ) -> Self {
+        // `tasks` only runs this node's own tasks. Its `false` means that it accepts no `PING` streams.
         Paths {
             detours: Detours::default(),
             outages: Outages::default(),
@@ -195,6 +196,7 @@ impl Paths {
                 Due::Knock(peer, socket) => {
                     let knock = tcp::connect_plain(socket, limits::KNOCK_PAUSE, &self.outbound.uplinks);
                     self.tasks.spawn(knock.map(move |result| {
+                        // A refused connection also proves that the host is reachable.
                         let is_silent = result.is_err_and(|e| e.kind() != io::ErrorKind::ConnectionRefused);
                         (!is_silent).then_some(Event::Answer(peer))
                     }))
@@ -301,6 +303,8 @@ impl Paths {
     ) {
         self.forget_private_addrs(peer);
         let host = if is_host && self.has_tcp { self.host_addresses(peer, connections) } else { None };
+        // Track the outage of a host, of a neighbour unless only configured peers are dialled (`is_static`),
+        // and of a peer that some subsystem keeps connected with a lease.
         if host.is_some() || (is_neighbour && !connections.is_static) || connections.is_leased(&peer) {
             self.outages.on_lost(peer, host, now);
         }

@@ -44,6 +44,7 @@ struct OwnAddress {
 pub fn rank(addr: &Multiaddr) -> u8 {
     // The circuit address at which this node made a reservation ends with this node's peer ID.
     let is_whole = || matches!(addr.iter().last(), Some(Protocol::P2p(_)));
+    // `ip_of` returns `None` for DNS names and for circuit addresses.
     match scope::ip_of(addr) {
         Some(ip) if scope::is_public(ip) => 0,
         Some(ip) if scope::is_local(ip) => 2,
@@ -156,7 +157,7 @@ impl OwnAddresses {
 impl OwnAddress {
     /// Emits the events that advertise or withdraw this address.
     fn tell(&self, tell: &mut impl FnMut(FromSwarm<'_>)) {
-        // Protocols do not distinguish listeners.
+        // Protocols do not distinguish listeners, so any new ID will do for the events.
         let addr = &self.addr;
         let listener_id = ListenerId::next();
         if self.is_listener {

@@ -49,7 +49,8 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
         return Ok(false);
     }
     let is_in_use = |key: &PathBuf| key.is_file() && store::lock(key, Duration::ZERO).is_err();
-    // After `sudo warren up`, root's only node is the system service.
+    // After `sudo warren up`, root has no key of its own, since its only node is the system service. So try
+    // the service's keys too, if the default key does not exist.
     let uses_default_paths = given.state_dir.is_none() && given.identity.is_none() && given.config.is_none();
     let services = if uses_default_paths && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
     let service_keys = services.iter().map(|dir| Path::new(dir).join("identity.key"));

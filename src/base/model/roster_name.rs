@@ -18,7 +18,8 @@ pub(crate) struct RosterName {
     person: Nick,
 }
 
-/// Maximum length of a person's name in bytes, which leaves space for a slash and the end of a peer ID.
+/// Maximum length of a person's name in bytes. It leaves space in a nickname for a slash and the last
+/// characters of a peer ID.
 const PERSON_BYTES: usize = limits::NICK_BYTES - 1 - limits::PEER_ID_END;
 
 /// The error for an invalid roster name.

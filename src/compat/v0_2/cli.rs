@@ -139,7 +139,8 @@ pub struct NodeOptions {
 pub fn parse(args: &[String]) -> Result<Warren, Exit> {
     let mut args = live::split(args);
     if args.first().is_some_and(|word| word == "ctl") {
-        // argh takes the options of `ctl` only before its subcommand.
+        // argh takes the options of `ctl` only before its subcommand, so move `--json` to the front. The sort
+        // is stable, and leaves the other words in their order.
         let end = args.iter().position(|word| word == "--").unwrap_or(args.len());
         args[1..end].sort_by_key(|word| word != "--json");
     }
@@ -205,7 +206,8 @@ impl<const IS_RELAY: bool> FromArgs for NodeCommand<IS_RELAY> {
             Ok(options) => Ok(Self(without_loss(&options)?)),
             Err(Exit::Help(output)) => Err(EarlyExit { output, status: Ok(()) }),
             Err(Exit::Usage(mut output)) => {
-                // Remove the hint at warren's help. The caller knows which program's help to name.
+                // Remove the trailing "; see 'warren ... --help'". The caller knows which program's help to
+                // name.
                 output.truncate(output.rfind("; see 'warren").unwrap_or(output.len()));
                 Err(output.into())
             }

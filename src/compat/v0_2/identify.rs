@@ -124,7 +124,8 @@ impl NetworkBehaviour for Behaviour {
                 }
                 Poll::Ready(ToSwarm::GenerateEvent(event))
             }
-            // Drop the candidate: NAT traversal works only with TCP and QUIC addresses.
+            // Drop a candidate that is an address for browsers: NAT traversal works only with TCP and QUIC
+            // addresses. Wake the task, since `inner` may have more events.
             Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr)) if is_for_browsers(&addr) => {
                 cx.waker().wake_by_ref();
                 Poll::Pending

@@ -127,7 +127,7 @@ impl Behaviour {
     pub fn start(&mut self, query: DhtQuery) {
         let id = match query {
             DhtQuery::Lookup(key) => Some(self.inner.get_providers(record_key(&key))),
-            // The node's own keys cannot be refused: there are as many as rooms.
+            // The store never refuses this node's own keys, since there is only one for each room.
             DhtQuery::Provide(key) => self.inner.start_providing(record_key(&key)).ok(),
         };
         match id {
@@ -300,7 +300,8 @@ impl Behaviour {
         let known = self.inner.handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer);
         let mut addrs: Vec<Multiaddr> = known.unwrap_or_default();
         addrs.retain(|addr| self.networks.may_dial_peer(addr));
-        // Circuits first, since they work if any address does. Local addresses late, since all homes use the same ones.
+        // Two circuits come first, since they work if any address does. Local addresses come after public
+        // ones, since all homes use the same ones. The remaining circuits come last.
         let (circuits, direct): (Vec<_>, Vec<_>) = addrs.into_iter().partition(scope::is_circuit);
         let is_public = |addr: &Multiaddr| Networks::default().may_dial(addr);
         let (public, local): (Vec<_>, Vec<_>) = direct.into_iter().partition(is_public);
@@ -346,6 +347,7 @@ impl Behaviour {
             self.backed_off.contains(&peer, now)
                 || self.providers.contains(&peer) && !self.table.contains_key(&peer)
         };
+        // Budget 0 is for refreshes. While any room query runs, all dials are charged to budget 1.
         let budget = usize::from(!self.queries.is_empty());
         let Some(bucket) = DIALS[budget].take(self.dials[budget], now) else { return false };
         if peer.is_some_and(is_futile) {
@@ -497,7 +499,7 @@ impl NetworkBehaviour for Behaviour {
         addrs: &[Multiaddr],
         _: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
-        // Only Kademlia's own dials begin without an address, and use these.
+        // Only Kademlia's own dials begin without an address, so only they get the addresses that it knows.
         if !addrs.is_empty() {
             return Ok(Vec::new());
         }
@@ -510,7 +512,8 @@ impl NetworkBehaviour for Behaviour {
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         let mut event = event;
         match event {
-            // Kademlia announces only external addresses.
+            // Kademlia announces only external addresses, so a listen address that is to be announced is
+            // passed on as an external one.
             FromSwarm::NewListenAddr(new) if !self.announces(new.addr) => return,
             FromSwarm::NewListenAddr(new) => {
                 event = FromSwarm::ExternalAddrConfirmed(ExternalAddrConfirmed { addr: new.addr });

@@ -7,8 +7,7 @@
 //!
 //! A *feed* is the state of one reader in one room. A reader that *follows* a room has a *cursor*, a record
 //! of how far it has read, and can resume from there. *Earlier* messages are those from before the node
-//! joined the room, or from long ago. The *broker* is the node's MQTT server. A *leaf* is a device that takes
-//! part in a room over a *link* to one member, its *hub*.
+//! joined the room, or from long ago. The *broker* is the node's MQTT server.
 
 use std::{
     future::poll_fn,
@@ -47,7 +46,8 @@ struct Readers {
     default_room_refusal: Option<Refusal>,
     /// The user's nickname, and the user's name in the member list of a private room.
     own_names: [Option<Nick>; 2],
-    /// This node's state as a leaf, if it is one.
+    /// This node's state as a leaf, if it is one. A *leaf* is a device that takes part in a room over a
+    /// *link* to one member, its *hub*.
     leaf: Option<LeafRoom>,
     /// The states of all links, until the MQTT server has taken them.
     links: Option<Vec<LinkState>>,
@@ -146,7 +146,8 @@ impl EventBus {
         });
     }
 
-    /// Calls `refill` to refill the queue of each reader that is behind and has nearly emptied its queue.
+    /// Calls `refill` to refill the queue of each reader that is behind and has nearly emptied its queue. A
+    /// feed is behind if it has a `bookmark`, the offset in the history at which it continues.
     pub(crate) fn catch_up(&self, refill: &mut dyn FnMut(&mut Feed, &mut Queue)) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.needs_refill() {
@@ -337,6 +338,7 @@ impl EventBus {
         let mut has_other = false;
         self.each(&mut |Reader { queue, .. }| {
             let is_here = queue.room.as_ref().is_none_or(|visited| visited == room);
+            // Only programs ask for all earlier messages.
             has_other |= queue.is_listening && queue.wants_all_earlier && is_here && queue.client != client;
         });
         has_other

@@ -101,6 +101,7 @@ impl Handle {
             let found = loop {
                 match (self.ask_node(Command::Revise(request.clone())).await, &request.name) {
                     (Ok(Answer::Found(found)), _) => break found,
+                    // No message has the whole word, so search again for any part of a text.
                     (Err(Refusal::NoSuchMessage(..)), MessageSelector::Word(word, phrase)) => {
                         request.name = MessageSelector::Part(word.clone(), phrase.clone());
                     }
@@ -145,14 +146,15 @@ impl Handle {
                 return Ok(Prepared::Command(Command::Send { room, content: Content::Data(data) }));
             }
             if size > most {
-                // This command has no answer, so the result is always an error.
+                // `Refused` only counts the rejection. It has no answer, so the result is always an error.
                 let _ = self.ask_bodies(BodyCommand::Refused).await;
                 return Err(Refusal::TooLarge { size, most });
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
                 return Err(Refusal::Publish("its media type or its name has more than 255 bytes".into()));
             }
-            // Wait for this client's earlier commands, which may join the room that is looked up below.
+            // Wait for this client's earlier commands, which may join the room that is looked up below. The
+            // node answers `WhoAmI` after them, and the answer itself is not needed.
             self.ask_node(Command::WhoAmI).await?;
             if room.is_none() {
                 self.check_default()?;
@@ -168,7 +170,8 @@ impl Handle {
             bytes.shrink_to_fit();
             for (number, piece) in bytes.chunks_mut(BODY_PIECE_BYTES).enumerate() {
                 let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-                // Small payloads get the same check. An invitation that spans two pieces is not detected.
+                // Refuse to leak an invitation, as for small payloads. One that spans two pieces is not
+                // detected.
                 if !is_private && data.series.is_empty() && Invitation::has_secret(text) {
                     return Err(Refusal::Publish(
                         "it has an invitation to a private room, and this room is public".into(),
@@ -202,6 +205,7 @@ async fn reject_recovery_code(bytes: &[u8]) -> Result<(), Refusal> {
         return Err(Refusal::RecoveryCode);
     }
     let mut scanner = Scanner::new();
+    // The scanner may detect a code at the very end only when a separator follows, so append a newline.
     for piece in bytes.chunks(BODY_PIECE_BYTES).chain([&b"\n"[..]]) {
         if !scanner.feed(piece, &[]).is_empty() {
             return Err(Refusal::RecoveryCode);

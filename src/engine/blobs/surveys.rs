@@ -26,8 +26,8 @@ impl Surveys {
         Surveys { next: Some(now), is_stale: true, is_failing: false, free_and_stored: (u64::MAX, 0) }
     }
 
-    /// Returns how many bytes all bodies may use. Half of the space that they could use is left for the
-    /// messages.
+    /// Returns how many bytes all bodies may use: `(free + stored) / 2`, but at least what is stored. The
+    /// other half is left for the messages.
     pub(super) fn usable_bytes(&self) -> u64 {
         let (space, stored) = self.free_and_stored;
         stored + space.saturating_sub(stored) / 2

@@ -78,7 +78,8 @@ pub(super) struct PeerRecord {
     pub(super) address_info: AddressInfo,
     /// A random number that changes with the writer's external addresses. It is never 0.
     pub(super) number: u32,
-    /// The `number` of the reader's record towards whose address the writer has opened its NAT, or 0.
+    /// The `number` of the reader's own record, if the writer has opened its NAT towards the address in that
+    /// record. Otherwise 0.
     pub(super) opened: u32,
     /// Identifies the writer's signalling slot.
     pub(super) signal_seed: SignalSeed,
@@ -184,8 +185,8 @@ impl PeerRecord {
         })
     }
 
-    /// Whether the addresses may still be valid at `time`, in seconds since 1970. Otherwise the record is
-    /// old, or a clock is wrong.
+    /// Whether the addresses may still be valid at `time`, in seconds since 1970: the record has not expired,
+    /// and expires within twice its lifetime. Otherwise the record is old, or a clock is wrong.
     pub(super) fn is_fresh(&self, time: u32) -> bool {
         let seconds_left = self.expires.saturating_sub(time);
         (1..=2 * limits::RECORD_LIFETIME.as_secs() as u32).contains(&seconds_left)
@@ -224,7 +225,7 @@ pub(super) fn token(numbers: [u32; 2]) -> Option<[u8; 16]> {
     derivation(&(numbers[0] ^ numbers[1]).to_be_bytes()).secret(b"punch", &[]).ok()?.first_chunk().copied()
 }
 
-/// Derives the secret of an open relation, which is shared by everyone who knows the peer's ID.
+/// Derives the secret of a peer's *open* relation, through which anyone who knows the peer's ID can find it.
 pub(crate) fn open_secret(peer: &PeerId) -> [u8; 32] {
     *derivation(&peer.to_bytes()).secret(b"open", &[]).unwrap_or_default()
 }

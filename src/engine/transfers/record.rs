@@ -1,11 +1,11 @@
 //! The state of a transfer that survives a restart.
 //!
-//! Each slot in the list of transfers has one small file, which is written when a transfer begins, is
-//! accepted, and ends. The progress is not in it, but follows from the incomplete file.
+//! The node has a bounded list of transfers. Each place in that list has one small file, which is written
+//! when a transfer begins, is accepted, and ends. The progress is not in it, but follows from the incomplete
+//! file.
 //!
-//! A *bundle* is several loose files in one transfer. The *verdict* is the receiver's reply to an offer, and
-//! the *exceptions* of a folder are the entries that were left out or renamed. A transfer's *cause* is the
-//! text that explains its state. A *fault* is a problem that the node reports until it is gone.
+//! A transfer's *cause* is the text that explains its state. A *fault* is a problem that the node reports
+//! until it is gone.
 
 use std::{
     fs::{self, File},
@@ -45,7 +45,8 @@ pub(crate) struct Record {
     /// The modification time of the file to send in nanoseconds, or a hash of the list of a folder's entries.
     /// If it changes, the source counts as a different file.
     pub(super) modified: u64,
-    /// The type (file, executable, folder or bundle) and the modification time that are sent with the offer.
+    /// The type and the modification time that are sent with the offer. The type is a file, an executable, a
+    /// folder, or a *bundle* of several loose files.
     pub(super) traits: FileMetadata,
     /// A description of what is skipped in a folder to send.
     pub(super) skipped: String,
@@ -123,7 +124,8 @@ impl Record {
                 fs::metadata(&path).is_ok_and(|metadata| metadata.len() == self.transfer.size)
             }
         };
-        // The file of hashes is removed after the sync, so its absence shows that the sync has happened.
+        // The hidden file `part` is renamed to the final name, so it exists only before the rename. The file
+        // `hashes` is removed after the sync, so its absence shows that the sync has happened.
         if self.hidden_path("part").exists() {
             return false;
         }
@@ -151,8 +153,8 @@ impl Record {
         let name = fields.next()?;
         let path = fields.next()?;
         let cause = fields.next()?;
-        // A field is complete only if another one, perhaps empty, follows it. The records of version 0.2 end
-        // here.
+        // The records of version 0.2 end here, so their next field is the empty rest after the last NUL.
+        // Reading that rest also proves that `cause` was not cut off.
         let mut traits = FileMetadata::default();
         let mut skipped = String::new();
         let mut first_number = None;
@@ -293,7 +295,8 @@ impl Record {
         }
     }
 
-    /// Marks a folder as transferred, except for the entries that `exceptions` describes.
+    /// Marks a folder as transferred, except for the entries that were left out or renamed. `exceptions`
+    /// describes those.
     pub(super) fn set_partial(&mut self, exceptions: &str) {
         self.set(State::Failed, &[obstacle::PARTIAL, exceptions].concat());
     }
@@ -333,8 +336,8 @@ impl Record {
     }
 }
 
-/// Fails if the state directory of a record is missing or empty, as it is below a mount point without its
-/// disk.
+/// Fails if the state directory, which is two levels above the file `record`, is missing or empty. That
+/// happens when the directory's disk is not mounted.
 fn check_state_dir(record: &Path) -> io::Result<()> {
     let mut files = fs::read_dir(durable::dir_of(durable::dir_of(record)))?;
     files.next().map(drop).ok_or_else(|| io::Error::other("the state directory is gone"))

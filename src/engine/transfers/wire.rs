@@ -134,6 +134,7 @@ impl Offer {
         let mut head = [0; 18];
         stream.read_exact(&mut head).await?;
         let [kind @ (0 | 1), .., length] = head else { return Err(io::ErrorKind::InvalidData.into()) };
+        // From version 2 on, the name is followed by the type (1 byte) and the modification time (8).
         let mut rest = vec![0; usize::from(length) + if version == Version::One { 0 } else { 9 }];
         stream.read_exact(&mut rest).await?;
         let (name, traits) = rest.split_at(length.into());

@@ -1,4 +1,5 @@
-//! The protocols in an endpoint's swarm.
+//! The protocols in an endpoint's swarm. *The program* is the application that uses the endpoint, and `B` is
+//! its own behaviour.
 
 use libp2p::{PeerId, swarm::NetworkBehaviour};
 
@@ -29,7 +30,7 @@ impl<B> Behaviour<B> {
         self.relay_client.reservations().is_named(peer)
     }
 
-    /// Sets the networks of this machine, whose peers are exempt from the limits for each network.
+    /// Sets this machine's own networks. Their peers are exempt from the limits that apply per IP network.
     pub(super) fn set_networks(&mut self, networks: &Networks) {
         self.admission.set_networks(networks.clone());
         self.upkeep.set_networks(networks.clone());

@@ -17,8 +17,8 @@ pub struct UplinkInfo {
 pub enum UplinkState {
     /// The node dials through this uplink.
     Active,
-    /// The uplink is a spare. It carries replies to packets that arrive through it, and probes if the better
-    /// uplinks do not respond.
+    /// The uplink is a spare. It carries only the replies to packets that arrive through it, and the test
+    /// packets that the node sends when the preferred uplinks get no response.
     Standby,
     /// Another uplink works, but the configured relays and bootstrap peers do not respond through this one.
     Silent,
@@ -27,6 +27,7 @@ pub enum UplinkState {
 }
 
 impl UplinkInfo {
+    /// The name of the entry for a NAT64, the translator through which an IPv6-only network reaches IPv4.
     pub const NAT64: &str = "NAT64";
 }
 

@@ -42,6 +42,7 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
         .array("unjoinedRooms", neglected.unjoined.iter().map(|room| string(room.as_str())))
 }
 
+/// Adds the bytes that the node has received from and sent to the Internet today.
 fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
     object.number("todayBytesIn", *from).number("todayBytesOut", *to)
 }

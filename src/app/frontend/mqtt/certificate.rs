@@ -56,6 +56,7 @@ impl Server {
     }
 }
 
+/// Retries `open` until it succeeds, at the slowest pace at which the node retries a configured address.
 async fn reopen(files: CertificateFiles, addr: SocketAddr, faults: FaultList) -> Opened {
     loop {
         match open(files.clone(), addr).await {
@@ -67,7 +68,7 @@ async fn reopen(files: CertificateFiles, addr: SocketAddr, faults: FaultList) ->
 }
 
 async fn open(files: CertificateFiles, addr: SocketAddr) -> Result<Opened, String> {
-    // The files may be on a slow disk.
+    // The files may be on a slow disk. `read` also collects their hashes, which are not needed here.
     let tls = on_thread::run(move || files.read(&mut Vec::new())).await.map_err(|e| e.to_string())??;
     let bound = MqttServer::bind(addr).map_err(|e| format!("--mqtt '{addr}' cannot be used: {e}"))?;
     Ok((tls, bound.listener))

@@ -119,6 +119,7 @@ impl FromStr for Secret {
             let (room, rest) = rest.split_first_chunk()?;
             let (seed, owner) = rest.split_first_chunk()?;
             let is_leaf = *role == 0;
+            // A leaf has no role, so it gets the first one as a placeholder.
             let role = Role::ALL.into_iter().find(|known| is_leaf || *known as u8 == *role)?;
             let secret = Secret {
                 role,

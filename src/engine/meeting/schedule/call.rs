@@ -11,10 +11,11 @@
 //!           ── call, to the callee's signalling slot ──▶    opens its NAT, and dials
 //!   dials   ◀── answer, to the caller's signalling slot ──
 //! ```
-//! No packet may reach the far NAT before that NAT is open. So a node dials only after a signal that names
-//! its present record, and replies to any other signal with a call of its own. A signalling slot is new at
-//! each start, so a signal proves that its writer is online whatever the clocks say. The writer of an expired
-//! record is called, but gets no packet.
+//! No packet may reach the far NAT before that NAT is open. So a node dials only after a signal whose field
+//! `opened` has the number of this node's present record. It replies to any other signal with a call of its
+//! own. A node has a new signalling slot at each start, so a signal proves that its writer is online whatever
+//! the clocks say. If a peer's record has expired, the peer is still called, but no packet is sent to its
+//! address.
 
 use std::time::{Duration, Instant};
 
@@ -38,8 +39,8 @@ const GIVE_UP_PAUSE: Duration = Duration::from_secs(96);
 /// Maximum pause between calls.
 const MAX_CALL_PAUSE: Duration = Duration::from_secs(20 * 60);
 
-/// Minimum pause before the next call after a peer's signal. If the punch fails, only silence lets a gateway
-/// forget a port that it gave away, which takes 30 s from the last dial.
+/// Minimum pause before the next call after a peer's signal. After a failed punch, a gateway forgets the port
+/// that it has assigned only if no packet uses it, which takes 30 s from the last dial.
 const PAUSE_AFTER_SIGNAL: Duration = Duration::from_secs(60);
 
 /// Pauses between the calls to one peer.
@@ -135,8 +136,9 @@ impl Remote {
         self.has_signalled = self.has_unanswered_signal;
     }
 
-    /// Whether `record` is a listing that is older than a record that was just read. This holds only briefly,
-    /// since the writer's clock may have been set back.
+    /// Whether the stored record makes `record` obsolete, because `record` is a listing that expires earlier.
+    /// This holds only briefly after the stored one was read, since the writer's clock may have been set
+    /// back.
     pub(super) fn outdates(&self, record: &PeerRecord, now: Instant) -> bool {
         record.purpose == Purpose::Listing
             && record.expires < self.record.expires
@@ -162,8 +164,9 @@ impl Remote {
         needs_check
     }
 
-    /// Whether this node keeps calling the peer. It gives up on a missing member, which calls when it
-    /// returns.
+    /// Whether this node keeps calling the peer. An `Awaited` peer does not know that it is wanted, so it is
+    /// always called. A `Missing` one is an absent member of a room, which calls by itself when it returns,
+    /// so this node gives up unless that peer has signalled.
     fn should_call(&self, want: Want) -> bool {
         want == Want::Awaited || want == Want::Missing && (self.has_signalled || self.pause < GIVE_UP_PAUSE)
     }
@@ -183,8 +186,8 @@ impl Remote {
             _ if has_fresh_signal => Some(Stage::Open),
             _ if !self.should_call(target.want) => return Step::default(),
             Some(next_call) if now < next_call => return Step::default(),
-            // Repeated calls send no packets, so a record without a node behind it costs its network only one
-            // dial.
+            // A repeated call only writes to the DHT, and sends no packet to the peer's address. So a record
+            // whose node is gone causes only one dial to its network.
             Some(_) => None,
             None => self.record.is_fresh(seconds).then_some(Stage::Open),
         };

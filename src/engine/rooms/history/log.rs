@@ -4,14 +4,9 @@
 //! The only limits are an age and a budget in bytes. When the budget is used up, the largest room evicts the
 //! oldest messages of its largest authors, so that a flooder evicts nobody else's messages.
 //!
-//! The *last value* of a subject is its retained message. It is kept in a separate log until another value
-//! replaces it.
-//!
-//! A *subject* is a label such as `kitchen/temp`, and members keep its *retained* message as its current
-//! value. An *entry* is a stored message, and its *envelope* is its signed data. An *offset* is a message's
-//! position in the order in which this node delivers a room's messages. A room's *ledger* records which of
-//! each author's numbered messages have arrived. An *exchange* is one stream on which two neighbours compare
-//! their histories of a room.
+//! An *entry* is a stored message, and its *envelope* is its signed data. A *subject* is a label such as
+//! `kitchen/temp`, and members keep its *retained value* (or *last value*) as its current one. That message
+//! is kept in a separate log until another value replaces it.
 
 mod answering;
 mod comparing;
@@ -46,8 +41,9 @@ use crate::{
 };
 
 /// Memory that an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`]. That constant has to keep its value
-/// from 0.3, because both sides of an exchange use it to leave out the same messages. A log has an eighth of
-/// spare capacity, an `Arc` has two counters, and an offset takes 16 bytes.
+/// from 0.3, because two neighbours that compare their histories use it to leave out the same messages. The
+/// real size is the sum of an `Entry` with an eighth of spare capacity, the two counters of its `Arc`, and 16
+/// bytes in `Log::offsets`.
 const UNCOUNTED_BYTES: usize =
     size_of::<Entry>() / 8 * 9 + size_of::<[usize; 2]>() + 16 - limits::HISTORY_ENTRY_BYTES;
 
@@ -57,7 +53,7 @@ pub struct History {
     /// The limits: the age, and the budget in bytes.
     keep: Keep,
     /// Bytes of the budget that messages may not use, because the ledgers need them or because the messages
-    /// are on a disk.
+    /// are on a disk. A room's *ledger* records which of each author's numbered messages have arrived.
     pub(crate) reserved: usize,
     /// The bound on [`Self::message_cost`] that the node's memory budget sets.
     max_message_cost: usize,
@@ -83,8 +79,9 @@ pub struct History {
 #[derive(Debug, Default)]
 pub struct Log {
     entries: VecDeque<Entry>,
-    /// An index from offsets to timestamps, in ascending order. It covers each entry that has an offset, and
-    /// some entries that were removed.
+    /// An index from offsets to timestamps, in ascending order. An *offset* is a message's position in the
+    /// order in which this node delivers a room's messages. The index covers each entry that has an offset,
+    /// and some entries that were removed.
     offsets: VecDeque<(u64, Timestamp)>,
     /// An upper bound of [`Entry::lead`] in this log: of how far a timestamp is ahead of the time that
     /// readers are shown.
@@ -98,7 +95,8 @@ pub struct Log {
     evicted: Timestamp,
 }
 
-/// The part of a log that one class of one author takes.
+/// The part of a log that one author's messages of one `Class` take. The class is in the lowest two bits of
+/// the key in `Log::authors`.
 #[derive(Debug, Default)]
 struct Share {
     entries: usize,
@@ -175,8 +173,8 @@ impl History {
     /// Adds a message regardless of its age. Returns `false` if it is known or was evicted before.
     pub(crate) fn put(&mut self, room: &Room, entry: Entry) -> bool {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
-        // A numbered message skips the check for eviction: the ledger knows which numbers have arrived, and
-        // an author's timestamps can go back.
+        // A numbered message (its `run` is not 0) skips the check for eviction: the ledger knows which
+        // numbers have arrived, and an author's timestamps can go back.
         let was_evicted = entry.place.run == 0 && entry.time <= log.floor(entry.author);
         let is_new = if was_evicted { false } else { log.insert(entry) };
         self.evict_excess();
@@ -228,7 +226,7 @@ impl History {
         }
     }
 
-    /// Adds `by` to all offsets of a room, because so many stored lines are put in front of its log. Removes
+    /// Adds `by` to all offsets of a room, because `by` stored lines are put in front of its log. Removes
     /// the messages for which `is_among` reports that they are among those lines.
     pub(crate) fn shift_offsets(&mut self, room: &Room, by: u64, is_among: &dyn Fn(&Entry) -> bool) {
         if let Some(log) = self.logs.get_mut(room) {
@@ -334,6 +332,8 @@ impl History {
                 log.evicted = Timestamp::default();
             }
         }
+        // Every room counts as joined here, so no retained value expires. But if there is space again, the
+        // call lets evicted values come back.
         self.expire_retained(Timestamp::default(), &|_| true);
     }
 

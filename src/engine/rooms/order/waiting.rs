@@ -22,8 +22,8 @@ pub(super) enum Trigger<'a> {
     None,
     /// This node has fetched all of one neighbour's lines from before this timestamp.
     Compared(Timestamp),
-    /// A neighbour has sent all its lines up to this time, and has more. Only holes wait for other
-    /// neighbours.
+    /// A neighbour has sent all its lines up to this time, and has more. Posts that were fetched up to that
+    /// time are released, unless a hole precedes them, which another neighbour may fill.
     Fetched(Timestamp),
     /// This node has nobody to ask.
     Alone,
@@ -52,12 +52,13 @@ impl Trigger<'_> {
             Trigger::Forced => true,
             Trigger::Written => first.post.is_own() || !first.is_gap(),
             _ if first.is_gap() => self.gives_up(sequence, now),
+            // `is_unknown`: no post of this author has been released yet, and the first is an earlier one.
             Trigger::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
             Trigger::Fetched(until) => !is_hole && sequence.has_fetched(until),
             Trigger::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
             Trigger::Asked(round, state) => {
-                // A neighbour that was still fetching may have answered too early, so wait a while for the
-                // author.
+                // An *early* answer comes from a neighbour that was still fetching messages itself, and may
+                // soon have the lines. After one, wait for the author's answer, or for `ORDER_PATIENCE`.
                 let is_answered = !round.has_early_answer
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;

@@ -71,8 +71,8 @@ fn unmark_if_superseded(message: &mut Message, time: Timestamp, shared: &Shared)
     }
 }
 
-/// Returns the wanted lines of a stored envelope, the oldest first. With `has_attachments`, an attachment is
-/// always wanted.
+/// Returns the lines of a stored envelope that match `wanted`, the oldest first. With `has_attachments`, a
+/// message with an attachment is returned whether or not it matches.
 pub(super) fn lines_of(
     room: &Room,
     entry: &Entry,
@@ -105,7 +105,8 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
     let history = shared.log.history();
     let mut nearby_entries = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
     if line.time_ms == 0 {
-        // The reference has no time, so search the entries just before the reply.
+        // The reference has no time, so the iterator starts at the oldest entry. Skip ahead to the last
+        // `QUERY_ENTRIES` entries before the reply.
         let earlier = nearby_entries.len() - history.entries(room, reply).len();
         if let Some(skipped) = earlier.checked_sub(QUERY_ENTRIES + 1) {
             nearby_entries.nth(skipped);
@@ -145,8 +146,9 @@ pub(super) fn fill_quotes_from_page(lines: &mut [Message]) {
     }
 }
 
-/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of a batch's lines differ
-/// only in the last two bytes. An edited line has its original ID inside the envelope.
+/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of the lines in one entry
+/// differ only in the last two of their 32 bytes. An edited line (`revision > 0`) always qualifies, since its
+/// original ID is inside the envelope.
 pub(super) fn may_contain_line(entry: &Entry, id: &MessageId) -> bool {
     entry.revision > 0 || entry.id[..30] == id[..30]
 }

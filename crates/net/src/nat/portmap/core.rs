@@ -3,9 +3,10 @@
 //! [`GatewayAction`]s. A *job* adds or deletes one mapping by UPnP, which takes several HTTP requests. A
 //! *lease* is the lifetime of a mapping.
 //!
-//! One *method* (PCP, NAT-PMP or UPnP) is in use at a time. If a method gets no response to a few quick
-//! requests, the next one is tried. With a method that has worked, requests are retransmitted at growing
-//! intervals until a lease expires; then all methods are tried again.
+//! One *method* (PCP, NAT-PMP or UPnP) is in use at a time. If a method gets no response to a few *quick*
+//! requests, whose timeouts are in `PORTMAP_QUICK`, the next one is tried. A *round* is one pass through all
+//! methods. With a method that has worked, requests are retransmitted at growing intervals until a lease
+//! expires; then a new round begins.
 //!
 //! The number of requests is limited, whatever the gateway sends: see [`REQUESTS`] and [`Spacing`].
 
@@ -93,7 +94,8 @@ pub(super) struct GatewayCore {
     failures: u32,
     /// When to try all methods again.
     resume: Option<Instant>,
-    /// When the refusal expires, if the gateway has refused a request before granting anything.
+    /// When the gateway's refusal expires, if it has refused a request before granting anything. The next
+    /// round does not begin before then.
     refused_until: Option<Instant>,
     /// When the latest restart was announced.
     announced: Option<Instant>,
@@ -202,6 +204,7 @@ impl GatewayCore {
     pub(super) fn set_wanted(&mut self, wanted: &[RequestedMapping], now: Instant) {
         for mapping in &mut self.mappings {
             let stays = wanted.iter().any(|other| is_same(other, &mapping.requested));
+            // The mapping changes from wanted to unwanted or back, so a new request is due.
             if mapping.is_unwanted == stays {
                 mapping.is_unwanted = !stays;
                 mapping.due = Some(now);
@@ -463,7 +466,8 @@ impl GatewayCore {
         }
     }
 
-    /// Moves the renewal of each granted mapping forward to `at`, except for the one at index `except`.
+    /// Brings the renewal of each granted mapping forward to `at` if it is due later, except for the mapping
+    /// at index `except`.
     fn renew_all(&mut self, at: Instant, except: Option<usize>) {
         for (index, mapping) in self.mappings.iter_mut().enumerate() {
             if mapping.grant.is_some() && Some(index) != except && mapping.due.is_some_and(|due| at < due) {
@@ -507,7 +511,7 @@ impl GatewayCore {
             // The mapping became unwanted while the job was under way.
             mapping.due = Some(now);
         }
-        // Even a very short lease counts until its renewal is due.
+        // Extend a very short lease past its renewal, since an expired lease would start a new round.
         self.set_grant(index, external, lease.max(renewal + limits::PORTMAP_RETRY[0]), now);
     }
 
@@ -534,8 +538,8 @@ impl GatewayCore {
         self.report.double_nat = scope::is_local(ip);
     }
 
-    /// Handles a refusal of a mapping that is valid for `seconds`. If this method has granted nothing yet,
-    /// tries the next one.
+    /// Handles the gateway's refusal of a mapping. The refusal holds for `seconds`. If this method has
+    /// granted nothing yet, tries the next one.
     fn refuse(&mut self, index: usize, why: &str, seconds: u32, now: Instant) {
         let [least, most] = limits::PORTMAP_ERROR;
         let until = now + Duration::from_secs(seconds.into()).clamp(least, most);

@@ -3,8 +3,8 @@
 //! of their NAT (RFC 5780). It does no I/O; [`super::driver`] runs it.
 //!
 //! RFC 5780 requires a second IP address for that, which few relays have. warren's client learns much from a
-//! second port alone, so the server offers one to requests that look like warren's. All others are served as
-//! the RFC specifies.
+//! second port alone, so the server offers one to requests that look like warren's: those with a fingerprint,
+//! perhaps a CHANGE-REQUEST, and no other attribute. All others are served as the RFC specifies.
 //!
 //! The server is of little use for attacks on third parties:
 //! - A response is at most 2.5 times as long as the request, headers of IP and UDP included (an IPv6 response to the
@@ -163,6 +163,8 @@ impl Server {
         let change = request.change.unwrap_or_default();
         let other = self.other(socket, to.ip(), message::has_warren_form(&request, bytes));
         let mut unknown = request.unknown;
+        // `source` is the socket to respond from. A CHANGE-REQUEST is honoured only if this client is offered
+        // an OTHER-ADDRESS.
         let source = if change == ChangeRequest::default() {
             Some(socket)
         } else {

@@ -15,10 +15,10 @@
 //!   CUBIC's. Behind PIE, CoDel, a policer or a short buffer, such a loss is the only sign of another flow.
 //! - **Random losses** leave the window as it is, and several in a row lift that limit. [`losses`]
 //!   distinguishes them from congestion.
-//! - **A small window** is doubled briefly in each cycle, in case another flow has taken over the link. Three
-//!   or more flows of one node on a slow link mistake that for competition, and fill the queue as TCP would.
 //! - **A dip** is a short reduction of the window, once per *cycle* of a few seconds. It empties the queue
 //!   and reveals the base RTT, which may change.
+//! - **A small window** is doubled briefly in each cycle, in case another flow has taken over the link. Three
+//!   or more flows of one node on a slow link mistake that for competition, and fill the queue as TCP would.
 
 mod cubic;
 mod losses;
@@ -107,7 +107,8 @@ pub(super) struct Congestion {
     origin: Instant,
     /// The number of the current cycle.
     cycle: u32,
-    /// The number of rounds since the latest dip began. The dip lasts while this is 0.
+    /// The number of rounds since the latest dip began. The dip lasts while this is 0. `end_round` ignores
+    /// the first two rounds after a dip, so a new path starts at 2 to have none ignored.
     rounds_since_dip: u8,
     /// The number of rounds in a row with a long queue. From [`COMPETE_AFTER_ROUNDS`] on, the flow competes.
     long_queue_rounds: u8,
@@ -220,6 +221,8 @@ impl Congestion {
         } else if self.is_competing() {
             self.fair_window
         } else {
+            // The flow is alone. Unless the queue is long, scale the window by the target RTT over the
+            // measured RTT, by 1.25 at most, and add one packet.
             let from =
                 if queue < target_delay / 2.0 { self.window } else { (self.window + previous_window) / 2.0 };
             let window = if is_long {
@@ -297,6 +300,7 @@ impl Congestion {
             }
             return;
         }
+        // If the queue is long, the flow competes or is about to, so CUBIC shrinks from `fair_window`.
         let claimed = if self.long_queue_rounds > 0 { self.fair_window } else { self.window };
         self.fair_window = self.cubic.shrink(claimed).max(MIN_WINDOW);
         self.is_limited = true;
@@ -371,6 +375,7 @@ impl Controller for Congestion {
     fn on_mtu_update(&mut self, _: u16) {}
 
     fn window(&self) -> u64 {
+        // During a dip, only 60 % of the window may be used.
         (if self.rounds_since_dip == 0 { MIN_WINDOW.max(self.window * 0.6) } else { self.window }) as u64
     }
 

@@ -2,10 +2,10 @@
 //! winning state absorbs each losing one, which is called a *fork*. `docs/design/succession.md` has the
 //! rules.
 //!
-//! A *thief* is whoever has stolen an owner's key. A *recovery* takes the room back with its recovery code,
-//! and may *pardon* members, which undoes their removal. A *rival* is a state that a competing owners' key
-//! has signed. In an entry, `changed` is the time of its last change, and `via` is the invitation that
-//! admitted the member.
+//! A *thief* is whoever has stolen an owner's key. A *recovery* takes the room back with its recovery code.
+//!
+//! In a member's entry, `changed` is the time of its last change, and `via` is the number of the invitation
+//! that admitted the member. An invitation is identified by `sign`, its public signing key.
 
 use super::{Member, State};
 use crate::engine::rooms::private::limits;
@@ -13,7 +13,8 @@ use crate::engine::rooms::private::limits;
 impl State {
     /// Merges all changes of a fork that the same owners' key has signed.
     pub(in crate::engine::rooms::private) fn merge(&mut self, fork: &State) {
-        // An old entry that this state lacks may have been removed and then forgotten, so it is not added.
+        // A state drops old entries, and `forgotten` is the latest `changed` among them. An entry of that age
+        // that this state lacks may have been removed and then dropped, so it is not added.
         let forgotten = self.forgotten;
         for other in &fork.members {
             match self.entry_mut(&other.peer) {
@@ -37,7 +38,8 @@ impl State {
     }
 
     /// Merges only the removals of a fork, since a thief may have made the fork. `recovery` is the number of
-    /// the last recovery before the fork.
+    /// the last recovery before the fork. A recovery may *pardon* a member, which undoes its removal, so
+    /// `pardoned > recovery` means that the member was pardoned after the fork.
     pub(in crate::engine::rooms::private) fn merge_removals(&mut self, fork: &State, recovery: u32) {
         let removed = || fork.members.iter().filter(|member| member.is_removed);
         let is_pardoned_owner = |removed: &&Member| {
@@ -66,8 +68,9 @@ impl State {
         }
     }
 
-    /// Removes the members that a rival state does not list with the same key, and the owners that are no
-    /// owners there. This state may be a thief's, so none of its entries counts as a later return.
+    /// Removes the members that `rival` does not list with the same encryption key (`seal`), and the owners
+    /// that are no owners there. A *rival* is a state that a competing owners' key has signed. This state may
+    /// be a thief's, so a removal in `rival` holds even if this state says that the member rejoined later.
     pub(in crate::engine::rooms::private) fn intersect(&mut self, rival: &State) {
         for member in &mut self.members {
             let differs = |other: &Member| other.seal != member.seal || member.is_owner && !other.is_owner;
@@ -122,8 +125,8 @@ impl Member {
         }
     }
 
-    /// Whether this entry is a removal that overrides `other`, because `other` is no later return with
-    /// another invitation.
+    /// Whether this entry is a removal that overrides `other`, an entry for the same device that is not
+    /// removed. It does so unless `other` shows that the device rejoined later, with another invitation.
     fn overrides_as_removal(&self, other: &Member) -> bool {
         self.is_removed && !other.is_removed && (self.via == other.via || self.changed >= other.changed)
     }

@@ -3,9 +3,9 @@
 //! history does not block the node.
 //!
 //! A *neighbour* is a connected member. An *envelope* is a signed message as it travels, and a *post* is a
-//! validated one. A *replacement* is the new version of an edited or deleted *line* (message), and a
-//! *correction* is the message that carries it. Neighbours compare either *by numbers*, the numbers that
-//! authors give their lines, and then report each message's age, or *by time*.
+//! validated one. A *line* is one message. Neighbours compare their histories either *by time* or *by
+//! numbers*, the numbers that authors give their lines. Only in the second case does the neighbour report
+//! each message's age.
 
 use std::cmp::Reverse;
 
@@ -40,7 +40,8 @@ use crate::{
     net::gossip::message_id,
 };
 
-/// The timestamp, the revision and the data of a replacement.
+/// The timestamp, the revision and the data of a *replacement*, which is the new version of an edited or
+/// deleted line. A *correction* is a message that carries replacements.
 type PreviewedReplacement = ((Timestamp, Reverse<u8>), Vec<u8>);
 
 /// An exchange whose envelopes are validated one after the other.
@@ -48,8 +49,8 @@ pub(crate) struct Received {
     pub(crate) ended: Ended,
     /// How many envelopes have been validated so far.
     validated_count: usize,
-    /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones
-    /// count.
+    /// The latest timestamp among the envelopes. If the neighbour has more numbered lines to send, only the
+    /// envelopes that were fetched by numbers count.
     pub(crate) latest: Timestamp,
     /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
@@ -167,8 +168,8 @@ impl Intake {
         let reported_dating = datings[*validated_count];
         let id = message_id(data);
         if shared.membership.privacy().is_keeper_of(room) {
-            // A failure is not held against the neighbour: an honest member may have messages under an
-            // earlier key.
+            // This node is a *keeper*, which stores the room's messages without reading them. A failure is
+            // not held against the neighbour: an honest member may have messages under an earlier key.
             return Ok(validate_as_keeper(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
@@ -211,8 +212,8 @@ impl Intake {
         };
         entry.arrived = shared.clocks.steady();
         let post = Post { written: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
-        // A line below the floor belongs to a forgotten part of the history, and may have been delivered
-        // before. So it counts only as a retained value.
+        // A line below the *floor* belongs to a part of the history of which this node no longer knows what
+        // has arrived. It may have been delivered before, so it counts only as a retained value.
         if is_retained_only || shared.log.is_below_floor(room, &entry) {
             return Ok(!is_ignored && shared.log.append_retained(room, post, entry, &shared.clocks, cx));
         }
@@ -277,6 +278,7 @@ fn open_fetched(
         return Ok(None);
     }
     let is_old = !has_age && time < history.since(shared.clocks.time());
+    // A `run` of 0 means that the line has no number. Only such a line is dropped for a time in the future.
     if is_old && !message.is_retained() || header.place.run == 0 && shared.clocks.is_future(time) {
         cx.stats.stale = cx.stats.stale.wrapping_add(1);
         return Ok(None);

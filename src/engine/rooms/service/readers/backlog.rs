@@ -24,7 +24,8 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Replaces a line with its later version, and drops the earlier text from corrections and quotes.
+    /// Replaces a line with its later `version`, and removes the quotes of that line, which have its earlier
+    /// text. A correction is replaced too, if `version` has the same time and corrects the same line.
     pub(super) fn replace(&mut self, version: &Message) {
         for message in &mut self.messages {
             let corrects = |message: &Message| message.links.as_ref()?.corrects;

@@ -36,7 +36,7 @@ pub(super) struct Input {
 
 impl Inputs {
     /// Records a queued line of a client. Only the client's first line and first body are kept. The parameter
-    /// `body` is the content of the line's envelope, which may refer to such a body.
+    /// `body` is not a large value's payload, but the content of the line, which may refer to such a payload.
     pub(super) fn note(&mut self, client: u32, line: SequenceNumber, body: &Body) {
         let known = self.0.iter().position(|input| input.client == client);
         let mut input = known.map_or(Input { client, line, body: None }, |at| self.0.remove(at));
@@ -49,6 +49,7 @@ impl Inputs {
                 content.data().filter(|data| !data.is_retained).and_then(|data| Some(data.large()?.id()));
         }
         self.0.insert(0, input);
+        // Remember as many clients as the node does for keeping each client's lines in order.
         self.0.truncate(limits::CHAINED_CLIENTS);
     }
 
@@ -58,7 +59,8 @@ impl Inputs {
 }
 
 impl Input {
-    /// Returns the query for the client's first line.
+    /// Returns the query for the client's first line. A query returns its first match even with a
+    /// `max_bytes` of 0.
     pub(super) fn query(self, author: Author) -> Query {
         let run = (author, self.line.run);
         let numbers = self.line.number..self.line.after(1).number;
