@@ -15,8 +15,9 @@ pub(crate) fn origin(text: &str) -> Origin {
 /// The time within which warren promises to notice a dead link.
 pub(crate) const DEAD_LINK: Duration = Duration::from_secs(30);
 
-/// Returns a key of the kind that `--secret-key-seed` makes.
+/// Returns the key that warren's `--secret-key-seed` makes of a seed.
 pub(crate) fn seeded_key(seed: u64) -> Keypair {
-    let secret = secp256k1::SecretKey::try_from_bytes(sha256(seed.to_be_bytes())).expect("a valid key");
+    let input = [&b"warren secret key seed"[..], &seed.to_be_bytes(), &0_u32.to_be_bytes()].concat();
+    let secret = secp256k1::SecretKey::try_from_bytes(sha256(input)).expect("a valid key");
     secp256k1::Keypair::from(secret).into()
 }
