@@ -17,7 +17,8 @@ use crate::unread::bulk;
 /// A stream of a yamux connection.
 ///
 /// The two directions are closed independently: after `close`, what the peer still writes can be read.
-/// Dropping a stream that neither side has closed resets it after the written data.
+/// Dropping a stream that neither side has closed resets it after the written data. If this node has opened
+/// it and dropped it unused, the peer never learns of it.
 pub struct Stream {
     connection: Arc<Shared>,
     id: u32,

@@ -82,15 +82,16 @@ pub(super) struct Head {
 /// The counters and the state of one room.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Tally {
-    /// The room's name. Empty if the room is *forgotten*: the user has left it, and its rows are still being
-    /// removed.
+    /// The room's name. Empty if the room is *forgotten*, for example because the user has left it, and its
+    /// rows are still being removed.
     #[prost(string, tag = "1")]
     pub(super) name: String,
     /// The length of the room's log. This field and the next two belong to the room's *ledger*, which records
     /// which of each author's numbered messages have arrived.
     #[prost(uint64, tag = "2")]
     pub(super) length: u64,
-    /// The number of numbered messages that have arrived.
+    /// The ledger's count of changes to runs. It rises with each numbered message that arrives, with each
+    /// imported message, and for each run that `Ledger::renew_runs` marks as changed.
     #[prost(uint64, tag = "3")]
     pub(super) changes: u64,
     /// The other fields of the ledger, encoded.

@@ -1,9 +1,9 @@
 //! Removes expired messages, forgotten rooms, and the envelopes of denied authors. The work is done in small
 //! steps, since everything that a transaction removes passes through the write-ahead log.
 //!
-//! A room is *forgotten* once the user has left it. A *denied* author is one whose messages this node
-//! refuses, and an *envelope* is the signed data of a message. The *books* are the database's options and
-//! counters, with a *tally* for each room.
+//! A room is *forgotten* once all of it is to be removed, as when the user has left it. A *denied* author is
+//! one whose messages this node refuses, and an *envelope* is the signed data of a message. The *books* are
+//! the database's options and counters, with a *tally* for each room.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::{
 const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// The limit of expiry, by the steady clock and by the wall clock. A message that arrived before either time
-/// has expired.
+/// has expired. The wall clock applies only to dated messages, since the others have no `wall` column value.
 #[derive(Clone, Copy)]
 struct Horizon {
     /// By this node's count of the milliseconds for which it has been running.

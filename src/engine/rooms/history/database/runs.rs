@@ -31,8 +31,8 @@ use crate::{
 /// message.
 const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
 
-/// The number of runs without messages is limited to `size limit / LIMIT_BYTES_PER_EMPTY_RUN`: 256 for each
-/// MiB. Together such runs take a sixteenth of the size limit.
+/// The number of runs without messages is limited to `Space::ceiling / LIMIT_BYTES_PER_EMPTY_RUN`: 256 for
+/// each MiB that the main file may use. Together such runs take a sixteenth of that.
 const LIMIT_BYTES_PER_EMPTY_RUN: u64 = 4096;
 
 /// The stored form of a [`Run`], which documents the fields. `encode` shows which of them are named
@@ -175,7 +175,7 @@ impl Work<'_> {
     }
 
     /// Updates the column `emptied`, the time since which a run has had no message. Returns whether the run
-    /// has no message left.
+    /// has no message left. A row without data, such as that of a denied author, does not count as a message.
     pub(super) fn update_emptied(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
         let text = "SELECT 1 FROM messages INDEXED BY by_number \
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";

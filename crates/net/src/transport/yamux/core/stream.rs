@@ -160,8 +160,9 @@ impl StreamState {
         self.unsent = VecDeque::new();
     }
 
-    /// Handles that the user has dropped the stream. Written data is still sent, followed by FIN if the peer
-    /// has finished too, and otherwise by RST. Nothing is sent for a stream that the peer has never heard of.
+    /// Handles that the user has dropped the stream. Written data is still sent. If the sending direction is
+    /// still open, FIN follows if the peer has finished too, and otherwise RST. Neither is sent if the peer
+    /// has never heard of the stream and nothing was written to it.
     pub(super) fn abandon(&mut self) {
         self.is_dropped = true;
         self.reader = None;
@@ -182,7 +183,7 @@ impl StreamState {
     }
 
     /// Returns the size of the window update that is due, in bytes. Returns 0 while that is less than half of
-    /// the ordinary window, because each update costs a frame.
+    /// the ordinary window (the smaller one if `is_crowded`), because each update costs a frame.
     pub(super) fn window_update(&self, is_crowded: bool) -> u32 {
         if self.receiving != Receiving::Open || self.is_dropped {
             return 0;
