@@ -70,6 +70,14 @@ impl BadLine {
 
 /// Encodes an event as one line, or as one for each of its messages. An event that has no JSON form gives an
 /// empty string.
+///
+/// `Event::Gap` reports messages that are missing and could not be fetched. The *leaf* in its `is_of_leaf` is
+/// a small device that takes part in a room through one member, its *hub*.
+///
+/// `Event::At` wraps an event for a client that *follows* a room. Such a client keeps a *cursor*, a record of
+/// how far it has read, and advances it by the *position* that comes with each event.
+///
+/// The "line" of `Event::Line` is a chat message in the outbox, where it waits until another member has it.
 pub(crate) fn event_line(event: &Event) -> String {
     match event {
         Event::Started(me) => who_am_i(Object::event("started"), me).text("version", VERSION).line(),
@@ -112,16 +120,12 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
             lines::encode_messages(event, None, false)
         }
-        // A *gap* reports messages that are missing and could not be fetched. A *leaf* is a small device that
-        // takes part in a room through one member, its *hub*.
         Event::Gap { room, peer, nick, count, is_of_leaf } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
             let device = if *is_of_leaf { nick.as_ref() } else { None };
             let gap = gap.maybe("device", device);
             nicknamed(gap, nick.as_ref()).number("count", count).flag_if("unknown", *count == 0).line()
         }
-        // `At` wraps an event for a client that *follows* a room. Such a client keeps a *cursor*, a record of
-        // how far it has read, and advances it by the *position* that comes with each event.
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
             lines::encode_messages(event, Some(end), false)
         }
@@ -149,7 +153,6 @@ pub(crate) fn event_line(event: &Event) -> String {
                 .text("message", &outcome.message)
                 .line()
         }
-        // This "line" is a chat message in the outbox, where it waits until another member has it.
         Event::Line(line) => outbox::line(Object::event("line_state"), line).line(),
         Event::Problem(text) => error(None, None, "trouble", text),
         Event::Stopped => Object::event("stopped").line(),

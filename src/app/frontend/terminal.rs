@@ -175,6 +175,8 @@ fn wants_colour() -> bool {
 
 /// Reads and executes the input. At its end the node stops, unless the terminal is `attached` from another
 /// process.
+///
+/// Messages (`Command::Send`) are pipelined: the next line is read without waiting for the node's answer.
 async fn read(
     style: Style<'_>,
     source: Source,
@@ -230,7 +232,6 @@ async fn read(
                 parsed
             }
         };
-        // Messages are pipelined: the next line is read without waiting for the node's answer.
         if let ParsedLine::UserCommand(UserCommand { command: command @ Command::Send { .. }, .. }) = parsed {
             pending_sends.extend(handle.enqueue(input.with_send_mode(command)).await);
             continue;

@@ -360,6 +360,17 @@ impl Cache {
     }
 
     /// Returns the indices of the bodies to evict so that the one at `new` fits.
+    ///
+    /// A body may be evicted for that newcomer if its rank, compared with the newcomer's, is:
+    ///
+    /// - lower: always;
+    /// - higher: only for a client, and only from another room that uses more than half of the space;
+    /// - equal: if its room (or in a tie its author) uses more than the newcomer's, or a client waits to read
+    ///   the newcomer. Otherwise only if it is not retained, and either is older than the newcomer or a
+    ///   client publishes the newcomer.
+    ///
+    /// Of these bodies, the one with the smallest key (`order`) goes first. So retained bodies go last, and a
+    /// protected body goes only after the unprotected ones of its group (retained, or not retained).
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest() {
@@ -398,13 +409,6 @@ impl Cache {
         // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.
         let mut freeable_bytes = None;
         while used + self.cost(newcomer) > self.usable_bytes() {
-            // A body may be evicted for the newcomer if its rank is:
-            //
-            // - lower: always;
-            // - higher: only for a client, and only from another room that uses more than half of the space;
-            // - equal: if its room (or in a tie its author) uses more than the newcomer's, or a client waits
-            //   to read the newcomer. Otherwise only if it is not retained, and either is older than the
-            //   newcomer or a client publishes the newcomer.
             let is_evictable = |other: &Candidate<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
                 // One room's retained values must not lock out the clients of all other rooms.
@@ -424,8 +428,6 @@ impl Cache {
                         && (need != Need::Keeping || other.entry.recency() < newcomer.recency())
                 }
             };
-            // The smallest key goes first. So retained bodies go last, and a protected body goes only after
-            // the unprotected ones of its group (retained, or not retained).
             let order = |(_, other): &(usize, &Candidate<'_>)| {
                 let share = std::cmp::Reverse(shares.bytes_of(other.share));
                 (other.rank == Rank::Retained, other.is_protected, other.rank, share, other.entry.recency())

@@ -282,10 +282,13 @@ impl Tunnel {
         cx.waker().wake_by_ref();
     }
 
-    /// Connects new channels, moves data, and removes closed channels. Returns the earliest deadline of the
-    /// others.
+    /// Opens the waiting channels that fit in the peer's limit, connects new channels, moves data, and
+    /// removes closed channels. Returns the earliest deadline of the channels that remain.
+    ///
+    /// A channel without an endpoint was opened by the peer, and has no socket yet. While memory is
+    /// exhausted, the `MemoryGate` may make it wait for one. A *flow* is a channel that carries UDP
+    /// datagrams. A *queued* channel has a working link, but waits for room in the peer's limit of channels.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
-        // Open the waiting channels that fit in the peer's limit.
         let (has_waiting_channels, mut due) = self.session.admit(now);
         // The number that addresses the peer's end in datagrams, if the peer accepts them outside the link.
         let (_, peer_tag) = self.session.tags();
@@ -308,7 +311,6 @@ impl Tunnel {
         log.set_window_from_free_bytes(free_bytes);
         log.limit(memory::window(), total_bytes);
         let mut gate = MemoryGate::new(usage, channels);
-        // A flow is a channel that carries UDP datagrams.
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
         let route = match (carrier, peer_tag) {
             (Some(carrier), Some(tag)) if has_flows => carrier.route(tag, cx),
@@ -320,8 +322,6 @@ impl Tunnel {
         let before = log.len();
         let count = channels.len();
         channels.retain_mut(|(channel, endpoint)| {
-            // A channel without an endpoint was opened by the peer, and has no socket yet. While memory is
-            // exhausted, the gate may make it wait for one.
             if endpoint.is_none() {
                 if channel.reset.is_none() && !gate.admits(&channel.service) {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
@@ -338,7 +338,6 @@ impl Tunnel {
             if let Err(reason) = endpoint.poll((channel, log), &mut resources, now, cx) {
                 channel.abort(reason, log);
             }
-            // A queued channel has a working link, but waits for room in the peer's limit of channels.
             let is_queued = is_up && channel.is_waiting();
             let deadline = endpoint.deadline(channel, is_queued, has_waiting_channels, now);
             if deadline.is_some_and(|deadline| deadline <= now) {

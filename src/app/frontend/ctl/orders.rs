@@ -54,11 +54,18 @@ const DEVICES_LINE_BYTES: usize = 2 * limits::FLEET_LINE_BYTES;
 const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
+///
+/// An option such as `--undo` can change which JSON command is sent. Some commands are special:
+///
+/// - The JSON command for `disconnect` accepts only a peer ID, so a peer's name is resolved first.
+/// - `inbox` refuses `--all`, since listing an inbox marks its messages as read.
+/// - `allow` and `contacts` need only the node's stored state, so a temporary node is enough for them.
+/// - A request for history sets the flag `exact`. The page then ends exactly at its limit, even within a
+///   millisecond, since no further page is requested.
 pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNode) -> Result<(), CtlError> {
     let row = commands::row_by_shell_name(name)
         .ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
     let values = match &values[..] {
-        // The JSON command accepts only a peer ID, so resolve a name first.
         [(at, peer)] if name == "disconnect" => {
             &vec![(*at, peer_id(peer, &Addressee::new(options, start)?, options)?)]
         }
@@ -66,7 +73,6 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     };
     let job = Job { row, values, node: Addressee::new(options, start)?, is_json: options.json };
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
-    // An option such as `--undo` can change which JSON command is sent.
     let json_command = match (name, job.has("peer")) {
         ("overview", _) => return overview(&job),
         ("send", _) => return send(&job),
@@ -95,14 +101,11 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     };
     let (UserCommand { command, asked }, mut call) = job.build_command(json_command)?;
     if let Command::History { .. } = command {
-        // End the page exactly at its limit, even within a millisecond, since no further page is requested.
         call = call.flag("exact", true);
     }
-    // `--all` is refused for `inbox`, since listing an inbox marks its messages as read.
     if job.node.is_all() && name != "inbox" {
         return job.node.ask_all(&command, &call, &asked, job.is_json);
     }
-    // These two commands need only the node's stored state, so a temporary node is enough for them.
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
     let (mut client, is_temporary) =
         job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;

@@ -590,6 +590,10 @@ impl Broker {
 
     /// Retains the messages of an envelope as needed, and distributes them to the sessions that are to get
     /// them.
+    ///
+    /// A subscriber's last message on a topic must be the retained one, so it must not get a message that a
+    /// later retained message (`later`) has replaced. The exception is an ordered message whose replacement,
+    /// by the same author, is still to come.
     fn accept(&mut self, envelope: &Message, rank: u64, provenance: Provenance, age: Duration) {
         let Some(data) = envelope.content.data() else { return };
         if let Some(author) = envelope.author
@@ -653,9 +657,6 @@ impl Broker {
                 }
                 _ => true,
             };
-            // A subscriber's last message must be the retained one, so it must not get a message that has
-            // been replaced. The exception is an ordered message whose replacement, by the same author, is
-            // still to come.
             let is_ordered = matches!(provenance, Provenance::InOrder | Provenance::Missed);
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),

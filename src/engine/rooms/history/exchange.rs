@@ -113,6 +113,13 @@ impl Ended {
 /// Runs the initiator's side of an exchange. What the peer sends is added to `ended`, even if the exchange
 /// fails later. A `link` is a channel through which this task reads the history from the node's loop. With
 /// one, the offer only names the window, and its messages are read when they are needed.
+///
+/// The sides greet once, or twice if a comparison by numbers follows the first greeting. After a comparison
+/// by numbers, only the *rest* is compared by time: unnumbered messages and retained values.
+///
+/// The sides may select different messages (`would_differ`). A peer without terms runs 0.2, and compares all
+/// its messages at once. Any other peer selects fewer messages if its budget is below the bytes that the room
+/// takes here.
 pub(super) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,
@@ -125,10 +132,7 @@ pub(super) async fn ask(
     let mut has_retained = own.has_last;
     // The IDs of the retained values that were sent by numbers. `Some` once that comparison is over.
     let mut sent_retained_ids: Option<Vec<MessageId>> = None;
-    // The sides greet once, or twice if a comparison by numbers follows the first greeting.
     let (hello, answer) = loop {
-        // After a comparison by numbers, only the rest is compared by time: unnumbered messages and retained
-        // values.
         let is_rest = sent_retained_ids.is_some();
         if let Some(link) = link.as_ref().filter(|link| is_rest || !link.has_compared_by_numbers) {
             own = link
@@ -175,8 +179,6 @@ pub(super) async fn ask(
     {
         own.leave_out_sent(&sent_retained_ids, link.began);
     }
-    // A peer without terms runs 0.2, and compares all its messages at once. Any other peer selects fewer
-    // messages if its budget is below the bytes that the room takes here.
     let would_differ = ended.window.terms.map_or(!own.matches_v0_2, |terms| terms.budget < own.cost);
     if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
         // The sides would select different messages. The next exchange repeats this window on the peer's

@@ -206,11 +206,20 @@ impl Schedule {
     /// retry. `latest_old` is `None` if the exchange has brought new messages, and otherwise the latest
     /// timestamp of those that it has brought.
     ///
+    /// The next window begins at the same place if the neighbour has more numbered messages
+    /// (`has_more_lines`). Otherwise it begins where this one has ended, unless the neighbour has stopped at
+    /// the most that one exchange carries (`is_cut`).
+    ///
+    /// A sweep without progress (`is_stuck`) ends or pauses. Otherwise a neighbour could keep this node busy
+    /// with one window.
+    ///
+    /// The exchange may have been aborted and replaced by another one, so the room's entry in `running` is
+    /// removed only if it belongs to this exchange.
+    ///
     /// Returns whether nothing more is to be compared with the neighbour.
     pub(crate) fn on_ended(&mut self, ended: &Ended, latest_old: Option<Timestamp>, now: Instant) -> bool {
         let room = &ended.room;
         let peer = ended.peer;
-        // The exchange may have been aborted and replaced by another one.
         let is_running = |running: &RunningExchange| ended.sweep.is_some() && running.began == ended.began;
         if self.running.get(room).is_some_and(is_running) {
             self.running.remove(room);
@@ -228,9 +237,6 @@ impl Schedule {
         let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_new_messages, now) };
         let (at, next) = match &ended.result {
             Ok(()) => {
-                // Choose where the next window begins. It begins at the same place if the neighbour has more
-                // numbered messages (`has_more_lines`), and otherwise where this one has ended, unless the
-                // neighbour has stopped at the most that one exchange carries (`is_cut`).
                 let from = if ended.has_more_lines() {
                     sweep.from
                 } else if !ended.is_cut() {
@@ -244,8 +250,6 @@ impl Schedule {
                         Some(_) => ended.until,
                     }
                 };
-                // A sweep without progress ends or pauses. Otherwise a neighbour could keep this node busy
-                // with one window.
                 let is_stuck = from <= sweep.from && !has_new_messages && sweep.terms.is_some();
                 if from == Timestamp::END || (is_stuck && !ended.has_more_lines()) {
                     return true;

@@ -99,6 +99,9 @@ impl Intake {
 
     /// Validates an envelope, and returns its author. A valid and new envelope goes on to
     /// [`accept_within_rate`].
+    ///
+    /// A known message is recognised before its signature is checked: a copy that arrives late, when
+    /// gossipsub has forgotten the first one, is not worth that check.
     fn validate(
         &mut self,
         room: &Room,
@@ -107,8 +110,6 @@ impl Intake {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<Option<PeerId>, Validation> {
-        // A copy that arrives late, when gossipsub has forgotten the first one, is not worth a check of the
-        // signature.
         let is_known = |message: &Unverified| {
             self.replay.has(&message.author(), message.time())
                 || shared.log.has_received_before(room, message, &delivery.id)

@@ -142,7 +142,9 @@ impl Broker {
         }
     }
 
-    /// Handles a CONNECT. Pauses the connection if the packet has to wait.
+    /// Handles a CONNECT. Pauses the connection if the packet has to wait: a client that takes over a session
+    /// waits, for at most `MQTT_TAKEOVER`, until the pending packets of the session's previous connection are
+    /// handled.
     pub(super) fn on_connect(&mut self, mut body: Reader<'_>, from: &mut Connection) -> Result<(), Reason> {
         let protocol = body.text()?;
         let level = body.byte()?;
@@ -162,8 +164,6 @@ impl Broker {
         if self.room != RoomState::Open || self.lacks_sessions && expiry > 0 {
             return Err(Reason::Unavailable);
         }
-        // A client that takes over a session waits, for at most `MQTT_TAKEOVER`, until the pending packets of
-        // the session's previous connection are handled.
         from.is_paused = self.now < from.last_packet_at.after(limits::MQTT_TAKEOVER)
             && self.sessions.iter().any(|other| other.has_input_backlog && other.name == name);
         if from.is_paused {

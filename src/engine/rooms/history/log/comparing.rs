@@ -84,6 +84,10 @@ impl History {
     }
 
     /// Selects the messages of a window from `log`, and with `with_retained` also the room's retained values.
+    /// It merges the messages and the retained values by timestamp, until the window is full.
+    ///
+    /// An author's *cutoff* is the timestamp up to which its messages do not fit into the budget. Messages
+    /// after `window.needed` are compared even if they do not fit into the budget.
     fn select_window(
         &self,
         room: &Room,
@@ -93,7 +97,6 @@ impl History {
     ) -> Remembered {
         let empty = Log::default();
         let retained_log = if with_retained { self.retained.get(room).unwrap_or(&empty) } else { &empty };
-        // An author's *cutoff* is the timestamp up to which its messages do not fit into the budget.
         let (cutoffs, max_retained, retained_from, since) = match window.terms {
             None => {
                 let cutoffs = log.cutoffs(Measure::Count, limits::HISTORY_ENTRIES);
@@ -121,14 +124,12 @@ impl History {
         let mut retained = Vec::new();
         let mut count = 0;
         window.bytes = 0;
-        // Merges the messages and the retained values by timestamp, until the window is full.
         loop {
             let [message, value] =
                 [&messages_left, &retained_left].map(|rest| rest.clone().next().map(Entry::sort_key));
             let is_retained = message.is_none() || (value.is_some() && value < message);
             let next = if is_retained { retained_left.next() } else { messages_left.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
-            // Messages after `window.needed` are compared even if they do not fit into the budget.
             let cutoff = if is_retained {
                 retained_cutoffs.of(entry.author)
             } else {
