@@ -26,7 +26,7 @@ use libp2p::{
 use warren_base::{accounts::Account, delay::Delay, logs};
 
 use super::{
-    Action, Event, Router,
+    Action, Config, ConfigError, Event, Router,
     handler::{Handler, HandlerCommand, HandlerEvent},
     link::{self, Abridgers, Link},
 };
@@ -57,8 +57,8 @@ pub struct Behaviour {
 }
 
 impl Behaviour {
-    /// Creates a behaviour with the default [`Config`](crate::Config), except for
-    /// [`signed`](crate::Config::signed).
+    /// Creates a behaviour with the default [`Config`], except for
+    /// [`signed`](Config::signed).
     pub fn new(is_signed: bool) -> Self {
         Self::from_router(Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed))
     }
@@ -261,3 +261,13 @@ fn next_hop(addr: &Multiaddr) -> Option<IpAddr> {
 
 #[cfg(all(test, feature = "abridging"))]
 mod tests;
+
+impl Config {
+    /// Builds a behaviour for a libp2p swarm.
+    ///
+    /// # Errors
+    /// A setting is out of range.
+    pub fn build_behaviour(&self) -> Result<Behaviour, ConfigError> {
+        self.build_router(fastrand::u64(..), Instant::now()).map(Behaviour::from_router)
+    }
+}

@@ -1,8 +1,8 @@
 //! The settings that a user may choose, their validation, and the limits that follow from them.
 
-use std::{ops::RangeInclusive, time::Instant};
+use std::ops::RangeInclusive;
 
-use crate::{Behaviour, Router, limits};
+use crate::limits;
 
 /// Allowed maximum sizes of an RPC. The smallest leaves room for the router's own control RPCs, and the
 /// largest is what go-libp2p accepts.
@@ -24,7 +24,7 @@ const _: () = assert!(LARGE_MESSAGES * limits::GOSSIP_RPC_BYTES <= limits::FORWA
 const _: () = assert!(LARGE_MESSAGES * limits::GOSSIP_RPC_BYTES <= limits::ANSWER_BYTES);
 const _: () = assert!(limits::STREAM_WRITE < *RPC_BYTES.start());
 
-/// Settings for a [`Router`] or a [`Behaviour`].
+/// Settings for a [`Router`](crate::Router) or a [`Behaviour`](crate::Behaviour).
 ///
 /// The values are checked when the router or the behaviour is built.
 ///
@@ -113,7 +113,8 @@ impl Config {
     /// Sets the size of the largest RPC that is accepted, from 32 KiB to 1 MiB. The default is 64 KiB.
     ///
     /// This limits the size of a received message: its fields, and up to 24 bytes of framing. A larger
-    /// message is dropped, so all peers need the same value. [`Router::publish`] does not check the size.
+    /// message is dropped, so all peers need the same value. [`Router::publish`](crate::Router::publish) does
+    /// not check the size.
     ///
     /// A value above 256 KiB also needs a larger [cache](Self::cache_bytes). The memory that a slow peer's
     /// queue may take grows in proportion to the value.
@@ -130,27 +131,15 @@ impl Config {
         Config { cache_bytes, ..self }
     }
 
-    /// Builds a router without I/O. `seed` determines its random choices of peers.
-    ///
-    /// # Errors
-    /// A setting is out of range.
-    pub fn build_router(&self, seed: u64, now: Instant) -> Result<Router, ConfigError> {
-        self.validate()?;
-        Ok(Router::from_config(self, seed, now))
-    }
-
-    /// Builds a behaviour for a libp2p swarm.
-    ///
-    /// # Errors
-    /// A setting is out of range.
-    pub fn build_behaviour(&self) -> Result<Behaviour, ConfigError> {
-        self.build_router(fastrand::u64(..), Instant::now()).map(Behaviour::from_router)
-    }
-
-    fn validate(&self) -> Result<(), ConfigError> {
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         check_range("max_topics", self.max_topics, 1..=limits::MAX_TOPICS)?;
         check_range("max_rpc_bytes", self.max_rpc_bytes, RPC_BYTES)?;
-        check_range("cache_bytes", self.cache_bytes, LARGE_MESSAGES * self.max_rpc_bytes..=MAX_CACHE_BYTES)?;
+        check_range("cache_bytes", self.cache_bytes, LARGE_MESSAGES * self.max_rpc_bytes..=MAX_CACHE_BYTES)
+            .map_err(|error| {
+            let expected =
+                format!("{}, which is at least {LARGE_MESSAGES} times max_rpc_bytes", error.expected);
+            ConfigError { expected, ..error }
+        })?;
         let [target, low, high] = self.mesh_sizes;
         if (1..=target).contains(&low) && (2..=high).contains(&target) && MESH_HIGH.contains(&high) {
             return Ok(());
@@ -220,7 +209,7 @@ mod tests {
         );
         assert_eq!(
             error(Config::default().max_rpc_bytes(1024 * 1024)),
-            "invalid cache_bytes (1048576): expected 4194304 to 16777216"
+            "invalid cache_bytes (1048576): expected 4194304 to 16777216, which is at least 4 times max_rpc_bytes"
         );
         for (low, target, high) in [(0, 5, 8), (6, 5, 8), (4, 9, 8), (1, 1, 8), (2, 3, 4), (4, 5, 65)] {
             let text = error(Config::default().mesh_sizes(low, target, high));

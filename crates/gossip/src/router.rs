@@ -42,7 +42,7 @@ use warren_base::{flat::FlatMap, protobuf::Fields};
 
 use self::{spares::SpareBudget, tree::Route};
 use super::{
-    Config, Message, MessageId,
+    Config, ConfigError, Message, MessageId,
     config::Bounds,
     limits,
     message::{message_id, short_id},
@@ -278,7 +278,8 @@ impl Router {
     ///
     /// The message is sent as it is. `raw.topic` must be the name of `topic`, the other fields must follow
     /// the [signature policy](Config::signed), and the message must fit into the
-    /// [largest RPC](Config::max_rpc_bytes). Otherwise peers drop it.
+    /// [largest RPC](Config::max_rpc_bytes). None of this is checked here: such a message is queued, and never
+    /// reaches the subscribers of `topic`.
     ///
     /// # Errors
     /// See [`PublishError`]. After an error, the message is neither sent nor remembered.
@@ -746,6 +747,17 @@ impl Router {
 /// public key or of its hash. The highest bit is set, so a tag is never 0.
 fn author_tag(author: &PeerId) -> u64 {
     author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte)) | 1 << 63
+}
+
+impl Config {
+    /// Builds a router without I/O. `seed` determines its random choices of peers.
+    ///
+    /// # Errors
+    /// A setting is out of range.
+    pub fn build_router(&self, seed: u64, now: Instant) -> Result<Router, ConfigError> {
+        self.validate()?;
+        Ok(Router::from_config(self, seed, now))
+    }
 }
 
 #[cfg(test)]

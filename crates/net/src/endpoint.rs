@@ -131,7 +131,9 @@ pub enum Error {
         reason: String,
     },
     /// An address given to [`Builder::relay`] is relayed itself, or lacks the relay's host or peer ID.
-    #[error("'{0}' is not a relay's address, such as /ip4/192.0.2.1/udp/4001/quic-v1/p2p/PEER_ID")]
+    #[error(
+        "'{0}' is not a relay's address, which has a host and ends with a peer ID, such as /ip4/192.0.2.1/udp/4001/quic-v1/p2p/PEER_ID"
+    )]
     RelayAddress(Multiaddr),
     /// More than [`Builder::MAX_RELAYS`] relays were given.
     #[error("an endpoint can have at most {} relays", Builder::MAX_RELAYS)]
