@@ -267,7 +267,7 @@ impl<'a> Directory<'a> {
     pub(crate) fn removed_device(&self, word: &Nick) -> Option<PeerId> {
         if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
             return None;
-        // `true` searches the removed devices instead of the present ones.
+            // `true` searches the removed devices instead of the present ones.
         }
         let one = |roster: &Roster| {
             people::resolve_in_roster(roster, word, true).ok().filter(|found| found.len() == 1)?.pop()

@@ -24,6 +24,7 @@ pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
     for (subcommand, other) in [("run", "Mode::Relay"), ("relay", "Mode::Run")] {
         let rows = table
             .lines()
+            .filter(|row| !row.trim_start().starts_with("//"))
             .filter(|row| row.contains(" = ") && !row.contains(other) && !row.contains(".hidden()"));
         let names = rows.filter_map(|row| words(row).next()).map(|field| field.replace('_', "-"));
         options.insert(subcommand.into(), names.collect());

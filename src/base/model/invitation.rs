@@ -142,7 +142,7 @@ fn base64url_length(text: &str) -> usize {
 /// also how a `#` in a room's name is written.
 fn split_secret(line: &str) -> (&str, Option<&str>) {
     let parameters = line.find('?').unwrap_or(line.len());
-        // Each candidate is the position and the length of the separator. The earlier one wins.
+    // Each candidate is the position and the length of the separator. The earlier one wins.
     let encoded = line[parameters..].find("%23").map(|at| (parameters + at, 3));
     let plain = line.find('#').map(|at| (at, 1));
     match [plain, encoded].into_iter().flatten().min() {

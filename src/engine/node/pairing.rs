@@ -322,7 +322,7 @@ fn directions(connectivity: &Connectivity<'_>, meeting: &Meeting, config: &Confi
     named.retain(|host| connectivity.relies_on(host));
     let open = connectivity.open_addresses();
     let hosts = &config.mainline.hosts;
-        // The default hosts of the mainline DHT need not be named. `off` returns the default configuration.
+    // The default hosts of the mainline DHT need not be named. `off` returns the default configuration.
     let is_built_in = *hosts == MainlineConfig::off().hosts;
     let hosts: Vec<String> =
         if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };

@@ -67,19 +67,13 @@ impl CommonSettings {
         keep: Keep,
     ) -> Result<Config, ConfigError> {
         let mail = MailConfig::new(self.mailbox.as_slice(), &self.mailbox_for, self.no_typing)?;
-        let explicit_listen =
-            addresses("listen", &self.listen, &|addr| check_listenable(&without_peer(addr), transports))?;
-        let listen = if explicit_listen.is_empty() {
-            default_listen
-        } else {
-            explicit_listen.iter().map(without_peer).collect()
-        };
+        let (listen, is_listen_named) = self.listen_addresses(transports, default_listen)?;
         // Peers on the network cannot dial a node that listens on the loopback interface only.
         let is_on_network = !listen.iter().all(is_loopback);
         let bootstrap = addresses("bootstrap", &self.bootstrap, &dialable)?;
         Ok(Config {
             listen,
-            is_listen_named: !explicit_listen.is_empty(),
+            is_listen_named,
             transports,
             invited: invited.iter().filter(|addr| !bootstrap.contains(addr)).cloned().collect(),
             bootstrap: [bootstrap, invited, mail.mailbox.as_slice().to_vec()].concat(),
@@ -143,5 +137,19 @@ impl CommonSettings {
             mqtt_late: false,
             mqtt_site: false,
         })
+    }
+
+    /// Returns the addresses to listen at, and whether they were set explicitly.
+    fn listen_addresses(
+        &self,
+        transports: TransportSet,
+        default_listen: Vec<Multiaddr>,
+    ) -> Result<(Vec<Multiaddr>, bool), ConfigError> {
+        let explicit =
+            addresses("listen", &self.listen, &|addr| check_listenable(&without_peer(addr), transports))?;
+        if explicit.is_empty() {
+            return Ok((default_listen, false));
+        }
+        Ok((explicit.iter().map(without_peer).collect(), true))
     }
 }

@@ -234,7 +234,7 @@ impl Tunnels {
             stream.flush().await?;
             // A reset could overtake the refusal, so read past the peer's hello until the peer closes the
             // stream.
-        // The buffer is longer than the hello, so the read ends only when the stream does.
+            // The buffer is longer than the hello, so the read ends only when the stream does.
             stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
         };
         self.protocol.serve(caller, async { drop(io_timeout(STREAM_PATIENCE, refuse).await) }, ());

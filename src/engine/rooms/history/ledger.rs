@@ -94,7 +94,7 @@ pub(crate) struct Ledger {
 pub(crate) struct Counts {
     /// The length of the log: the number of lines that were appended or given up.
     pub(crate) length: u64,
-    /// The number of numbered messages that have arrived.
+    /// The ledger's count of changes to runs, which rises with each numbered message that arrives.
     pub(crate) changes: u64,
 }
 

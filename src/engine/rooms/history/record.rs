@@ -82,7 +82,7 @@ pub(crate) struct StoredRoom {
     pub(crate) room: Room,
     /// The length of the room's log.
     pub(crate) length: u64,
-    /// The number of numbered messages that have arrived.
+    /// The ledger's count of changes to runs, which rises with each numbered message that arrives.
     pub(crate) changes: u64,
     /// The other fields of the room's ledger, encoded. Empty after an import.
     pub(crate) state: Vec<u8>,

@@ -501,7 +501,7 @@ impl Search {
     fn ask(&mut self, at: usize, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let near = &mut self.near[at];
         let query = match (self.stage, &self.put, &near.token) {
-        // `Query::Get(seq)` asks for the value only if its sequence number is greater than `seq`.
+            // `Query::Get(seq)` asks for the value only if its sequence number is greater than `seq`.
             _ if near.is_guide => Query::FindNode(self.target),
             (Stage::Store, Some(put), Some(token)) => put.query(&self.slot, token),
             (Stage::ReadBack, Some(put), _) => Query::Get(Some(put.seq - 1)),

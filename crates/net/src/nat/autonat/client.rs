@@ -383,8 +383,8 @@ fn next_step(servers: &Servers, candidate: &Candidate, now: Instant) -> NextStep
     if let Some((peer, _)) = next {
         return NextStep::Test(*peer);
     }
-        // No server is free now. Wait for one that is testing another address, or whose backoff ends within
-        // `AUTONAT_PATIENCE`.
+    // No server is free now. Wait for one that is testing another address, or whose backoff ends within
+    // `AUTONAT_PATIENCE`.
     let soon = |(_, server): (&PeerId, &KnownServer)| match server.pending {
         Some(_) => Some(now + limits::AUTONAT_SERVER_PAUSE),
         None => Some(server.available).filter(|available| *available <= now + limits::AUTONAT_PATIENCE),

@@ -24,6 +24,9 @@ impl View<'_, '_> {
     /// Returns the messages of a window, up to `max_bytes` bytes. `only_unnumbered` selects only the messages
     /// without a number, regardless of the budget, since the numbered ones have been compared by their
     /// numbers.
+    ///
+    /// The budget is applied by a *cut*, which gives the times up to which messages exceed it: one time for
+    /// the whole room, or one for each *share*, which is the messages of one class of one author.
     pub(super) fn window(
         &self,
         room: RoomId,
@@ -57,9 +60,7 @@ impl View<'_, '_> {
         // The timestamp of the first message that is left out because of the budget.
         let mut first_omitted_time = i64::MAX;
         let cut = if only_unnumbered { None } else { Some(cutoffs.cut(self, room, window.terms)?) };
-        // A cut gives the times up to which messages exceed the budget: one time for the whole room, or one
-        // for each *share*, which is the messages of one class of one author. `walk_kinds` visits the
-        // messages whose kind has all bits of a mask, so the mask 0 selects every message.
+        // `walk_kinds` visits the messages whose kind has all bits of a mask, so the mask 0 selects all.
         match cut {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
             Some(Cut::Common(cutoff)) => {
