@@ -4,6 +4,9 @@
 //! Each subsystem, such as [`Connections`], [`Rooms`] or [`Traversal`], owns its state. The node passes
 //! commands and events to the subsystems, and carries out their requests on the libp2p swarm. The program and
 //! the library each start a node, and talk to it through a [`Handle`].
+//!
+//! A subsystem whose Cargo feature may be off is an [`Optional`], whose `with` does nothing in a build
+//! without the feature. An [`Account`] only labels memory allocations, and changes no behaviour.
 
 mod behaviour;
 mod bodies;
@@ -64,7 +67,7 @@ use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
     connectivity::Connectivity, contacts::Contacts, devices::DeviceView, dht::Dht, exposure::Exposure,
     leaf_links::LeafLinks, listening::Listening, monitoring::Readiness, relaying::Relaying, reload::Reloads,
-    remembered::Remembered, review::FaultReview, shutdown::Shutdown, timer::Timer, waiting::Task,
+    remembered::Remembered, review::FaultReview, shutdown::Shutdown, timer::Timer, waiting::LoopEvent,
 };
 use crate::{
     base::{
@@ -120,7 +123,7 @@ pub struct Node {
     /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
     rooms: Box<Rooms>,
     /// The payloads that are too large for a message, and that peers fetch separately as *bodies*.
-    large: LargeValues,
+    large_values: LargeValues,
     /// The links between leaves and their hub. A *leaf* is a device that takes part in a room through one
     /// member, its *hub*.
     leaves: LeafLinks,
@@ -202,7 +205,7 @@ pub(crate) enum StartFault {
     Listen { addr: Multiaddr, why: String },
     #[error("cannot set up the transport: {0}")]
     Transport(String),
-    #[error("cannot join room '{room}': {why}{}", membership::remedy(why))]
+    #[error("cannot join room '{room}': {why}{}", membership::join_hint(why))]
     Room { room: Room, why: Refusal },
 }
 
@@ -239,6 +242,7 @@ impl Node {
         let event_bus = EventBus::default();
         let (mut handle, inbox) = Handle::new(event_bus.clone());
         handle.faults = config.faults.clone();
+        // The paths of the state files, if the node has any.
         let kept = config.kept.as_ref();
         let faults = &config.faults;
         let now = Instant::now();
@@ -247,8 +251,8 @@ impl Node {
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
         let rooms =
             Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
-        let large = LargeValues::new(config, &rooms, &streams, now);
-        let handle = handle.with_largest_body(large.largest());
+        let large_values = LargeValues::new(config, &rooms, &streams, now);
+        let handle = handle.with_largest_body(large_values.max_body_bytes());
         let peering = settings::connections(config);
         let given_up = outbound.given_up.clone();
         let bootstrap = without_self(&config.bootstrap, local);
@@ -261,7 +265,7 @@ impl Node {
             connections: Connections::from_settings(peering, local, bootstrap, &streams, now, given_up),
             paths,
             rooms: Box::new(rooms),
-            large,
+            large_values,
             leaves: LeafLinks::new(kept, &key, &handle, &streams, now),
             pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
             traffic,
@@ -285,13 +289,13 @@ impl Node {
             timer: Timer::new(now, SystemTime::now()),
         };
 
-        node.begin(config)?;
+        node.start_subsystems(config)?;
 
         Ok((node, handle))
     }
 
     /// Starts listening, joins the rooms, and restores the state of earlier runs.
-    fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
+    fn start_subsystems(&mut self, config: &Config) -> Result<(), StartFault> {
         let local = *self.swarm.local_peer_id();
         // The abridgers are the codecs with which connections shorten the messages of each room.
         let abridgers = self.rooms.membership().abridgers();
@@ -310,9 +314,9 @@ impl Node {
     /// Learns the addresses of the listeners before the node runs, so that its first invitation has them.
     ///
     /// # Errors
-    /// With `needs_all`, fails if the node could not listen on one of its addresses yet.
-    pub(crate) fn settle(&mut self, needs_all: bool) -> Result<(), StartFault> {
-        if needs_all && let Some((addr, why)) = self.listening.failure() {
+    /// With `needs_all_listeners`, fails if the node could not listen on one of its addresses yet.
+    pub(crate) fn settle(&mut self, needs_all_listeners: bool) -> Result<(), StartFault> {
+        if needs_all_listeners && let Some((addr, why)) = self.listening.failure() {
             return Err(StartFault::Listen { addr: addr.clone(), why: why.into() });
         }
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
@@ -350,7 +354,7 @@ impl Node {
             self.poll();
             // A `quit` command returns here once it no longer waits for peers to fetch this node's large
             // payloads.
-            if let Some(request) = self.large.take_quit() {
+            if let Some(request) = self.large_values.take_ready_quit() {
                 self.api.shutdown.on_quit(request.answer);
                 if self.api.shutdown.may_begin(&self.api.event_bus) {
                     break;
@@ -365,12 +369,12 @@ impl Node {
                 future::yield_now().await;
             }
             // `None` means that the node was asked to stop, or that no handle is left.
-            let task = self.next().await;
+            let event = self.next().await;
             let began = Instant::now();
             self.read_clocks(began);
-            let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
-            match task {
-                Some(task) => self.handle(task),
+            let entered = event.as_ref().map_or(Account::Node, LoopEvent::account).enter();
+            match event {
+                Some(event) => self.dispatch(event),
                 None if self.api.shutdown.may_begin(&self.api.event_bus) => break,
                 None => {}
             }
@@ -378,58 +382,59 @@ impl Node {
             events_since_yield += 1;
             work_since_yield += began.elapsed();
         }
-        self.end().await;
+        self.shut_down().await;
     }
 
-    /// Passes a task to the subsystem that it belongs to. A `Task` is an event or a request that has woken
-    /// the loop, and not a task of the executor.
+    /// Passes the event that has woken the loop to the subsystem that it belongs to.
     #[inline(always)]
-    fn handle(&mut self, task: Task) {
-        match task {
-            Task::Swarm(event) => self.on_swarm(*event),
-            Task::Request(request) if matches!(request.command, Command::Quit) => {
+    fn dispatch(&mut self, event: LoopEvent) {
+        match event {
+            LoopEvent::Swarm(event) => self.on_swarm(*event),
+            LoopEvent::Request(request) if matches!(request.command, Command::Quit) => {
                 // The command is held back until peers have fetched the large payloads that this node has
                 // published.
-                self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
+                self.large_values.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
             }
-            Task::Request(request) => self.on_request(request),
-            Task::Internal(request, client) => self.on_internal_request(request, client),
-            Task::Connection(event) => self.on_connection_event(event, Instant::now()),
-            Task::Path(event) => self
+            LoopEvent::Request(request) => self.on_request(request),
+            LoopEvent::Internal(request, client) => self.on_internal_request(request, client),
+            LoopEvent::Connection(event) => self.on_connection_event(event, Instant::now()),
+            LoopEvent::Path(event) => self
                 .paths
                 .with(|paths| paths.on_event(event, &self.connections, &mut self.swarm, Instant::now())),
-            Task::Reread(read) => self.on_reread(read),
-            Task::Traversal(event) => self.on_traversal(event),
-            Task::Transfers(event) => {
+            LoopEvent::Reread(read) => self.on_reread(read),
+            LoopEvent::Traversal(event) => self.on_traversal(event),
+            LoopEvent::Transfers(event) => {
                 let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                 self.transfers.with(|transfers| transfers.on_event(event, directory))
             }
-            Task::Rooms(result) => self.on_rooms(result),
-            Task::Blobs(event) => self.large.on_event(event, &self.rooms, &self.swarm.behaviour().mesh),
-            Task::Mail(input) => self.mail.with(|mail| {
+            LoopEvent::Rooms(result) => self.on_rooms(result),
+            LoopEvent::Blobs(event) => {
+                self.large_values.on_event(event, &self.rooms, &self.swarm.behaviour().mesh)
+            }
+            LoopEvent::Mail(input) => self.mail.with(|mail| {
                 mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
             }),
-            Task::Attestation(caller, stream) => {
+            LoopEvent::Attestation(caller, stream) => {
                 self.relaying.on_attestation(caller, stream, self.swarm.behaviour(), &self.connections.table)
             }
-            Task::Tunnel(caller, stream) => {
+            LoopEvent::Tunnel(caller, stream) => {
                 self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
             }
-            Task::Service(request) => {
+            LoopEvent::Service(request) => {
                 let limits = &self.reloads.config().relay_limits;
                 self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
             }
-            Task::Pulse(event) => {
+            LoopEvent::Pulse(event) => {
                 self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
             }
-            Task::Leaves(event) => {
+            LoopEvent::Leaves(event) => {
                 self.leaves.on_event(event, &mut self.rooms, &mut self.swarm, &mut self.connections.book);
             }
-            Task::Pairing(event) => self.on_pairing(event),
-            Task::Meeting(event) => self.meeting.on_event(event, Instant::now()),
-            Task::Dht(event) => self.on_dht(event),
-            Task::Snapshot(request) => snapshot::answer(self, request),
-            Task::Timer => {}
+            LoopEvent::Pairing(event) => self.on_pairing(event),
+            LoopEvent::Meeting(event) => self.meeting.on_event(event, Instant::now()),
+            LoopEvent::Dht(event) => self.on_dht(event),
+            LoopEvent::Snapshot(request) => snapshot::answer(self, request),
+            LoopEvent::Timer => {}
         }
     }
 
@@ -454,7 +459,7 @@ impl Node {
     fn poll(&mut self) {
         let now = Instant::now();
         let _entered = Account::Node.enter();
-        pressure::poll(&mut self.swarm.behaviour_mut().mesh, &mut self.rooms, &mut self.large, now);
+        pressure::poll(&mut self.swarm.behaviour_mut().mesh, &mut self.rooms, &mut self.large_values, now);
         self.pulse.with(|pulse| pulse.poll(&mut self.rooms, now));
         self.poll_listening(now);
         self.with_contacts(|contacts, cx| contacts.poll(cx, now));
@@ -481,17 +486,18 @@ impl Node {
             tunnels.set_seeking(self.meeting.is_on());
             tunnels.poll(&self.rooms, now);
         }
+        // The rooms need this node's addresses only when they announce it to the other members.
         let addrs = if self.rooms.membership().is_announcement_due(now) {
-            self.browsers.announced(self.connectivity().announced())
+            self.browsers.with_webtransport_entry(self.connectivity().addresses_for_peers())
         } else {
             Vec::new()
         };
         // Large values are polled twice: they pass confirmations to the rooms, and the rooms then pass
         // references to bodies back.
         Account::Bodies.switch();
-        self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
+        self.large_values.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
-        self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
+        self.large_values.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
         self.poll_leaves(now);
         self.leaves.report_links(&self.rooms, now);
@@ -558,15 +564,17 @@ impl Node {
         let now = Instant::now();
         for (index, addr) in self.listening.due(now) {
             // If the usual port is in use, fall back to any free port.
-            let usual = self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
-            let result = match usual {
+            let at_usual_port =
+                self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
+            let result = match at_usual_port {
                 Some(listener) => Ok(listener),
                 None => self.swarm.listen_on(addr.clone()),
             };
+            let is_one_of_defaults = !config.is_listen_named && config.listen.len() > 1;
             match result {
                 Ok(listener) => self.listening.on_listening(index, listener),
                 // A machine without IPv6 causes no warning, unless the address was set explicitly.
-                Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {
+                Err(e) if is_one_of_defaults && is_missing_family(&e) => {
                     logs::info!("not listening on {addr}: {}", detail(&e));
                     self.listening.omit(index);
                 }
@@ -618,7 +626,7 @@ impl Node {
 
     /// Returns why the web page or an operator (a peer that controls this node) must not give a command, or
     /// `None` if they may.
-    fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
+    fn remote_refusal(&self, command: &Command) -> Option<Refusal> {
         remote::refusal(command, self.rooms.membership().room_names().first(), &|grantee| {
             self.has_rights(grantee)
         })
@@ -631,7 +639,7 @@ impl Node {
             listening: self.swarm.listeners().cloned().collect(),
             external: self.swarm.external_addresses().cloned().collect(),
             browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
-            no_webtransport: self.browsers.obstacle(),
+            no_webtransport: self.browsers.webtransport_obstacle(),
             rooms: self.rooms.membership().room_names().to_vec(),
         }
     }
@@ -643,7 +651,7 @@ impl Node {
             circuits,
             connections: self.swarm.network_info().connection_counters().num_established(),
             known: self.connections.book.len() as u32,
-            routes: self.dht.routes() as u32,
+            routes: self.dht.routing_table_size() as u32,
             history_bytes: self.rooms.log().history_bytes().try_into().unwrap_or(u32::MAX),
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
@@ -652,7 +660,7 @@ impl Node {
 
     fn monitoring(&self) -> Result<Arc<Monitoring>, Refusal> {
         let fleet = &self.reloads.config().tunnels.fleet;
-        let refused = self.swarm.behaviour().refused();
+        let refused = self.swarm.behaviour().relay_refusals();
         monitoring::collect(
             &self.devices(),
             &self.rooms,

@@ -64,7 +64,7 @@ impl Behaviour {
         mut streams: streams::Behaviour,
         handshakes: Handshakes,
     ) -> Self {
-        // The number changes with each start, so that peers notice a restart: see `mesh::Router::on_program`.
+        // The random suffix lets peers notice that this node has restarted: see `mesh::Router::on_program`.
         let agent = format!("{AGENT}{} {:08x}", env!("CARGO_PKG_VERSION"), fastrand::u32(..));
         if features::WEBSOCKET.is_built {
             handshakes.set_web_origins(&config.web_origins);
@@ -121,7 +121,7 @@ impl Behaviour {
     }
 
     /// Returns the number of peers that have a reservation or a circuit, plus the number of connected leaves.
-    pub(super) fn served(&self) -> usize {
+    pub(super) fn served_peer_count(&self) -> usize {
         self.relay_server().map_or(0, relay::server::Behaviour::holders) + self.admission.leaves().len()
     }
 
@@ -131,7 +131,7 @@ impl Behaviour {
     }
 
     /// Returns how many reservations and how many circuits were refused because of a limit.
-    pub(super) fn refused(&self) -> [u32; 2] {
+    pub(super) fn relay_refusals(&self) -> [u32; 2] {
         self.relay_server().map_or([0; 2], relay::server::Behaviour::refused)
     }
 
@@ -217,15 +217,15 @@ fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behavio
 fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
     use crate::base::faults::{Kind, faults};
 
-    let found = mdns::Behaviour::new(key.public().to_peer_id());
-    let why = found.as_ref().err().map(|e| format!("peers on the local network cannot be found: {e}"));
+    let started = mdns::Behaviour::new(key.public().to_peer_id());
+    let why = started.as_ref().err().map(|e| format!("peers on the local network cannot be found: {e}"));
     faults!(config.faults, Kind::Unavailable).set(&"mDNS", why);
-    Some(found.ok()?.only_on(config.mdns_interfaces.clone()))
+    Some(started.ok()?.only_on(config.mdns_interfaces.clone()))
 }
 
 /// Returns the maximum number of connections; see [`Admission`].
 fn max_connections(config: &Config) -> usize {
-    let serves = config.is_relay && features::RELAY_SERVER.is_built;
-    let maximum = if serves { config.relay_limits.connections() } else { limits::CONNECTIONS };
+    let runs_relay = config.is_relay && features::RELAY_SERVER.is_built;
+    let maximum = if runs_relay { config.relay_limits.connections() } else { limits::CONNECTIONS };
     maximum as usize
 }

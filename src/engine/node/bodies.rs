@@ -62,7 +62,7 @@ impl LargeValues {
     }
 
     /// Returns the maximum size of a body, in bytes.
-    pub(super) fn largest(&self) -> usize {
+    pub(super) fn max_body_bytes(&self) -> usize {
         self.bodies.get().map_or(0, Blobs::largest)
     }
 
@@ -92,7 +92,7 @@ impl LargeValues {
     }
 
     /// Returns the `quit` command once it no longer waits for a body.
-    pub(super) fn take_quit(&mut self) -> Option<Request> {
+    pub(super) fn take_ready_quit(&mut self) -> Option<Request> {
         if self.pending_quit.is_some() && self.bodies.get().is_some_and(Blobs::is_confirming) {
             return None;
         }
@@ -107,7 +107,7 @@ impl LargeValues {
         rooms: &Rooms,
         mesh: &Router,
     ) -> Option<Publication> {
-        let (bodies, view) = self.bodies(rooms, mesh)?;
+        let (bodies, view) = self.store_and_view(rooms, mesh)?;
         match command {
             BodyCommand::Get(room, large, may_fetch) => {
                 bodies.get(room, large.id(), may_fetch, answer, &view)
@@ -143,19 +143,23 @@ impl LargeValues {
         rooms: &mut Rooms,
         mesh: &Router,
     ) {
-        let Some((bodies, view)) = self.bodies(rooms, mesh) else {
+        let Some((bodies, view)) = self.store_and_view(rooms, mesh) else {
             return rooms.confirm(room, lines, answer);
         };
-        match room.map_or_else(|| view.rooms.membership().resolve_room(None), Ok) {
+        let room = match room {
+            Some(room) => Ok(room),
+            None => view.rooms.membership().resolve_room(None),
+        };
+        match room {
             Ok(room) => bodies.confirm(room, lines, Some(answer), &view),
             Err(refusal) => reply(&answer, Err(refusal)),
         }
     }
 
-    /// Holds a `quit` command until neighbours have all bodies. The node stops when [`Self::take_quit`]
+    /// Holds a `quit` command until neighbours have all bodies. The node stops when [`Self::take_ready_quit`]
     /// returns the command.
     pub(super) fn on_quit(&mut self, request: Request, rooms: &Rooms, mesh: &Router) {
-        if let Some((bodies, view)) = self.bodies(rooms, mesh) {
+        if let Some((bodies, view)) = self.store_and_view(rooms, mesh) {
             for room in view.rooms.membership().room_names() {
                 // `u32::MAX` covers all of this node's messages, and `None` means that no client awaits an
                 // answer.
@@ -168,13 +172,13 @@ impl LargeValues {
     }
 
     pub(super) fn on_event(&mut self, event: Event, rooms: &Rooms, mesh: &Router) {
-        let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
+        let Some((bodies, view)) = self.store_and_view(rooms, mesh) else { return };
         bodies.on_event(event, &view);
     }
 
     pub(super) fn on_mesh(&mut self, event: &gossip::Event, rooms: &Rooms, mesh: &Router) {
         if let gossip::Event::Subscribed { peer, topic } = event {
-            let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
+            let Some((bodies, view)) = self.store_and_view(rooms, mesh) else { return };
             bodies.on_subscribed(peer, *topic, &view);
         }
     }
@@ -198,7 +202,7 @@ impl LargeValues {
         }
         let references = rooms.take_references();
         let replaced = rooms.take_replaced();
-        let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
+        let Some((bodies, view)) = self.store_and_view(rooms, mesh) else { return };
         for reference in references {
             bodies.on_reference(reference, &view);
         }
@@ -206,7 +210,7 @@ impl LargeValues {
             bodies.on_replaced(room, *line, view.now);
         }
         bodies.poll(&view);
-        while let Some((bodies, view)) = self.bodies(rooms, mesh)
+        while let Some((bodies, view)) = self.store_and_view(rooms, mesh)
             && let Some((room, lines, answer)) = bodies.next_confirmed(&view)
         {
             rooms.confirm(Some(room), lines, answer);
@@ -214,7 +218,7 @@ impl LargeValues {
     }
 
     /// Returns the store, with the view of the node that its methods need.
-    fn bodies<'a>(&mut self, rooms: &'a Rooms, mesh: &'a Router) -> Option<(&mut Blobs, View<'a>)> {
+    fn store_and_view<'a>(&mut self, rooms: &'a Rooms, mesh: &'a Router) -> Option<(&mut Blobs, View<'a>)> {
         let bodies = self.bodies.get_mut()?;
         let view = View { rooms, mesh, now: Instant::now() };
         Some((bodies, view))

@@ -28,7 +28,7 @@ pub(super) struct Browsers {
     handshakes: Handshakes,
     webtransport: Option<Arc<WebTransport>>,
     /// Why WebTransport is not offered. The reason has been logged.
-    obstacle: Option<&'static str>,
+    webtransport_obstacle: Option<&'static str>,
     /// The port that the node tries first if the configuration allows any port.
     usual_port: Option<u16>,
 }
@@ -40,7 +40,7 @@ impl Browsers {
         // (`kept` is `None`).
         let may_pick_port = features::HAS_BROWSERS && !config.is_listen_named && config.kept.is_some();
         let usual_port = if may_pick_port { usual_port(key) } else { None };
-        Browsers { handshakes: handshakes.clone(), webtransport, obstacle: None, usual_port }
+        Browsers { handshakes: handshakes.clone(), webtransport, webtransport_obstacle: None, usual_port }
     }
 
     /// Returns the address with the node's usual port in place of port 0, if there is a usual port.
@@ -58,7 +58,7 @@ impl Browsers {
 
     /// Returns the full remote address of a new inbound connection. That of a browser ends with `/ws` or
     /// `/webtransport`.
-    pub(super) fn remote(&self, addr: &Multiaddr) -> Multiaddr {
+    pub(super) fn full_remote_address(&self, addr: &Multiaddr) -> Multiaddr {
         let browser = if features::HAS_BROWSERS { self.handshakes.take_browser(addr) } else { None };
         browser.unwrap_or_else(|| addr.clone())
     }
@@ -68,8 +68,8 @@ impl Browsers {
     }
 
     /// Returns why WebTransport is not offered, if it is not.
-    pub(super) fn obstacle(&self) -> Option<&'static str> {
-        self.obstacle
+    pub(super) fn webtransport_obstacle(&self) -> Option<&'static str> {
+        self.webtransport_obstacle
     }
 
     /// Adds the entry `/webtransport/certhash/H/certhash/H` to the list of addresses that this node announces
@@ -77,7 +77,7 @@ impl Browsers {
     ///
     /// A browser's page appends that entry to this node's QUIC addresses. Other nodes skip the entry, like
     /// any address that they cannot dial.
-    pub(super) fn announced(&self, mut addrs: Vec<Multiaddr>) -> Vec<Multiaddr> {
+    pub(super) fn with_webtransport_entry(&self, mut addrs: Vec<Multiaddr>) -> Vec<Multiaddr> {
         if features::WEBTRANSPORT.is_built
             && addrs.iter().any(|addr| scope::is_quic(addr) && !scope::is_circuit(addr))
             && let Some(server) = &self.webtransport
@@ -99,12 +99,12 @@ impl Browsers {
         let Some(server) = &self.webtransport else { return };
         let suffix = server.suffix(now);
         let why = suffix.as_ref().err().copied();
-        if self.obstacle.is_none()
+        if self.webtransport_obstacle.is_none()
             && let Some(why) = why
         {
             logs::info!("{why}");
         }
-        self.obstacle = why;
+        self.webtransport_obstacle = why;
         behaviour.upkeep.set_webtransport(suffix.ok());
     }
 }

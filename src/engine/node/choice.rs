@@ -171,7 +171,9 @@ impl Choices {
         meeting.on_needed();
         self.is_mainline_wanted = true;
         // A terminal asks the user instead, unless the choice is made.
-        if !self.remembered.is_interactive() || self.mainline_choice(meeting, config).is_some() {
+        let will_ask_user =
+            self.remembered.is_interactive() && self.mainline_choice(meeting, config).is_none();
+        if !will_ask_user {
             rooms.membership_mut().report(format!(
                 "from another network, the invitation to '{room}' needs BitTorrent's DHT, which is off here; \
                  --mainline or /mainline on turns it on"
@@ -198,8 +200,8 @@ impl Choices {
     /// learns the rooms.
     pub(super) fn after_writes(&self, answer: Reply, rooms: &mut Rooms) -> Reply {
         let Some(paired) = self.paired_rooms.get() else { return answer };
-        let others = [Some(self.remembered.file().written()), rooms.membership_mut().keys_written()];
-        paired.after_writes(others, answer)
+        let other_writes = [Some(self.remembered.file().written()), rooms.membership_mut().keys_written()];
+        paired.after_writes(other_writes, answer)
     }
 
     /// Waits until both files are written.

@@ -33,12 +33,12 @@ impl Node {
         // The WebTransport address changes with the wall clock and has no timer, so each request updates it.
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
         if request.is_remote
-            && let Some(refusal) = self.refuse_remote(&request.command)
+            && let Some(refusal) = self.remote_refusal(&request.command)
         {
             return reply(&request.answer, Err(refusal));
         }
-        // `on_fleet_request` handles the commands about hubs and leaves, and returns all others.
-        let Some(request) = self.on_fleet_request(request) else { return };
+        // `intercept_leaf_request` handles the commands about hubs and leaves, and returns all others.
+        let Some(request) = self.intercept_leaf_request(request) else { return };
         let result = match request.command {
             Command::Send { .. }
             | Command::SendLines { .. }
@@ -84,11 +84,11 @@ impl Node {
                 Err(Refusal::LocalOnly)
             }
             Command::Listen { own, live, keep } => Ok(self.add_listener(request.client, own, live, keep)),
-            Command::Peers => Ok(self.peers()),
+            Command::Peers => Ok(self.peers_answer()),
             Command::Devices(room) => self.list_devices(room),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
-            Command::Stats => Ok(self.counters()),
-            Command::Status => Ok(self.status()),
+            Command::Stats => Ok(self.stats_answer()),
+            Command::Status => Ok(self.status_answer()),
             Command::Nat => Ok(Answer::Nat(self.connectivity().nat_info())),
             Command::Reload => return self.reloads.begin(request.answer),
             // The event loop takes `Quit` before it calls this function.
@@ -104,6 +104,7 @@ impl Node {
                 Err(Refusal::NotBuilt(features::OUTBOX.noun))
             }
             Command::Send { room, content } => {
+                // Each message has its own answer channel, so the batch as a whole gets none.
                 let mut lines = vec![(content, Some(answer))];
                 // Add the messages that the same client has already queued, so that they are sent as one
                 // batch.
@@ -115,12 +116,13 @@ impl Node {
                 return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, mode, (client, None), cx));
             }
             Command::SendLines { room, lines } => {
+                // The batch as a whole gets one answer, so its messages have no channels of their own.
                 let lines = lines.into_iter().map(|line| (line, None)).collect();
                 return self
                     .in_rooms(|rooms, cx| rooms.send_lines(room, lines, mode, (client, Some(answer)), cx));
             }
-            Command::Revise(wish) if features::HAS_EDITING => {
-                return self.in_rooms(|rooms, cx| rooms.revise(*wish, mode, (client, answer), cx));
+            Command::Revise(revision) if features::HAS_EDITING => {
+                return self.in_rooms(|rooms, cx| rooms.revise(*revision, mode, (client, answer), cx));
             }
             Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
             Command::Outbox => Ok(self.rooms.list_outbox()),
@@ -137,11 +139,11 @@ impl Node {
             Command::ConfirmQueued(room) => {
                 // Checks that the node still has all messages that the client has queued, and their large
                 // payloads.
-                return self.rooms.check_input(&room, client, &|id| self.large.has(&room, id), answer);
+                return self.rooms.check_input(&room, client, &|id| self.large_values.has(&room, id), answer);
             }
             Command::Confirm { room, lines } => {
                 // This first waits for peers to fetch any large payloads, and then confirms the messages.
-                return self.large.confirm(
+                return self.large_values.confirm(
                     room,
                     lines,
                     answer,
@@ -161,6 +163,7 @@ impl Node {
                 Err(Refusal::NotBuilt(features::MODERATION.noun))
             }
             Command::Join(room) => match self.join_named(room) {
+                // The answer for a private room waits until a restart would join the room again.
                 joined @ Ok(Answer::Joined { is_private: true, .. }) => {
                     return reply(&self.choices.after_writes(answer, &mut self.rooms), joined);
                 }
@@ -180,7 +183,7 @@ impl Node {
             Command::Roster(room, mut command) => {
                 return command.with(|command| self.on_roster_command(room, command, answer));
             }
-            Command::Leave(room) => return self.leave_for_good(&room, answer),
+            Command::Leave(room) => return self.leave_permanently(&room, answer),
             Command::Visit { room, is_private_only: true, .. }
                 if !self.rooms.membership().is_private(&room) =>
             {
@@ -194,13 +197,13 @@ impl Node {
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx)).map(|()| {
                     Answer::Visiting {
-                        queue: self.rooms.check_queue(&room).map(|()| self.large.storage()),
+                        queue: self.rooms.check_queue(&room).map(|()| self.large_values.storage()),
                         no_leaf: subject.and_then(|subject| self.devices().why_no_leaf(&room, &subject)),
                         hub_refusal: self.devices().hub_refusal(&room),
                     }
                 })
             }
-            Command::Muted => Ok(self.muted()),
+            Command::Muted => Ok(self.muted_answer()),
             Command::Nick(nick) => {
                 self.choices.set_nick(Some(&nick));
                 self.rooms.set_nick(nick);
@@ -230,7 +233,7 @@ impl Node {
             }
             Command::Tunnel(_) if !features::HAS_TUNNELS => Err(Refusal::NotBuilt(features::REQUESTS.noun)),
             Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
-            Command::Pair(wish) => return self.pair(wish, client, answer),
+            Command::Pair(request) => return self.pair(request, client, answer),
             Command::Connect(addr) => self.connect(addr).map(|()| Answer::Done),
             Command::Disconnect(peer) => self.disconnect(peer).map(|()| Answer::Done),
             Command::DisconnectNamed(name) => self.disconnect_named(&name),
@@ -295,7 +298,7 @@ impl Node {
                 self.on_body_command(command, mode, client, answer)
             }
             InternalRequest::Scan(search, answer) => self.rooms.scan(search, answer),
-            InternalRequest::CreatePrivate(room, answer) => self.found(room, answer),
+            InternalRequest::CreatePrivate(room, answer) => self.join_or_create_private(room, answer),
             InternalRequest::OpenStream(open, failure, answer) => {
                 self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer))
             }
@@ -324,7 +327,8 @@ impl Node {
     /// Handles a command about the body of a large payload, and publishes the message that results, if any.
     fn on_body_command(&mut self, command: BodyCommand, mode: SendMode, client: u32, answer: AnswerSender) {
         Account::Bodies.switch();
-        let publication = self.large.on_command(command, answer, &self.rooms, &self.swarm.behaviour().mesh);
+        let publication =
+            self.large_values.on_command(command, answer, &self.rooms, &self.swarm.behaviour().mesh);
         let Some(Publication { room, content, answer }) = publication else { return };
         let lines = vec![(content, Some(answer))];
         self.in_rooms(|rooms, cx| rooms.send_lines(Some(room), lines, mode, (client, None), cx));
@@ -353,11 +357,18 @@ impl Node {
         Ok(Answer::Peer(peer, self.directory().name_of(&peer)))
     }
 
-    /// Carries out `Command::Listen`, which explains the flags.
-    fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>, keep: bool) -> Answer {
-        self.api.event_bus.listen(client, own);
-        self.api.event_bus.set_own_receiver(client, keep);
-        if let Some(is_live) = live {
+    /// Registers a client as a receiver of messages, for `Command::Listen`. A `skips_history` of `None`
+    /// leaves that setting unchanged.
+    fn add_listener(
+        &mut self,
+        client: u32,
+        receives_own_messages: bool,
+        skips_history: Option<bool>,
+        counts_as_own_receiver: bool,
+    ) -> Answer {
+        self.api.event_bus.listen(client, receives_own_messages);
+        self.api.event_bus.set_own_receiver(client, counts_as_own_receiver);
+        if let Some(is_live) = skips_history {
             self.api.event_bus.set_live(client, is_live);
         }
         Answer::Done
@@ -370,7 +381,7 @@ impl Node {
         Answer::Done
     }
 
-    fn peers(&mut self) -> Answer {
+    fn peers_answer(&mut self) -> Answer {
         let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
         let peers = self.connections.table.infos(|peer| directory.name_of(peer));
         let traffic = if features::WEB.is_built {
@@ -381,7 +392,7 @@ impl Node {
         Answer::Peers { peers, traffic }
     }
 
-    fn muted(&mut self) -> Answer {
+    fn muted_answer(&mut self) -> Answer {
         let mut peers = self.rooms.membership().muted_peers();
         for (peer, nick) in &mut peers {
             *nick = nick.take().or_else(|| self.directory().leaf_name(peer));
@@ -394,7 +405,7 @@ impl Node {
         if features::WEB.is_built { self.traffic.of(None) } else { [0; 2] }
     }
 
-    fn counters(&mut self) -> Answer {
+    fn stats_answer(&mut self) -> Answer {
         Answer::Stats {
             stats: Box::new(self.stats()),
             traffic: self.total_traffic(),
@@ -404,7 +415,7 @@ impl Node {
         }
     }
 
-    fn status(&mut self) -> Answer {
+    fn status_answer(&mut self) -> Answer {
         let now = Instant::now();
         self.connections.check_named(&self.swarm, now);
         self.review_faults(now);

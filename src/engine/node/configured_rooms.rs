@@ -26,13 +26,21 @@ impl RoomChanges {
         let membership = rooms.membership();
         // `secrets` has the invitations to private rooms. The room of a new invitation is joined even if the
         // old configuration had its name. If the node is in a public room of that name, it leaves that one.
-        let is_invited =
-            |room: &Room| new.secrets.iter().any(|secret| secret.0 == *room && !old.secrets.contains(secret));
-        let is_replaced = |room: &Room| is_invited(room) && !membership.is_private(room);
+        let has_new_invitation = |room: &Room| {
+            new.secrets.iter().any(|invitation| {
+                let (invited_room, _) = invitation;
+                invited_room == room && !old.secrets.contains(invitation)
+            })
+        };
+        let is_replaced = |room: &Room| has_new_invitation(room) && !membership.is_private(room);
         let leave: Vec<Room> =
             old.rooms.iter().filter(|room| !new.rooms.contains(room) || is_replaced(room)).cloned().collect();
-        let join: Vec<Room> =
-            new.rooms.iter().filter(|room| !old.rooms.contains(room) || is_invited(room)).cloned().collect();
+        let join: Vec<Room> = new
+            .rooms
+            .iter()
+            .filter(|room| !old.rooms.contains(room) || has_new_invitation(room))
+            .cloned()
+            .collect();
         let unchanged =
             membership.room_names().iter().filter(|room| !leave.contains(room) && !join.contains(room));
         if unchanged.count() + join.len() > limits::ROOMS {
@@ -64,11 +72,9 @@ pub(super) fn empty_file_complaint(config: &Config, rooms: &Rooms) -> Option<Str
 /// A forbidden remembered room causes a warning and not a failure, since only a running node can forget it.
 pub(super) fn without_forbidden(wanted: &[Room], config: &Config, rooms: &mut Rooms) -> Vec<Room> {
     let mut allowed = Vec::new();
+    let only_private = config.source.forbids_public_rooms && !config.source.has_explicit_rooms;
     for room in wanted {
-        if !config.source.forbids_public_rooms
-            || config.source.has_explicit_rooms
-            || rooms.membership().is_private(room)
-        {
+        if !only_private || rooms.membership().is_private(room) {
             allowed.push(room.clone());
         } else if !is_lobby(room) {
             rooms.membership_mut().report(format!(

@@ -79,7 +79,7 @@ impl<'a> Connectivity<'a> {
     }
 
     /// Returns the addresses to announce to peers, the best first.
-    pub(super) fn announced(&self) -> Vec<Multiaddr> {
+    pub(super) fn addresses_for_peers(&self) -> Vec<Multiaddr> {
         let mut addrs = Vec::new();
         with_nat_view(self.swarm, self.connections, self.exposure, &mut |view| {
             addrs = self.traversal.advertised(view);
@@ -91,8 +91,8 @@ impl<'a> Connectivity<'a> {
     /// Returns the addresses for users and their invitations, the best first.
     ///
     /// A host name in `--external` replaces the IP addresses that it resolves to.
-    pub(super) fn advertised(&self) -> Vec<Multiaddr> {
-        let mut addrs = self.announced();
+    pub(super) fn addresses_for_users(&self) -> Vec<Multiaddr> {
+        let mut addrs = self.addresses_for_peers();
         let names = &self.swarm.behaviour().upkeep.external_names;
         addrs.retain(|addr| !names.has(addr) || self.is_listener(addr));
         addrs
@@ -102,7 +102,7 @@ impl<'a> Connectivity<'a> {
     /// or through a relay.
     pub(super) fn open_addresses(&self) -> Vec<Multiaddr> {
         let verdict = self.verdict();
-        let mut addrs = self.advertised();
+        let mut addrs = self.addresses_for_users();
         addrs.retain(|addr| self.exposure.is_open(addr, verdict, self.is_listener(addr)));
         addrs
     }
@@ -132,20 +132,21 @@ impl<'a> Connectivity<'a> {
     ///
     /// `seen_by_mainline` is the external IP address that the mainline DHT reports.
     pub(super) fn missing_forwarding(&self, seen_by_mainline: Option<IpAddr>) -> Option<Forwarding> {
-        let found = self.exposure.missing_forwarding(self.verdict(), self.traversal.port_mapping.router())?;
+        let known = self.exposure.missing_forwarding(self.verdict(), self.traversal.port_mapping.router())?;
         let listeners = || self.swarm.listeners().filter(|addr| !scope::is_circuit(addr));
-        let port =
-            |port: fn(Protocol<'_>) -> Option<u16>| listeners().find_map(|addr| addr.iter().find_map(port));
+        let first_port = |port_of: fn(Protocol<'_>) -> Option<u16>| {
+            listeners().find_map(|addr| addr.iter().find_map(port_of))
+        };
         let nats = self.traversal.stun.summaries();
         let seen_by_stun =
             nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip()).find(|ip| ip.is_ipv4());
-        let own_public = found.own.filter(|ip| scope::is_public(*ip));
+        let own_public = known.own.filter(|ip| scope::is_public(*ip));
         Some(Forwarding {
-            external: found.external.or(seen_by_stun).or(seen_by_mainline).or(own_public),
-            tcp: port(|part| if let Protocol::Tcp(port) = part { Some(port) } else { None }),
-            udp: port(|part| if let Protocol::Udp(port) = part { Some(port) } else { None }),
+            external: known.external.or(seen_by_stun).or(seen_by_mainline).or(own_public),
+            tcp: first_port(|part| if let Protocol::Tcp(port) = part { Some(port) } else { None }),
+            udp: first_port(|part| if let Protocol::Udp(port) = part { Some(port) } else { None }),
             peer: Some(*self.swarm.local_peer_id()),
-            ..found
+            ..known
         })
     }
 

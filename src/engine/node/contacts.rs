@@ -55,6 +55,15 @@ pub(super) struct Context<'a> {
     pub(super) swarm: &'a mut Swarm<Behaviour>,
 }
 
+/// Whom [`Contacts::holders`] describes.
+#[derive(Clone, Copy)]
+enum Listing {
+    /// All contacts, with or without permissions.
+    Contacts,
+    /// All peers and rooms that have a stored or configured permission.
+    Grantees,
+}
+
 impl Context<'_> {
     fn directory(&mut self) -> Directory<'_> {
         Directory::new(self.rooms, self.leaves, self.seen)
@@ -63,14 +72,16 @@ impl Context<'_> {
     /// Cancels the file transfers from a grantee that were accepted automatically, and that the user would
     /// have to accept now.
     fn cancel_automatic_transfers(&mut self, grantee: &Grantee) {
-        self.transfers.with(|transfers| transfers.cancel(grantee, false, self.rooms));
+        let cancels_all = false;
+        self.transfers.with(|transfers| transfers.cancel(grantee, cancels_all, self.rooms));
     }
 
     /// Closes all tunnels and transfers with a peer. Also forgets that the user has addressed the peer,
     /// because such a peer may write to this node even without a common room.
     fn cut_off(&mut self, peer: PeerId) {
         self.tunnels.with(|tunnels| tunnels.forget(peer));
-        self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), true, self.rooms));
+        let cancels_all = true;
+        self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), cancels_all, self.rooms));
         self.seen.unaddress(&peer);
     }
 }
@@ -168,6 +179,7 @@ impl Contacts {
         access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
         // A file that cannot be read at present may hold permissions too.
         if self.paired.has_grants(&grantee) || self.paired.file().obstacle().is_some() {
+            // An empty list means all permissions.
             self.paired.withdraw(&grantee, &[]);
             self.apply(cx);
         }
@@ -194,11 +206,11 @@ impl Contacts {
         if !features::PAIRING.is_built {
             return Vec::new();
         }
-        let ended = self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
+        let revoked = self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
         if self.paired.is_changed {
             self.apply(cx);
         }
-        for Grant { to, right, .. } in &ended {
+        for Grant { to, right, .. } in &revoked {
             logs::info!(
                 "the permission '{right}' of {to} is revoked, since it has lost its name in a roster"
             );
@@ -206,7 +218,7 @@ impl Contacts {
                 cx.cancel_automatic_transfers(to);
             }
         }
-        ended
+        revoked
     }
 
     /// Hands the names of the contacts, and both the configured and the stored permissions, to the
@@ -216,6 +228,7 @@ impl Contacts {
             return;
         }
         let list = self.paired.list();
+        // The configuration may refer to peers by their contact names, which have to be resolved again.
         let mut config_names_contacts = false;
         if features::PAIRING.is_built {
             config_names_contacts = cx.config.set_contacts(list);
@@ -240,17 +253,17 @@ impl Contacts {
         cx: &mut Context<'_>,
     ) {
         let is_change = !matches!(command, ContactCommand::List | ContactCommand::Rights(_));
-        match self.run(command, cx).map(Answer::Holders) {
+        match self.run_command(command, cx).map(Answer::Holders) {
             Ok(answer) if is_change => reply_when_stored(client, answer, self.paired.file()),
             result => reply(&client, result),
         }
     }
 
     /// Carries out a command, and returns the grantees that its answer describes.
-    fn run(&mut self, command: ContactCommand, cx: &mut Context<'_>) -> Result<Vec<Holder>, Refusal> {
+    fn run_command(&mut self, command: ContactCommand, cx: &mut Context<'_>) -> Result<Vec<Holder>, Refusal> {
         let grantee = match command {
-            ContactCommand::List => return Ok(self.holders(false, cx)),
-            ContactCommand::Rights(None) => return Ok(self.holders(true, cx)),
+            ContactCommand::List => return Ok(self.holders(Listing::Contacts, cx)),
+            ContactCommand::Rights(None) => return Ok(self.holders(Listing::Grantees, cx)),
             ContactCommand::Rights(Some(word)) => {
                 let (grantee, namings) = self.resolve_grantee(&word, cx)?;
                 return Ok(vec![Holder { namings, ..self.holder(grantee, cx) }]);
@@ -303,25 +316,26 @@ impl Contacts {
             Ok((grantee, _)) => grantee,
             Err(refusal) => Grantee::Peer(removed.ok_or(refusal)?),
         };
-        let has = |right: &Right| self.paired.list().grants_to(&grantee).any(|grant| grant.right == *right);
-        if let Some(right) = rights.iter().find(|right| !has(right)) {
+        let is_granted =
+            |right: &Right| self.paired.list().grants_to(&grantee).any(|grant| grant.right == *right);
+        if let Some(right) = rights.iter().find(|right| !is_granted(right)) {
             return Err(Refusal::Contact(format!(
                 "'{word}' was not allowed '{right}'; a right in the configuration ends when you take it out and reload"
             )));
         }
-        let had_files = has(&Right::Files);
+        let had_files = is_granted(&Right::Files);
         self.paired.withdraw(&grantee, rights);
         if had_files {
             self.apply(cx);
             cx.cancel_automatic_transfers(&grantee);
         }
         let is_revoked = |right: Right| rights.is_empty() || rights.contains(&right);
-        let mut remaining = configured_permissions(cx.config, &grantee);
-        remaining.retain(|right| right.parse().is_ok_and(is_revoked));
-        if !remaining.is_empty() {
+        let mut still_configured = configured_permissions(cx.config, &grantee);
+        still_configured.retain(|right| right.parse().is_ok_and(is_revoked));
+        if !still_configured.is_empty() {
             return Err(Refusal::Contact(format!(
                 "the configuration still allows '{word}' to use {}; take that out of it, and run 'warren reload'",
-                remaining.join(", ")
+                still_configured.join(", ")
             )));
         }
         Ok(grantee)
@@ -333,7 +347,12 @@ impl Contacts {
     /// a nickname, because a nickname proves nothing.
     fn resolve_grantee(&self, word: &str, cx: &mut Context<'_>) -> Result<(Grantee, Vec<Naming>), Refusal> {
         let list = self.paired.list();
-        let contact = || Some(Grantee::Peer(list.called(&contacts::name(word).ok()?)?.peer));
+        let contact = || {
+            let name = contacts::name(word).ok()?;
+            let contact = list.called(&name)?;
+            Some(Grantee::Peer(contact.peer))
+        };
+        // Parsing succeeds for a peer ID or a room.
         if let Some(grantee) = word.parse().ok().or_else(contact) {
             return Ok((grantee, Vec::new()));
         }
@@ -348,8 +367,8 @@ impl Contacts {
         self.paired.list().get(&peer).map(|contact| (peer, contact.secret)).ok_or_else(|| no_contact(word))
     }
 
-    /// Describes all grantees that have permissions if `by_rights`, and otherwise all contacts.
-    fn holders(&self, by_rights: bool, cx: &Context<'_>) -> Vec<Holder> {
+    /// Describes all contacts, or all grantees.
+    fn holders(&self, listing: Listing, cx: &Context<'_>) -> Vec<Holder> {
         let list = self.paired.list();
         let mut holders = Vec::<Holder>::new();
         let mut add = |grantee: &Grantee| {
@@ -357,7 +376,7 @@ impl Contacts {
                 holders.push(self.holder(grantee.clone(), cx));
             }
         };
-        if by_rights {
+        if matches!(listing, Listing::Grantees) {
             for grant in &list.rights {
                 add(&grant.to);
             }

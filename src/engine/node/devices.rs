@@ -69,9 +69,9 @@ impl<'a> DeviceView<'a> {
     pub(super) fn list(&self, rooms: &[Room]) -> Vec<DeviceStatus> {
         let mut devices = Vec::new();
         for room in rooms {
-            if let Some(own) = self.rooms.membership().leaf(room) {
-                devices.push(self.local_status(room, own.name.clone(), DeviceRole::Leaf));
-                devices.extend(self.hub_status(own));
+            if let Some(leaf_room) = self.rooms.membership().leaf(room) {
+                devices.push(self.local_status(room, leaf_room.name.clone(), DeviceRole::Leaf));
+                devices.extend(self.hub_status(leaf_room));
             } else if let Ok(listed) = self.roster_after(room, RosterChange::None) {
                 self.add_listed_devices(listed, &mut devices);
             } else {
@@ -87,9 +87,10 @@ impl<'a> DeviceView<'a> {
         let RosterAnswer { mut roster, fleet, .. } = listed;
         let room = &roster.room;
         sort_by_name(&mut roster.devices);
-        let own = roster.devices.iter().find(|device| device.is_local);
-        let name = own.and_then(name_of_member).unwrap_or_else(|| self.rooms.membership().nick().clone());
-        let role = own.map_or(Role::Member, |own| own.role);
+        let local_device = roster.devices.iter().find(|device| device.is_local);
+        let name =
+            local_device.and_then(name_of_member).unwrap_or_else(|| self.rooms.membership().nick().clone());
+        let role = local_device.map_or(Role::Member, |device| device.role);
         devices.push(self.local_status(room, name, DeviceRole::Member(role)));
         for member in roster.devices.iter().filter(|device| !device.is_local && !device.is_removed) {
             let mut device =
@@ -115,7 +116,8 @@ impl<'a> DeviceView<'a> {
         let role = if is_keeper { Role::Keeper } else { Role::Member };
         devices.push(self.local_status(room, membership.nick().clone(), DeviceRole::Member(role)));
         for (peer, member) in membership.members(room).into_iter().flat_map(Members::iter) {
-            let mut device = self.basic_status(room, *peer, DeviceRole::Member(Role::Member), true);
+            let is_online = true;
+            let mut device = self.basic_status(room, *peer, DeviceRole::Member(Role::Member), is_online);
             device.name.clone_from(&member.nick);
             devices.push(device);
         }
@@ -144,7 +146,8 @@ impl<'a> DeviceView<'a> {
 
     /// Describes this node itself.
     fn local_status(&self, room: &Room, name: Nick, role: DeviceRole) -> DeviceStatus {
-        let mut device = self.basic_status(room, self.rooms.membership().local(), role, true);
+        let is_online = true;
+        let mut device = self.basic_status(room, self.rooms.membership().local(), role, is_online);
         device.name = Some(name);
         device.is_local = true;
         device.version = Some(env!("CARGO_PKG_VERSION").into());
@@ -156,18 +159,22 @@ impl<'a> DeviceView<'a> {
     }
 
     /// Describes the hub of this leaf. A leaf does not learn whether its hub is an owner.
-    fn hub_status(&self, own: &LeafRoom) -> Option<DeviceStatus> {
+    fn hub_status(&self, leaf_room: &LeafRoom) -> Option<DeviceStatus> {
         let (hub, _) = self.leaves.get()?.leaf.hub()?;
-        let mut device = self.basic_status(&own.room, *hub, DeviceRole::Member(Role::Member), own.is_linked);
+        let mut device =
+            self.basic_status(&leaf_room.room, *hub, DeviceRole::Member(Role::Member), leaf_room.is_linked);
         device.name = self.rooms.membership().name_of(hub).or_else(|| leaf::HUB.parse().ok());
         // A hub that refuses this leaf is connected, but no messages take that path.
-        if !own.is_linked {
+        if !leaf_room.is_linked {
             device.is_relayed = None;
         }
         // A *crossing* records how far this node has exchanged messages over one link, and when it has last
         // seen the other end. A leaf has only one, for its hub.
-        let crossing = self.rooms.log().crossings(&own.room).and_then(|crossings| crossings.all.first());
-        device.last_seen = device.last_seen.or(crossing.map(|one| one.seen).filter(|seen| *seen > 0));
+        let crossing =
+            self.rooms.log().crossings(&leaf_room.room).and_then(|crossings| crossings.all.first());
+        // A time of 0 means that the hub was never seen.
+        let last_crossing_time = crossing.map(|crossing| crossing.seen).filter(|seconds| *seconds > 0);
+        device.last_seen = device.last_seen.or(last_crossing_time);
         Some(device)
     }
 
@@ -226,14 +233,14 @@ impl<'a> DeviceView<'a> {
         nodes: &mut Vec<(PeerId, Option<Nick>)>,
         configured: &[Grantee],
     ) {
-        let members = nodes.len();
+        let member_count = nodes.len();
         for room in self.rooms.membership().room_names() {
             if !configured.is_empty() && !configured.contains(&Grantee::Room(room.clone())) {
                 continue;
             }
             for leaf in self.fleet(room, None).leaves {
                 if leaf.state == LeafState::Enrolled
-                    && nodes[..members].iter().all(|(other, _)| *other != leaf.peer)
+                    && nodes[..member_count].iter().all(|(other, _)| *other != leaf.peer)
                 {
                     nodes.push((leaf.peer, Some(leaf.name)));
                 }
@@ -249,7 +256,10 @@ impl<'a> DeviceView<'a> {
         online.retain(|entry| entry.state == LeafState::Enrolled && leaves.links.has(entry.peer));
         online.sort_unstable_by_key(|entry| entry.name.as_str());
         let links_of = |room: &Room| {
-            let hub = leaves.leaf.hub().filter(|(hub, own)| own.room == *room && leaves.links.has(hub));
+            let hub = leaves
+                .leaf
+                .hub()
+                .filter(|(hub, invitation)| invitation.room == *room && leaves.links.has(hub));
             let in_room = online.iter().filter(|entry| entry.room == room);
             RoomLinks {
                 hub: hub.map(|(hub, _)| (*hub, membership.name_of(hub))),
@@ -341,14 +351,14 @@ fn sentence_about(leaves: &LeafNames, singular: &str, plural: &str) -> String {
 
 /// Returns the warning for a message under `to/NAME/`, unless an enrolled leaf has exactly that name.
 fn unknown_name_warning(name: &str, room: &Room, leaves: &[LeafEntry<'_>]) -> Option<String> {
-    let has = |state| leaves.iter().any(|leaf| leaf.state == state && leaf.name.as_str() == name);
-    if has(LeafState::Enrolled) {
+    let has_name_in = |state| leaves.iter().any(|leaf| leaf.state == state && leaf.name.as_str() == name);
+    if has_name_in(LeafState::Enrolled) {
         return None;
     }
     // Names that look alike have the same key.
     let key = leaf::name_key(name);
     let is_similar = |leaf: &&LeafEntry<'_>| leaf.state == LeafState::Enrolled && leaf.key == key;
-    let problem = if has(LeafState::Waiting) {
+    let problem = if has_name_in(LeafState::Waiting) {
         format!("the leaf '{name}' still waits for 'warren approve'")
     } else if let Some(similar) = leaves.iter().find(is_similar) {
         format!("this hub has no leaf '{name}' in '{room}', but one that is spelled '{}'", similar.name)

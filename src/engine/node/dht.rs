@@ -46,10 +46,10 @@ pub(super) struct Dht {
     is_server: bool,
     rendezvous: Rendezvous,
     /// The size of the routing table that was last reported to `rendezvous`.
-    routes: usize,
+    reported_table_size: usize,
     protocol: Protocol<StreamOutcome>,
     /// The number of this node's requests that are under way.
-    requests: usize,
+    pending_requests: usize,
 }
 
 /// An event for [`Dht::on_event`].
@@ -86,14 +86,14 @@ impl Dht {
             is_on: config.dht.is_some(),
             is_server: false,
             rendezvous,
-            routes: 0,
+            reported_table_size: 0,
             protocol: protocol.with_share(limits::DHT_SERVED_PER_PEER),
-            requests: 0,
+            pending_requests: 0,
         }
     }
 
     /// Returns the number of peers in the routing table.
-    pub(super) fn routes(&self) -> usize {
+    pub(super) fn routing_table_size(&self) -> usize {
         self.kademlia.routes()
     }
 
@@ -147,7 +147,8 @@ impl Dht {
     /// In the public DHT it never does: as a server there, a small machine was seen to use 650 % CPU and 1 GB
     /// of memory.
     pub(super) fn set_server(&mut self, is_server: bool, swarm: &Swarm<Behaviour>) {
-        if self.is_on && self.kademlia.dht == DhtNetwork::Private && self.is_server != is_server {
+        let may_serve = self.is_on && self.kademlia.dht == DhtNetwork::Private;
+        if may_serve && self.is_server != is_server {
             logs::info!("this node is a {} of the DHT now", if is_server { "server" } else { "client" });
             self.is_server = is_server;
             self.protocol.offer(is_server);
@@ -157,7 +158,8 @@ impl Dht {
         }
     }
 
-    /// Writes an answer, if there is one, and reads the next request.
+    /// Spawns a task that writes `answer` to an inbound stream, and reads the peer's next request. The answer
+    /// is empty for a new stream.
     fn serve(&mut self, caller: Caller, mut stream: Box<Stream>, answer: Vec<u8>) {
         let task = async move {
             let exchange = wire::exchange(&mut *stream, answer, Wanted::Sender(caller.peer));
@@ -189,20 +191,22 @@ impl Dht {
         Connections { book, is_strained, .. }: &mut Connections,
         now: Instant,
     ) {
-        let Dht { kademlia, rendezvous, routes, .. } = self;
-        if *routes != kademlia.routes() {
-            *routes = kademlia.routes();
-            logs::debug!("{routes} nodes of the DHT are known");
+        let Dht { kademlia, rendezvous, reported_table_size, .. } = self;
+        let table_size = kademlia.routes();
+        if *reported_table_size != table_size {
+            *reported_table_size = table_size;
+            logs::debug!("{table_size} nodes of the DHT are known");
             // The first DHT peer makes announcements possible. Delay them briefly while a reservation at a
             // relay is pending, so that they can include the address at that relay.
-            if *routes == 1 && swarm.behaviour().relay_client.reservations().is_awaited() {
+            if table_size == 1 && swarm.behaviour().relay_client.reservations().is_awaited() {
                 rendezvous.hold(now + limits::DHT_PROVIDE_DELAY);
             }
-            rendezvous.routes(*routes, now);
+            rendezvous.routes(table_size, now);
         }
         rendezvous.set_findable(book.is_findable(), now);
         for room in rooms.membership().room_names() {
-            rendezvous.satisfied(room, rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
+            let has_enough_neighbours = rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS;
+            rendezvous.satisfied(room, has_enough_neighbours, now);
         }
         // `is_strained` means that this node or its neighbours are short of CPU.
         if *is_strained {
@@ -225,10 +229,10 @@ impl Dht {
         connections: &mut Connections,
         now: Instant,
     ) {
-        let serves = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
+        let is_dht_server = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
         let dialled = connections.table.reached(&peer);
         let (kademlia, mut network) = KademliaIo::split_from(self, rooms, swarm, &mut connections.book);
-        kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut network, now);
+        kademlia.on_identified(peer, is_dht_server.then_some(&info.listen_addrs), dialled, &mut network, now);
     }
 
     /// Handles an event of [`Self::next`]. Returns a room and the peers that have announced themselves in it,
@@ -258,10 +262,10 @@ impl Dht {
                 StreamEvent::Done(StreamOutcome::Request(caller, stream, request)) => {
                     let (kademlia, network) = KademliaIo::split_from(self, rooms, swarm, book);
                     let answer = kademlia.on_request(caller, request, &network, now);
-                    self.answer(caller, stream, answer, swarm);
+                    self.answer_or_refuse(caller, stream, answer, swarm);
                 }
                 StreamEvent::Done(StreamOutcome::Answer(ticket, answer)) => {
-                    self.requests -= 1;
+                    self.pending_requests -= 1;
                     self.kademlia.on_answer(ticket, answer, now);
                 }
                 StreamEvent::Done(StreamOutcome::Served) => {}
@@ -271,7 +275,7 @@ impl Dht {
     }
 
     /// Sends Kademlia's answer to a peer's request, or handles its refusal.
-    fn answer(
+    fn answer_or_refuse(
         &mut self,
         caller: Caller,
         stream: Box<Stream>,
@@ -298,7 +302,7 @@ struct KademliaIo<'a> {
     swarm: &'a mut Swarm<Behaviour>,
     book: &'a mut Book,
     protocol: &'a mut Protocol<StreamOutcome>,
-    requests: &'a mut usize,
+    pending_requests: &'a mut usize,
     rendezvous: &'a Rendezvous,
     rooms: &'a Rooms,
 }
@@ -310,8 +314,8 @@ impl<'a> KademliaIo<'a> {
         swarm: &'a mut Swarm<Behaviour>,
         book: &'a mut Book,
     ) -> (&'a mut Kademlia, Self) {
-        let Dht { kademlia, protocol, requests, rendezvous, .. } = dht;
-        (kademlia, KademliaIo { swarm, book, protocol, requests, rendezvous, rooms })
+        let Dht { kademlia, protocol, pending_requests, rendezvous, .. } = dht;
+        (kademlia, KademliaIo { swarm, book, protocol, pending_requests, rendezvous, rooms })
     }
 }
 
@@ -340,10 +344,10 @@ impl Network for KademliaIo<'_> {
     }
 
     fn send(&mut self, ticket: Ticket, frame: Vec<u8>, networks: &Networks) -> bool {
-        if *self.requests >= limits::DHT_REQUESTS {
+        if *self.pending_requests >= limits::DHT_REQUESTS {
             return false;
         }
-        *self.requests += 1;
+        *self.pending_requests += 1;
         let open = self.protocol.open(ticket.peer);
         let wanted = Wanted::Dialable(networks.clone());
         let exchange = async move { wire::exchange(&mut open.await?, frame, wanted).await };
@@ -351,7 +355,11 @@ impl Network for KademliaIo<'_> {
             let answer = result.and_then(|answer| {
                 // An announcement (`is_record`) has no answer but the end of the stream. For any other
                 // request, that end is an error.
-                answer.or(ticket.is_record.then(Message::default)).ok_or(io::ErrorKind::UnexpectedEof.into())
+                match answer {
+                    Some(message) => Ok(message),
+                    None if ticket.is_record => Ok(Message::default()),
+                    None => Err(io::ErrorKind::UnexpectedEof.into()),
+                }
             });
             if let Err(e) = &answer {
                 // Peers come and go, so most failures are harmless. An invalid answer may explain why nobody

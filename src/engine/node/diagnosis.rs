@@ -54,7 +54,7 @@ pub(super) struct Sources<'a> {
 pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     let Sources { ref connectivity, rooms, meeting, leaves, .. } = sources;
     let membership = rooms.membership();
-    let addrs = connectivity.advertised();
+    let addrs = connectivity.addresses_for_users();
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
     let best_addr = addrs.iter().find(is_public).or(addrs.first()).cloned();
     let named = connectivity.named_hosts(Instant::now());
@@ -79,7 +79,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     let has_only_contacts =
         !connectivity.is_relay() && sources.has_contacts && membership.room_names().is_empty();
     let meeting_advice = meeting::advice(meeting, rooms, connectivity, has_only_contacts);
-    let remaining_task = match host_down {
+    let remaining_step = match host_down {
         Some(host) => Some(remedy(host)),
         // A leaf dials its hub, and nobody has to reach it.
         None if leaves.is_only_leaf() => None,
@@ -93,7 +93,7 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
         leaf_links: leaves.advice(host_down.is_some()),
         meeting: meeting_advice,
         general: picture.advice(),
-        remaining_task,
+        remaining_step,
         is_host_down: host_down.is_some(),
         has_only_contacts,
         awaits_inviter: members == 0 && needed_hosts.len() < named.len(),
@@ -124,7 +124,7 @@ struct Findings {
     general: String,
     /// What the user still has to do even if the node has found the peers that it needs at present, such as
     /// making the node reachable. It is shown only in place of a "nothing to do".
-    remaining_task: Option<String>,
+    remaining_step: Option<String>,
     /// Whether a host that the node relies on is down.
     is_host_down: bool,
     /// Whether the node runs for its contacts alone, as after `warren pair`.
@@ -137,7 +137,7 @@ impl Findings {
     /// Picks the most important advice.
     ///
     /// An urgent fault comes before all advice. If the best advice is "nothing to do", it is replaced by any
-    /// fault, or else by the remaining task.
+    /// fault, or else by the remaining step.
     fn advice(self, gravest_fault: Option<&ActiveFault>) -> String {
         // A host that is down may be the reason why leaves are overdue.
         let leaf_alerts = if self.is_host_down { None } else { self.leaf_alerts };
@@ -156,7 +156,7 @@ impl Findings {
         let is_all_well = advice.starts_with(NOTHING_TO_DO);
         match gravest_fault {
             Some(fault) if fault.kind.is_urgent() || is_all_well => fault.message.clone(),
-            _ if is_all_well => self.remaining_task.unwrap_or(advice),
+            _ if is_all_well => self.remaining_step.unwrap_or(advice),
             _ => advice,
         }
     }
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_remaining_task_replaces_every_nothing_to_do() {
-        let with_task = || Findings { remaining_task: Some("task".into()), ..general("alone") };
+        let with_task = || Findings { remaining_step: Some("task".into()), ..general("alone") };
         assert_eq!(with_task().advice(None), "alone");
         assert_eq!(Findings { has_only_contacts: true, ..with_task() }.advice(None), "task");
         assert_eq!(Findings { leaf_links: Some(NOTHING_TO_DO.into()), ..with_task() }.advice(None), "task");

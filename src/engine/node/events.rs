@@ -5,7 +5,6 @@
 //!
 //! Fields of `Node` whose names do not say what they do:
 //!
-//! - `large` stores large payloads.
 //! - `paths` looks for other ways to a peer.
 //! - `meeting` finds peers in BitTorrent's mainline DHT.
 //! - `exposure` decides whether this node counts as reachable.
@@ -125,12 +124,12 @@ impl Node {
     fn on_listener_closed(&mut self, addrs: Vec<Multiaddr>, reason: io::Result<()>) {
         // A listener on a relay's circuit is no problem when it closes, because its reservation is made
         // again.
-        let is_own = addrs.iter().any(|addr| !scope::is_circuit(addr));
+        let is_direct_listener = addrs.iter().any(|addr| !scope::is_circuit(addr));
         for addr in addrs {
             let addr = self.connectivity().with_peer_id(addr);
             self.api.event_bus.emit(Event::ListeningStopped(addr));
         }
-        if is_own && let Err(e) = reason {
+        if is_direct_listener && let Err(e) = reason {
             self.api.event_bus.emit(Event::Problem(format!("a listener closed: {e}")));
         }
     }
@@ -138,7 +137,7 @@ impl Node {
     fn on_behaviour(&mut self, event: BehaviourEvent, now: Instant) {
         match event {
             BehaviourEvent::Mesh(event) => {
-                self.large.on_mesh(&event, &self.rooms, &self.swarm.behaviour().mesh);
+                self.large_values.on_mesh(&event, &self.rooms, &self.swarm.behaviour().mesh);
                 self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
             }
             BehaviourEvent::Upkeep(upkeep::Event { peer, connection, news }) => match news {
@@ -177,7 +176,9 @@ impl Node {
             ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => {
                 (local_addr.clone().with_p2p(peer).unwrap_or_else(|addr| addr), true)
             }
-            ConnectedPoint::Listener { send_back_addr, .. } => (self.browsers.remote(send_back_addr), true),
+            ConnectedPoint::Listener { send_back_addr, .. } => {
+                (self.browsers.full_remote_address(send_back_addr), true)
+            }
         };
         self.paths.with(|paths| paths.on_connected((peer, id), &mut addr, &mut self.connections, now));
         if !is_inbound {
@@ -197,13 +198,14 @@ impl Node {
             was_relayed
         };
         // A connection through a relay or a punched hole does not show that peers can dial this node.
-        let is_unaided = is_inbound && !is_relayed && !is_punched && !is_dial_back;
+        let proves_dialable = is_inbound && !is_relayed && !is_punched && !is_dial_back;
         if is_inbound && !is_punched {
             self.exposure.on_inbound(&addr);
         }
         // "Private" is AutoNAT's verdict that some or all peers cannot dial this node.
-        let is_private = self.traversal.autonat.is_private() && !self.exposure.is_declared_dialable();
-        if is_unaided && !is_private {
+        let is_known_unreachable =
+            self.traversal.autonat.is_private() && !self.exposure.is_declared_dialable();
+        if proves_dialable && !is_known_unreachable {
             // One peer could dial this node. Other peers can tell from the published addresses whether they
             // can too.
             self.dht.set_server(true, &self.swarm);
@@ -221,6 +223,19 @@ impl Node {
         if is_bootstrap {
             self.ask_peers_for_stun();
         }
+        self.report_connection(change, peer, addr, is_inbound, is_relayed);
+    }
+
+    /// Tells the log and the frontends if a new connection is the first one to a peer, or makes the peer's
+    /// path direct.
+    fn report_connection(
+        &mut self,
+        change: Change,
+        peer: PeerId,
+        addr: Multiaddr,
+        is_inbound: bool,
+        is_relayed: bool,
+    ) {
         match change {
             Change::Direct => {
                 logs::info!("the connection to {peer} is direct now: {addr}");
@@ -336,10 +351,10 @@ impl Node {
         self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
         // The connection needs no discovery if the peer is only a leaf of this hub, or this node is only a
         // leaf.
-        let is_only_for_link = self.leaves.is_only_for_link(&peer, &self.rooms);
+        let skips_discovery = self.leaves.skips_discovery(&peer, &self.rooms);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
-        if info.protocols.contains(&rooms::private::PROTOCOL) && !is_only_for_link {
+        if info.protocols.contains(&rooms::private::PROTOCOL) && !skips_discovery {
             self.rooms.membership_mut().on_private_peer(peer);
         }
         // The agent version of a warren changes with each start, so that the mesh can detect a restart.
@@ -347,7 +362,7 @@ impl Node {
             behaviour.mesh.on_program(&peer, id, &info.agent_version);
             behaviour.mesh.set_peer_metered(&peer, info.is_metered);
         }
-        if is_only_for_link {
+        if skips_discovery {
             return;
         }
         self.with_traversal(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
@@ -373,7 +388,7 @@ impl Node {
     pub(super) fn on_room_events(&mut self) {
         let now = Instant::now();
         while let Some(event) = self.rooms.membership_mut().next_event() {
-            self.large.on_room(&event, &mut self.rooms, now);
+            self.large_values.on_room(&event, &mut self.rooms, now);
             match &event {
                 // A private room whose key this node lacks is not looked up in the DHT. Its DHT key would be
                 // that of the public room with the same name.
@@ -414,11 +429,11 @@ impl Node {
     }
 
     pub(super) fn poll_connections(&mut self, now: Instant) {
-        let messages = (self.api.stats.sent, self.api.stats.delivered);
+        let message_counts = (self.api.stats.sent, self.api.stats.delivered);
         // Peers can find this node if it has a reservation at a relay.
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
-        self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
+        self.connections.poll(&self.rooms, message_counts, &mut self.swarm, now);
         // While the key of a private room is not confirmed, the rooms need to know which peers may connect
         // soon and could be asked about it.
         if self.rooms.membership().private().has_keys_to_confirm() {
@@ -444,8 +459,8 @@ impl Node {
 
     /// Sets the local networks from the configured addresses, for as long as the node does not listen.
     pub(super) fn guess_networks(&mut self) {
-        let is_local = self.listening.is_loopback();
-        self.set_networks(&|ip| ip.is_loopback() == is_local, Instant::now());
+        let is_loopback_only = self.listening.is_loopback();
+        self.set_networks(&|ip| ip.is_loopback() == is_loopback_only, Instant::now());
     }
 
     /// Passes the local networks to the subsystems. `is_used` selects the addresses of this machine on which
@@ -553,9 +568,10 @@ impl Node {
     pub(super) fn ask_peers_for_stun(&mut self) {
         let Self { swarm, connections, traversal, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
+        // An ordinary member that relays for its private rooms does not count.
         let is_stun_server = |peer: &PeerId| {
             connections.bootstraps.has(peer)
-                || reservations.is_used(peer) && !reservations.is_for_members(peer)
+                || (reservations.is_used(peer) && !reservations.is_for_members(peer))
         };
         // A connection by name or by IPv6 does not reveal the external IPv4 address, so the IPv4 addresses of
         // such servers are asked too.

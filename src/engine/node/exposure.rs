@@ -121,10 +121,13 @@ impl Exposure {
 /// IPv4 address needs no proof if it is not one of QUIC, or if the node listens on it. A circuit through a
 /// public relay needs none either, and an address with a host name always counts.
 fn is_open(addr: &Multiaddr, is_proven: bool, is_listener: bool) -> bool {
-    scope::next_hop(addr).is_none_or(|ip| {
-        let is_likely = ip.is_ipv4() && (is_listener || !scope::is_quic(addr));
-        scope::is_public(ip) && (is_proven || is_likely || scope::is_circuit(addr))
-    })
+    let Some(ip) = scope::next_hop(addr) else { return true };
+    if !scope::is_public(ip) {
+        return false;
+    }
+    let may_come_from_stun = !is_listener && scope::is_quic(addr);
+    let is_likely_open = ip.is_ipv4() && !may_come_from_stun;
+    is_proven || is_likely_open || scope::is_circuit(addr)
 }
 
 #[cfg(test)]

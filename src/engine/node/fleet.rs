@@ -4,7 +4,12 @@
 //! messages with one member, its *hub*. The links are owned by `LeafLinks`. This module makes a node a leaf,
 //! and lets a hub invite, approve, rename and remove its leaves, which it calls its *fleet*.
 //!
-//! A *link* is the stream between a leaf and its hub.
+//! A *link* is the stream between a leaf and its hub. `Leaves` has a part for each role: `hub` is this node's
+//! state as a hub, and `leaf` its state as a leaf.
+//!
+//! Leaves have few commands of their own: `invite`, `remove` and `revoke` serve members too. So
+//! [`Node::intercept_leaf_request`] sees each command first. It and its helpers return an `Option<Request>`:
+//! `Some` passes the request on to the ordinary handlers, and `None` means that it is dealt with.
 
 use std::time::Instant;
 
@@ -116,14 +121,14 @@ impl Node {
         faults!(self.api.faults, Kind::Damaged)
             .set(&"leaves", leaves.advice_on_lost_file(&self.rooms).map(String::from));
         // A relay notifies only the leaves that it refuses, so the hub has to count its circuits itself.
-        let relayed = self
+        let relayed_peers = self
             .swarm
             .connected_peers()
             .filter(|peer| leaves.hub.is_used() && self.connections.table.is_relayed(peer))
             .count();
         let why = "this hub has nearly all circuits that a relay gives one peer, so the relay refuses further leaves; open a port for the hub, and invite anew";
-        faults!(self.api.faults, Kind::Unavailable)
-            .set(&"leaves", (relayed as u64 + 1 >= RELAY_CIRCUITS_PER_PEER).then(|| why.into()));
+        let is_near_circuit_limit = relayed_peers as u64 + 1 >= RELAY_CIRCUITS_PER_PEER;
+        faults!(self.api.faults, Kind::Unavailable).set(&"leaves", is_near_circuit_limit.then(|| why.into()));
     }
 
     /// Accepts a leaf's invitation from the configuration, unless the leaf has moved to another hub since.
@@ -160,15 +165,15 @@ impl Node {
             Refusal::NotAdmitted("the invitation has no address of its hub; copy the whole line again".into())
         })?;
         invitation.addrs.retain(|addr| peer_of(addr) == Some(hub));
-        let former = leaves.leaf.hub().cloned();
+        let former_hub = leaves.leaf.hub().cloned();
         let membership = self.rooms.membership();
-        if let Some((_, other)) = &former
-            && other.room != *room
-            && membership.room_names().contains(&other.room)
+        if let Some((_, former_invitation)) = &former_hub
+            && former_invitation.room != *room
+            && membership.room_names().contains(&former_invitation.room)
         {
             return Err(Refusal::NotAdmitted(format!(
                 "this node is a leaf in '{}' already; leave that room first",
-                other.room
+                former_invitation.room
             )));
         }
         // After a crash or the loss of a file, the room may exist without the record that it belongs to a
@@ -179,10 +184,10 @@ impl Node {
             .is_ok_and(|roster| roster.devices.len() == 1 && roster.invitations.is_empty());
         // A node cannot be its own hub. An existing private room of this name is an obstacle if it is shared,
         // or if this node is a hub and is not already a leaf in that room.
-        if hub == membership.local()
-            || membership.knows_private_room(room)
-                && (!is_unshared || leaves.hub.is_used() && !leaves.leaf.is_in(room))
-        {
+        let is_hub_but_no_leaf = leaves.hub.is_used() && !leaves.leaf.is_in(room);
+        let has_conflicting_room =
+            membership.knows_private_room(room) && (!is_unshared || is_hub_but_no_leaf);
+        if hub == membership.local() || has_conflicting_room {
             return Err(Refusal::NameTaken(room.clone()));
         }
         if let Some(why) = leaves.leaf.file().obstacle() {
@@ -190,7 +195,8 @@ impl Node {
         }
         let is_adopted = membership.knows_private_room(room) && !leaves.leaf.is_in(room);
         self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx))?;
-        // The hub must not get the messages of a room that this node had for itself.
+        // The hub must not get the messages of a room that this node had for itself: one that has messages,
+        // and no crossings, the records of exchanges with a hub.
         if is_adopted
             && let Some(bridge) = self.rooms.bridge()
             && let Some(ledger) = bridge.ledger(room)
@@ -199,7 +205,7 @@ impl Node {
         {
             return Err(Refusal::NameTaken(room.clone()));
         }
-        self.add_hub_contact(hub, former.map(|(hub, _)| hub))?;
+        self.add_hub_contact(hub, former_hub.map(|(hub, _)| hub))?;
         self.choices.add_paired_room(room, self.rooms.membership().room_names());
         if let Some(leaves) = self.leaves.get_mut() {
             leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now());
@@ -215,16 +221,18 @@ impl Node {
         }
         match (self.contacts.stored().list().get(&hub), leaf::HUB.parse(), random::bytes()) {
             (None, Ok(name), Ok(secret)) => self.contacts.add(name, hub, secret),
+            // The hub is a contact already, or the system has no random numbers.
             _ => Ok(()),
         }
     }
 
     /// Handles a request if it is about leaves, and otherwise returns it.
-    pub(super) fn on_fleet_request(&mut self, request: Request) -> Option<Request> {
+    pub(super) fn intercept_leaf_request(&mut self, request: Request) -> Option<Request> {
         let is_only_leaf = self.leaves.is_only_leaf();
         let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
+        // Each arm returns early or yields a result, in which `Ok(None)` passes the request on.
         let result = match &request.command {
-            // Each arm returns early or yields a result, in which `Ok(None)` passes the request on.
+            // A leaf's messages are confirmed by its hub, and not by neighbours.
             Command::Confirm { room, .. }
                 if self
                     .rooms
@@ -252,12 +260,14 @@ impl Node {
             {
                 Err(Refusal::Tunnel("the leaf is not connected to this hub".into()))
             }
-            Command::Tunnel(TunnelCommand::Fleet { or_members }) => self.whole_fleet(*or_members),
+            Command::Tunnel(TunnelCommand::Fleet { or_members }) => {
+                self.remotely_controlled_nodes(*or_members)
+            }
             Command::Accept(Invitation { secret: Some(Secret { is_leaf: true, .. }), .. }) => {
                 return self.join_hub(request);
             }
             Command::Revoke { room, keepers: false } => match self.revoke_leaf_invitations(room.clone()) {
-                Ok(is_done) => return self.finish_revocation(request, is_done),
+                Ok(is_complete) => return self.finish_revocation(request, is_complete),
                 Err(refusal) => Err(refusal),
             },
             command => match self.change_fleet(command) {
@@ -273,11 +283,11 @@ impl Node {
     /// Accepts a leaf's invitation. The answer waits until the hub is stored, and the permissions of a former
     /// hub are gone.
     fn join_hub(&mut self, request: Request) -> Option<Request> {
-        let (sender, result) = async_channel::bounded(1);
+        let (sender, pending_answer) = async_channel::bounded(1);
         self.change_and_store(request.command, request.client, sender);
         let leaves = self.leaves.get()?;
         let writes = vec![leaves.leaf.file().written(), self.contacts.stored().file().written()];
-        leaves.reply_when_written(result, writes, request.answer);
+        leaves.reply_when_written(pending_answer, writes, request.answer);
         None
     }
 
@@ -290,20 +300,24 @@ impl Node {
         if !leaves.hub.revoke_all(&room, rooms) {
             return Ok(false);
         }
-        Ok(!rooms.roster(&room)?.devices.iter().any(|one| one.is_local && one.role == Role::Owner))
+        let roster = rooms.roster(&room)?;
+        let is_owner = roster.devices.iter().any(|device| device.is_local && device.role == Role::Owner);
+        Ok(!is_owner)
     }
 
-    /// Answers a revocation if it `is_done`, and otherwise returns the request so that the invitations of
+    /// Answers a revocation if it `is_complete`, and otherwise returns the request so that the invitations of
     /// members are revoked too.
     ///
     /// The answer waits for the hub's file even if no invitation was open, because an earlier attempt may
     /// have failed to write the file.
-    fn finish_revocation(&mut self, mut request: Request, is_done: bool) -> Option<Request> {
+    fn finish_revocation(&mut self, mut request: Request, is_complete: bool) -> Option<Request> {
         let leaves = self.leaves.get_mut()?;
-        let (sender, result) = async_channel::bounded(1);
+        let (sender, pending_answer) = async_channel::bounded(1);
         let written = leaves.hub.save().written();
-        leaves.reply_when_written(result, vec![written], std::mem::replace(&mut request.answer, sender));
-        if is_done {
+        // Whoever answers the request writes to `sender`. That answer reaches the client after the write.
+        let client = std::mem::replace(&mut request.answer, sender);
+        leaves.reply_when_written(pending_answer, vec![written], client);
+        if is_complete {
             reply(&request.answer, Ok(Answer::Done));
             return None;
         }
@@ -313,7 +327,7 @@ impl Node {
     /// Sends the answer of [`Self::change_fleet`] when all files that the command has changed are on disk.
     fn answer_when_written(&mut self, answer: Answer, client: Reply) -> Option<Request> {
         let mut writes = vec![self.leaves.get_mut()?.hub.save().written()];
-        let (mut sender, result) = async_channel::bounded(1);
+        let (mut sender, pending_answer) = async_channel::bounded(1);
         match &answer {
             Answer::Invitation { .. } => {
                 writes.extend(self.rooms.membership_mut().keys_written());
@@ -329,7 +343,7 @@ impl Node {
             _ => {}
         }
         reply(&sender, Ok(answer));
-        self.leaves.get()?.reply_when_written(result, writes, client);
+        self.leaves.get()?.reply_when_written(pending_answer, writes, client);
         None
     }
 
@@ -341,7 +355,11 @@ impl Node {
             Command::Invite { room, name, terms, .. } if terms.is_leaf => {
                 return self.invite_leaves(room.clone(), name.as_ref(), *terms).map(Some);
             }
-            Command::Remove { room, peer, .. } => return self.remove_leaf(peer, room.as_ref(), false),
+            Command::Remove { room, peer, .. } => {
+                let keeps_invitation = false;
+                return self.remove_leaf(peer, room.as_ref(), keeps_invitation);
+            }
+            // An invitation of a member is not for this module, but must not use the name of a leaf.
             Command::Invite { room, name: Some(name), .. } => {
                 if let Ok(room) = rooms.membership().resolve_room(room.clone()) {
                     leaves.hub.check_member_name(name, &room, rooms)?;
@@ -352,12 +370,14 @@ impl Node {
             _ => return Ok(None),
         };
         match &**command {
-            RosterCommand::Revoke(id) => leaves
-                .hub
-                .revoke(*id, rooms)
-                .map(|room| self.fleet_answer(&room, RosterChange::Revoked(*id)))
-                .transpose(),
-            RosterCommand::RemoveLeaf(name) => self.remove_leaf(name, room, true),
+            RosterCommand::Revoke(id) => {
+                let Some(room) = leaves.hub.revoke(*id, rooms) else { return Ok(None) };
+                self.fleet_answer(&room, RosterChange::Revoked(*id)).map(Some)
+            }
+            RosterCommand::RemoveLeaf(name) => {
+                let keeps_invitation = true;
+                self.remove_leaf(name, room, keeps_invitation)
+            }
             RosterCommand::Approve { board, is_forced } => {
                 // `board` is the name or the peer ID of the device that waits for approval.
                 let Approval { room, peer, replaced: removed, dropped_commands } =
@@ -411,11 +431,15 @@ impl Node {
         group: Option<&RosterName>,
         terms: Terms,
     ) -> Result<Answer, Refusal> {
-        let room = room.map_or_else(|| self.rooms.membership().resolve_room(None), Ok)?;
+        let room = match room {
+            // The room need not exist yet.
+            Some(room) => room,
+            None => self.rooms.membership().resolve_room(None)?,
+        };
         let local = *self.swarm.local_peer_id();
         let addrs: Vec<_> = self
             .connectivity()
-            .advertised()
+            .addresses_for_users()
             .into_iter()
             .filter_map(|addr| addr.with_p2p(local).ok())
             .take(limits::INVITATION_ADDRESSES)
@@ -504,7 +528,7 @@ impl Node {
     /// Lists the nodes that this node controls remotely (`--fleet`, the other meaning of "fleet"), with the
     /// leaves of the rooms that the option names. Without the option, `or_members` allows the members of all
     /// rooms instead, and all leaves are added. Returns `None` in a build without tunnels.
-    fn whole_fleet(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
+    fn remotely_controlled_nodes(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
         let Some(tunnels) = self.tunnels.get() else { return Ok(None) };
         let mut nodes = tunnels.fleet(or_members, &self.rooms)?;
         self.devices().add_leaves_to_fleet(&mut nodes, &self.reloads.config().tunnels.fleet);

@@ -83,8 +83,8 @@ impl LeafLinks {
 
     /// Whether the connection to a peer needs no discovery. That is so if this node is nothing but a leaf, or
     /// if the peer is a leaf of this hub and no member of its rooms.
-    pub(super) fn is_only_for_link(&self, peer: &PeerId, rooms: &Rooms) -> bool {
-        self.is_only_leaf() || self.has_leaf(peer) && !rooms.membership().lists(peer)
+    pub(super) fn skips_discovery(&self, peer: &PeerId, rooms: &Rooms) -> bool {
+        self.is_only_leaf() || (self.has_leaf(peer) && !rooms.membership().lists(peer))
     }
 
     fn has_leaf(&self, peer: &PeerId) -> bool {
@@ -163,6 +163,7 @@ impl LeafLinks {
         let Leaves { leaf, links, .. } = self.get()?;
         let count = links.count();
         match leaf.hub() {
+            // A leaf with other duties gets the advice of an ordinary node.
             Some(_) if !self.is_only_leaf() => None,
             Some((hub, _)) if count == 0 => leaf.obstacle().or_else(|| {
                 Some(format!(
@@ -170,6 +171,7 @@ impl LeafLinks {
                 ))
             }),
             Some(_) => Some(format!("{NOTHING_TO_DO}: this node is a leaf, and its hub takes its lines")),
+            // This node has no hub, so its links lead to leaves.
             None if count > 0 && !is_host_down => Some(format!("{NOTHING_TO_DO}: connected leaves: {count}")),
             None => None,
         }
@@ -213,7 +215,7 @@ mod tests {
     fn an_ordinary_member_is_not_secluded_and_gets_no_advice() {
         let mut links = links();
         assert_eq!(links.update_seclusion(&rooms(), &ConnectionTable::default(), false), None);
-        assert!(!links.is_hub() && !links.is_only_for_link(&PeerId::random(), &rooms()));
+        assert!(!links.is_hub() && !links.skips_discovery(&PeerId::random(), &rooms()));
         assert_eq!(links.advice(false), None);
     }
 

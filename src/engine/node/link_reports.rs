@@ -23,7 +23,7 @@ pub(super) struct LinkReports {
     /// When the latest report was made.
     reported_at: Option<Instant>,
     /// When the next report is made, if one is needed.
-    due: Option<Instant>,
+    next_report_at: Option<Instant>,
 }
 
 /// A few facts that are cheap to compare at each poll. At least one of them changes when a link closes or the
@@ -51,7 +51,7 @@ impl LinkReports {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.due
+        self.next_report_at
     }
 
     /// Reports the states of the links if they may have changed, and if this node runs an MQTT server.
@@ -66,10 +66,11 @@ impl LinkReports {
         });
         if summary != self.summary {
             self.summary = summary;
-            self.due = Some(self.reported_at.map_or(now, |reported_at| reported_at + REPORT_INTERVAL));
+            self.next_report_at =
+                Some(self.reported_at.map_or(now, |reported_at| reported_at + REPORT_INTERVAL));
         }
-        if self.due.is_some_and(|due| due <= now) {
-            self.due = None;
+        if self.next_report_at.is_some_and(|due| due <= now) {
+            self.next_report_at = None;
             self.reported_at = Some(now);
             rooms.membership().report_links(leaves.link_states(room, rooms));
         }

@@ -3,6 +3,10 @@
 //! The *mainline DHT* is BitTorrent's public DHT. Two ends meet there under a shared secret, called a
 //! [`Relation`]. The meeting owns the state. This module works out for it whom the node looks for, and where
 //! the node can be reached, and then dials the peers that it finds.
+//!
+//! A relation's field `with` says who is at the other end: one peer (`With::Peer`), any member of a private
+//! room (`With::Members`), the *host* that has made an invitation or a pairing code (`With::Host`), or the
+//! *guests* that were given it (`With::Guests`).
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -179,14 +183,28 @@ struct TargetList<'a> {
 }
 
 impl TargetList<'_> {
-    /// Adds a relation, unless it is listed already. `is_open`: its secret is derived from a peer ID, so
-    /// anybody can know it. `want` is `Missing` for an absent member, which contacts this node by itself when
-    /// it returns, and `Awaited` for a peer that does not know that this node waits for it.
+    /// Adds a relation whose secret only its two ends know.
+    ///
+    /// `want` is `Missing` for an absent member, which contacts this node by itself when it returns, and
+    /// `Awaited` for a peer that does not know that this node waits for it.
+    fn add_private(&mut self, relation: Relation, want: Want) {
+        let is_open = false;
+        self.add(relation, is_open, want);
+    }
+
+    /// Adds a relation whose secret is derived from the peer ID `id`, so that anybody can know it.
+    fn add_by_peer_id(&mut self, id: &PeerId, with: With, want: Want) {
+        let is_open = true;
+        self.add(Relation { secret: open_secret(id), with }, is_open, want);
+    }
+
+    /// Adds a relation, unless it is listed already.
     fn add(&mut self, relation: Relation, is_open: bool, want: Want) {
         if self.targets.iter().any(|target| target.relation == relation) {
             return;
         }
         let is_connected = matches!(relation.with, With::Peer(peer) if (self.is_connected)(&peer));
+        // A host does not look for its guests. They look for the host.
         let want = if is_connected || relation.with == With::Guests { Want::No } else { want };
         let has_shared_slot = relation.with.peer().is_some()
             && self
@@ -206,8 +224,7 @@ impl TargetList<'_> {
 /// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID
 /// alone.
 ///
-/// The *host* of a pairing code or an invitation has made it, and a *guest* was given it. A peer is *leased*
-/// if a subsystem has requested a connection to it.
+/// A peer is *leased* if a subsystem has requested a connection to it.
 fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let connections = &*cx.connections;
     let membership = cx.rooms.membership();
@@ -221,12 +238,12 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     };
     if let Some(pairing) = cx.pairing {
         for relation in pairing.relations() {
-            list.add(relation, false, Want::Awaited);
+            list.add_private(relation, Want::Awaited);
         }
     }
     for relation in cx.contacts.relations() {
         let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits_leased_peer(&peer));
-        list.add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
+        list.add_private(relation, if is_awaited { Want::Awaited } else { Want::No });
     }
     for (room, relation) in room_relations {
         // `None` if no member of the room is connected.
@@ -240,12 +257,12 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
             (With::Members, None) => Want::Missing,
             _ => Want::No,
         };
-        list.add(*relation, false, want);
+        list.add_private(*relation, want);
     }
 
     let local = membership.local();
-    let is_empty = |room| membership.members(room).is_some_and(|members| !members.has_neighbour());
-    let inviters = meeting.hosts().iter().filter(|(room, _)| is_empty(room)).map(|(_, peer)| *peer);
+    let has_no_neighbour = |room| membership.members(room).is_some_and(|members| !members.has_neighbour());
+    let inviters = meeting.hosts().iter().filter(|(room, _)| has_no_neighbour(room)).map(|(_, peer)| *peer);
     let relays = cx.swarm.behaviour().relay_client.reservations().named_peers();
     let known_by_id = inviters.chain(connections.bootstraps.peers()).chain(relays);
     let is_guest = room_relations.iter().any(|(_, relation)| relation.with == With::Host);
@@ -254,7 +271,7 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
         // So they are only `Missing`, and the node need not keep looking for them by ID.
         let is_member = room_relations.iter().any(|(_, relation)| relation.with == With::Peer(peer));
         let want = if is_member || is_guest { Want::Missing } else { Want::Awaited };
-        list.add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, want);
+        list.add_by_peer_id(&peer, With::Peer(peer), want);
     }
 
     // Others may look for this node by its ID. Any public room counts, because an invitation to it outlasts a
@@ -262,25 +279,25 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let is_public = |room: &Room| !membership.is_private(room) && room.as_str() != DEFAULT_ROOM;
     let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
     if cx.exposure.is_relay() || has_invited || membership.room_names().iter().any(is_public) {
-        list.add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
+        list.add_by_peer_id(&local, With::Guests, Want::No);
     }
     list.targets
 }
 
 /// Returns where peers can reach this node, or `None` until the DHT has reported an external address.
 fn own_address_info(meeting: &Meeting, cx: &Context<'_>) -> Option<AddressInfo> {
-    let (seen, ipv6) = meeting.observed_addresses();
+    let (nat_by_dht, ipv6) = meeting.observed_addresses();
     let ipv6 = ipv6.map(quic_multiaddr);
     // Only STUN can detect that seemingly random ports come from one block, a small set of ports. If it has
     // found one at the same IP address, its result replaces the DHT's.
-    let nat = match (seen, cx.traversal.nat()) {
+    let nat = match (nat_by_dht, cx.traversal.nat()) {
         (Some(Nat::Random { ip }), Some(block @ Nat::Block { .. })) if block.ip() == ip => Some(block),
         (None, _) if ipv6.is_none() => return None,
-        _ => seen,
+        _ => nat_by_dht,
     };
     let connectivity = cx.connectivity();
     let is_dialable = connectivity.is_dialable();
-    let mut addrs = connectivity.announced();
+    let mut addrs = connectivity.addresses_for_peers();
     if let Some(nat) = nat {
         addrs = addresses_to_publish(addrs, nat.ip(), is_dialable);
     }
@@ -298,31 +315,38 @@ fn addresses_to_publish(mut addrs: Vec<Multiaddr>, external: Ipv4Addr, is_dialab
     // first QUIC address and the first other address of IPv4, each with `external` as its IP address.
     let at_external = |addr: &Multiaddr| addr.replace(0, |_| Some(Protocol::Ip4(external)));
     let is_ipv4 = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4());
-    let first = |is_quic| addrs.iter().filter(is_ipv4).find(|addr| scope::is_quic(addr) == is_quic);
+    let first_ipv4 = |is_quic| addrs.iter().filter(is_ipv4).find(|addr| scope::is_quic(addr) == is_quic);
+    let first_quic = first_ipv4(true);
+    let first_other = first_ipv4(false);
     let mut all: Vec<Multiaddr> =
-        [true, false].into_iter().filter_map(first).filter_map(at_external).collect();
+        [first_quic, first_other].into_iter().flatten().filter_map(at_external).collect();
     addrs.retain(|addr| !all.contains(addr));
     all.append(&mut addrs);
     all
 }
 
-/// Dials a peer at the addresses that need no hole punch, and starts a punch. `own` is this node's NAT.
-fn dial_and_punch(request: PunchRequest, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
+/// Dials a peer at the addresses that need no hole punch, and starts a punch.
+fn dial_and_punch(request: PunchRequest, own_nat: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
     let PunchRequest { peer, address_info, stage, token, is_trusted } = request;
-    let AddressInfo { nat: other, ipv6, addrs, .. } = address_info;
+    let AddressInfo { nat: peer_nat, ipv6, addrs, .. } = address_info;
     // Port 1 is a placeholder: this address only serves the check below, and the punch gets its ports from
-    // `other`.
-    let ipv4 = match other {
-        Some(nat) if Nat::can_punch(own, other) == Some(true) => Some(quic_multiaddr((nat.ip(), 1).into())),
+    // `peer_nat`.
+    let ipv4 = match peer_nat {
+        Some(nat) if Nat::can_punch(own_nat, peer_nat) == Some(true) => {
+            Some(quic_multiaddr((nat.ip(), 1).into()))
+        }
         _ => None,
     };
     // `on_address_record` clears the targets to which this node must not send.
     let mut punch_addrs = vec![ipv4, ipv6];
     cx.connections.on_address_record(peer, addrs, &mut punch_addrs, is_trusted, cx.swarm, now);
-    let ipv6 = punch_addrs[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
-    let other = if punch_addrs[0].is_some() { other } else { None };
+    let may_punch_ipv4 = punch_addrs[0].is_some();
+    let allowed_ipv6 = punch_addrs[1].as_ref();
+    let ipv6 = allowed_ipv6.and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
+    let other = if may_punch_ipv4 { peer_nat } else { None };
     logs::debug!("the mainline DHT has an address record of {peer}");
-    cx.traversal.approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
+    cx.traversal
+        .approach(Approach { peer, own: own_nat, other, ipv6, token, may_guess: is_trusted, stage }, now);
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ use crate::{
 
 /// Returns the hint for the error that a configured room cannot be joined. Only the room of the MQTT server
 /// has to be private.
-pub(super) fn remedy(why: &Refusal) -> &'static str {
+pub(super) fn join_hint(why: &Refusal) -> &'static str {
     match why {
         Refusal::NotPrivate(_) if features::MQTT.is_built => {
             "; for MQTT, give its invitation, create it with 'warren invite --private' in place of --room, or give --mqtt-public"
@@ -47,15 +47,17 @@ impl Node {
     /// Joins the rooms that the options name. If they name none, it joins the remembered rooms, or else the
     /// lobby.
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
-        let is_default = !config.rooms.is_empty() && !config.source.has_explicit_rooms;
-        let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
+        let has_default_rooms = !config.rooms.is_empty() && !config.source.has_explicit_rooms;
+        let remembered = if has_default_rooms { self.choices.remembered().rooms() } else { Vec::new() };
         // A node without a prompt that shows a person its room is *unattended*. If it has private rooms, it
         // must not fall back to the public lobby.
-        let must_avoid_lobby =
-            is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
+        let must_avoid_lobby = has_default_rooms
+            && self.choices.remembered().is_unattended()
+            && self.rooms.membership().has_private();
         let why_no_rooms = empty_file_complaint(config, &self.rooms)
             .or(must_avoid_lobby.then(|| "no room is remembered".into()));
-        let rooms = if remembered.is_empty() && why_no_rooms.is_none() { &config.rooms } else { &remembered };
+        let uses_configured_rooms = remembered.is_empty() && why_no_rooms.is_none();
+        let rooms = if uses_configured_rooms { &config.rooms } else { &remembered };
         let rooms = &without_forbidden(rooms, config, &mut self.rooms);
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
@@ -91,7 +93,7 @@ impl Node {
 
     /// Joins the rooms that were closed or unknown while a state file could not be read.
     pub(super) fn join_recovered_rooms(&mut self) {
-        let order = self.rooms.membership().room_names().to_vec();
+        let former_order = self.rooms.membership().room_names().to_vec();
         let mut rooms = self.in_rooms(|rooms, cx| rooms.take_recovered(cx));
         let has_recovered_remembered = self.choices.take_recovered_remembered();
         let has_recovered_paired = self.choices.take_recovered_paired_rooms();
@@ -111,7 +113,7 @@ impl Node {
         for room in &rooms {
             self.join_or_report(room, config);
         }
-        self.rooms.membership_mut().move_to_front(&order);
+        self.rooms.membership_mut().move_to_front(&former_order);
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
@@ -170,9 +172,9 @@ impl Node {
         Ok(())
     }
 
-    /// Joins a private room, and first founds (creates) it if there is none of that name. Answers when its
-    /// key is stored.
-    pub(super) fn found(&mut self, room: Room, answer: Reply) {
+    /// Joins a private room, and first creates it if there is none of that name. Answers when its key is
+    /// stored.
+    pub(super) fn join_or_create_private(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.join_or_create_private(&room, cx)) {
             Ok(()) => {
                 self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
@@ -196,9 +198,9 @@ impl Node {
                 // The command would have created a private room, but that room exists already.
                 let is_old = role.is_some()
                     && name.is_some_and(|name| self.rooms.membership().knows_private_room(name));
-                self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
-                    issue: issue(&self.rooms, &line, terms).map(if_private),
-                    invitation: line,
+                self.invite(room, role, guest.as_ref(), terms, client).map(|invitation| Answer::Invitation {
+                    issue: describe_invitation(&self.rooms, &invitation, terms).map(if_private),
+                    invitation,
                     is_local: self.connectivity().is_local_only(&self.meeting),
                     is_old,
                 })
@@ -218,7 +220,7 @@ impl Node {
         };
         // Choose the file that the answer waits for. Refusals and answers about public rooms wait for none.
         // `Answer::Peer` is the answer to muting or unmuting.
-        let stored = match &result {
+        let awaited_file = match &result {
             Ok(Answer::Joined { .. }) if !accepts_private_room => return reply(&answer, result),
             Err(_) | Ok(Answer::Invitation { invitation: Invitation { secret: None, .. }, .. }) => {
                 return reply(&answer, result);
@@ -227,7 +229,7 @@ impl Node {
             Ok(_) => AwaitedFile::PrivateRooms,
         };
         let answer = self.choices.after_writes(answer, &mut self.rooms);
-        self.rooms.membership_mut().answer_when_stored(stored, result, answer);
+        self.rooms.membership_mut().answer_when_stored(awaited_file, result, answer);
         if accepts_private_room {
             // The event that the room has opened waits for the key file too, so that the answer comes first.
             self.rooms.membership_mut().open_when_stored();
@@ -284,8 +286,11 @@ impl Node {
         // not reported to the user. The result that matters comes from the mainline DHT, or else from the
         // dial through the relay.
         if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
-            let is_failure_reported =
-                |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
+            let is_failure_reported = |addr: &Multiaddr| {
+                let is_from_invitation = addrs.contains(addr);
+                let is_decisive = inviter.is_none() && is_circuit(addr);
+                !is_from_invitation || is_decisive
+            };
             // `asked` has the dials whose failure a frontend is told of.
             self.connections.table.asked.retain(|_, addr| is_failure_reported(addr));
         }
@@ -319,7 +324,7 @@ impl Node {
             if role == Some(Role::Keeper) { self.rooms.membership().name_at_keeper(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
-        let mut addrs = self.connectivity().advertised();
+        let mut addrs = self.connectivity().addresses_for_users();
         if features::MAINLINE.is_built && self.meeting.is_on() {
             if secret.is_none() {
                 self.meeting.on_invitation(&room, local);
@@ -395,7 +400,7 @@ impl Node {
 
     /// Leaves a room at the user's request. For a paired room, the answer waits until a restart would not
     /// join it again.
-    pub(super) fn leave_for_good(&mut self, room: &Room, answer: Reply) {
+    pub(super) fn leave_permanently(&mut self, room: &Room, answer: Reply) {
         // The number of this node's messages that no other member has, and that are lost by leaving.
         let dropped = self.rooms.unshared_message_count(room);
         let result =
@@ -415,7 +420,11 @@ impl Node {
 }
 
 /// Describes a new invitation to a private room for the owner that has made it.
-pub(super) fn issue(rooms: &Rooms, invitation: &Invitation, terms: Terms) -> Option<IssuedInvitation> {
+pub(super) fn describe_invitation(
+    rooms: &Rooms,
+    invitation: &Invitation,
+    terms: Terms,
+) -> Option<IssuedInvitation> {
     if !features::PRIVATE.is_built {
         return None;
     }

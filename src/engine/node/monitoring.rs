@@ -42,10 +42,10 @@ pub(super) fn collect(
     refused: [u32; 2],
 ) -> Result<Arc<Monitoring>, Refusal> {
     REQUIRE_METRICS?;
-    let mut all = Monitoring::default();
+    let mut monitoring = Monitoring::default();
     if let Some((registrations, refusals)) = relaying.counters(refused) {
-        all.registrations = registrations;
-        all.refusals = refusals;
+        monitoring.registrations = registrations;
+        monitoring.refusals = refusals;
     }
     let now = (rooms.clocks().time().ms() / 1000) as u32;
     for room in rooms.membership().room_names() {
@@ -59,9 +59,12 @@ pub(super) fn collect(
         let Ok(RosterAnswer { roster, fleet, .. }) = devices.roster_after(room, RosterChange::None) else {
             continue;
         };
-        for member in roster.devices.iter().filter(|one| lists_members && !one.is_removed && !one.is_local) {
+        for member in &roster.devices {
+            if !lists_members || member.is_removed || member.is_local {
+                continue;
+            }
             let name = member.nick.as_ref().or(member.name.as_ref().map(|name| name.whole()));
-            all.devices.push(MonitoredDevice {
+            monitoring.devices.push(MonitoredDevice {
                 room: room.clone(),
                 peer: member.peer.to_base58(),
                 name: name.map(ToString::to_string).unwrap_or_default(),
@@ -73,7 +76,7 @@ pub(super) fn collect(
         }
         for leaf in &fleet.leaves {
             match leaf.state {
-                LeafState::Enrolled => all.devices.push(MonitoredDevice {
+                LeafState::Enrolled => monitoring.devices.push(MonitoredDevice {
                     room: room.clone(),
                     peer: leaf.peer.to_base58(),
                     name: leaf.name.to_string(),
@@ -82,12 +85,12 @@ pub(super) fn collect(
                     backlog: Some(leaf.backlog),
                     awaits_commands: Some(leaf.awaits_commands),
                 }),
-                LeafState::Waiting => all.waiting += 1,
+                LeafState::Waiting => monitoring.waiting += 1,
                 LeafState::Removed => {}
             }
         }
     }
-    Ok(all.into())
+    Ok(monitoring.into())
 }
 
 /// The state of the readiness probe.
@@ -127,17 +130,18 @@ impl Readiness {
                 || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
             (leads_to_nobody || host.state == HostState::Up) && now >= self.alone_after
         };
-        let is_first = bootstraps.named(now).all(allows_being_first);
+        let may_be_first = bootstraps.named(now).all(allows_being_first);
         for room in membership.room_names() {
             // A guest, which has joined by an invitation and is not in the roster yet, got its key from a
             // member, and so is not the first.
             let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());
             let is_alone = membership.receiving_neighbours(room) == 0;
-            let why = if membership.subscription(room).is_none()
-                || membership.exclusion(room, rooms.clocks()).is_some()
-            {
+            let is_first_member = is_alone && may_be_first && !is_guest;
+            let is_admitted = membership.subscription(room).is_some()
+                && membership.exclusion(room, rooms.clocks()).is_none();
+            let why = if !is_admitted {
                 "is not admitted to"
-            } else if self.was_ready || is_alone && is_first && !is_guest {
+            } else if self.was_ready || is_first_member {
                 continue;
             } else if is_alone {
                 "has met no member of"

@@ -67,7 +67,7 @@ impl Network for Swarm<Behaviour> {
     }
 
     fn served(&self) -> usize {
-        self.behaviour().served()
+        self.behaviour().served_peer_count()
     }
 
     fn excess(&self) -> usize {

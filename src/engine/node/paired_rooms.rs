@@ -116,19 +116,19 @@ impl PairedRooms {
     /// Wraps a client's channel, so that the answer waits until this file is written and the writes of
     /// `others` have ended.
     pub(super) fn after_writes(&self, others: [Option<Written>; 2], client: Reply) -> Reply {
-        let own = self.file.written();
-        let direct = client.clone();
+        let own_write = self.file.written();
+        let undelayed = client.clone();
         let (sender, receiver) = async_channel::bounded(1);
         // The results are ignored: a failed write is reported as a fault, and the command has had its effect
         // anyway.
         let wait = move || {
-            for written in others.into_iter().flatten().chain([own]) {
+            for written in others.into_iter().flatten().chain([own_write]) {
                 drop(smol::future::block_on(written));
             }
             reply(&client, receiver.recv_blocking().unwrap_or(Err(Refusal::Ended)));
         };
         // If the thread cannot be spawned, return the client's own channel, so the answer does not wait.
-        on_thread::detach(wait).map_or(direct, |()| sender)
+        on_thread::detach(wait).map_or(undelayed, |()| sender)
     }
 
     fn save(&self) {

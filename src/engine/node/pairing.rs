@@ -6,7 +6,7 @@
 //!
 //! A *contact* is a peer that this node knows by a name. A *client* is a frontend that gives commands,
 //! identified by a number, and a `request` is its command to pair. The *meeting point* of a pairing is the
-//! name under which the two ends find each other in Kademlia.
+//! name under which the two ends find each other in Kademlia. An [`Open`] is a pairing that is under way.
 
 mod greeting;
 
@@ -16,7 +16,7 @@ use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
 use self::greeting::Greeting;
-use super::{Node, connectivity::Connectivity, membership::issue, nick_of};
+use super::{Node, connectivity::Connectivity, membership::describe_invitation, nick_of};
 use crate::{
     base::{
         features, files, logs,
@@ -81,6 +81,7 @@ impl Node {
             return;
         }
         while let Some(open) = self.close_pairing(&|open| open.has_expired(now)) {
+            // The outcome of a pairing whose ends have met is reported by `on_pairing`.
             if open.has_met() {
                 continue;
             }
@@ -117,8 +118,8 @@ impl Node {
         };
         let servers: Vec<PeerId> = self.connections.table.peers.keys().copied().filter(is_server).collect();
         let circuits = self.swarm.listeners().filter(|addr| scope::is_circuit(addr));
-        let own: Vec<Multiaddr> = self.swarm.external_addresses().chain(circuits).cloned().collect();
-        pairing.ask_servers(&servers, &own, self.connections.book.networks(), now);
+        let own_addrs: Vec<Multiaddr> = self.swarm.external_addresses().chain(circuits).cloned().collect();
+        pairing.ask_servers(&servers, &own_addrs, self.connections.book.networks(), now);
     }
 
     /// Handles the peers that a DHT lookup has found for `name`, which is a room or the meeting point of a
@@ -150,13 +151,13 @@ impl Node {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
-                // `stored` collects the pending writes of the files that this pairing has changed.
-                let mut stored = vec![self.contacts.stored().file().written()];
+                // The pending writes of the files that this pairing has changed.
+                let mut writes = vec![self.contacts.stored().file().written()];
                 if outcome.room.is_some() {
-                    stored.extend(self.rooms.membership_mut().keys_written());
-                    stored.extend(self.choices.paired_rooms_written());
+                    writes.extend(self.rooms.membership_mut().keys_written());
+                    writes.extend(self.choices.paired_rooms_written());
                 }
-                self.pairing.with(|pairing| pairing.confirm(partner, stored, outcome));
+                self.pairing.with(|pairing| pairing.confirm(partner, writes, outcome));
             }
             pairing::Event::Ended(outcome) => {
                 self.close_pairing(&|open| open.number == outcome.number);
@@ -213,7 +214,7 @@ impl Node {
         // The invitation's ID, by which it is revoked if the pairing ends without using it.
         let unused_invitation = invitation
             .as_ref()
-            .and_then(|invitation| issue(&self.rooms, invitation, Terms::ONCE))
+            .and_then(|invitation| describe_invitation(&self.rooms, invitation, Terms::ONCE))
             .map(|issue| issue.id);
         let greeting = Greeting::compose(&name, &request.rights, invitation.as_ref());
         let wait = request.wait;
@@ -264,7 +265,9 @@ impl Node {
         }
         if let Some(room) = &request.room {
             self.rooms.on_guest_paired(room, *peer);
-            if !self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer))
+            let is_listed =
+                self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer));
+            if !is_listed
                 && let Some(id) =
                     self.pairing.get_mut().and_then(|pairing| pairing.take_used_invitation(outcome.number))
             {
@@ -279,10 +282,10 @@ impl Node {
         if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
             // The other end has chosen the room's name. Its members must not get the permissions that this
-            // node has configured for that name. `refuse_remote` makes that check for commands from the web
+            // node has configured for that name. `remote_refusal` makes that check for commands from the web
             // page and from operators, and is reused here.
             if let Some(Refusal::GrantsRights(room)) =
-                self.refuse_remote(&Command::Accept(invitation.clone()))
+                self.remote_refusal(&Command::Accept(invitation.clone()))
                 && !self.rooms.membership().is_private(&room)
             {
                 return Err(Refusal::GrantsRights(room));

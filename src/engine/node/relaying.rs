@@ -68,8 +68,8 @@ impl Relaying {
         table: &ConnectionTable,
     ) {
         let Some(attestor) = self.attestor.get_mut() else { return };
-        let seen = table.ips(|peer| behaviour.has_circuit_between(caller.peer, *peer)).collect();
-        attestor.answer(caller, stream, seen);
+        let partner_ips = table.ips(|peer| behaviour.has_circuit_between(caller.peer, *peer)).collect();
+        attestor.answer(caller, stream, partner_ips);
     }
 
     /// Answers a request to the rendezvous point, or for a dial-back.

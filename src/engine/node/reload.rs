@@ -238,8 +238,8 @@ impl Node {
         }
         if old.nick != new.nick {
             self.choices.set_nick(new.nick.as_ref());
-            let me = self.swarm.local_peer_id();
-            self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(me)));
+            let local = self.swarm.local_peer_id();
+            self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(local)));
         }
         self.change_rooms(&room_changes, &new);
         self.change_peers(&new, now);
@@ -273,9 +273,10 @@ impl Node {
             self.join_or_report(room, new);
         }
         // `inviters` has the room and the issuer of each invitation whose issuer is in the mainline DHT.
-        for inviter in &new.inviters {
-            if features::MAINLINE.is_built && !self.reloads.config().inviters.contains(inviter) {
-                self.on_mainline_inviter(&inviter.0, inviter.1);
+        for entry in &new.inviters {
+            if features::MAINLINE.is_built && !self.reloads.config().inviters.contains(entry) {
+                let (room, inviter) = entry;
+                self.on_mainline_inviter(room, *inviter);
             }
         }
         if new.has_explicit_lobby() != self.reloads.config().has_explicit_lobby() {

@@ -38,7 +38,7 @@ const HEADER: &str = "warren remembered 1";
 pub(crate) struct Remembered {
     file: StateFile,
     /// The current contents of the file. An unchanged text is not written again, to spare the flash.
-    text: String,
+    file_text: String,
     /// The user's answer about the mainline DHT. `None` if there is none yet.
     mainline: Option<bool>,
     /// Whether the node has run with `--mainline` while the user had not answered.
@@ -53,7 +53,7 @@ pub(crate) struct Remembered {
     inviters: Vec<(Room, PeerId)>,
     /// Whether the nickname and the rooms are remembered. If not, the stored ones are neither used nor
     /// changed.
-    is_on: bool,
+    remembers_nick_and_rooms: bool,
     /// Whether a person types into this node's terminal.
     is_interactive: bool,
 }
@@ -72,13 +72,18 @@ impl Remembered {
         if !is_valid {
             file.set_damaged();
         }
-        Remembered { file, is_on: config.remembers, is_interactive: config.is_interactive, ..this }
+        Remembered {
+            file,
+            remembers_nick_and_rooms: config.remembers,
+            is_interactive: config.is_interactive,
+            ..this
+        }
     }
 
     /// Parses a file, and also returns whether all of it was understood.
     pub(crate) fn parse(bytes: Option<&[u8]>) -> (Self, bool) {
         let text = bytes.map_or(HEADER.into(), text_input::decode);
-        let mut this = Remembered { text, ..Remembered::default() };
+        let mut this = Remembered { file_text: text, ..Remembered::default() };
         let is_valid = this.read();
         (this, is_valid)
     }
@@ -93,12 +98,15 @@ impl Remembered {
         }
         // Unless the user joined the lobby explicitly, it was only a substitute for the rooms that could not
         // be read.
-        self.rooms.retain(|room| !stored.rooms.contains(room) && (self.is_lobby_named || !is_lobby(room)));
+        self.rooms.retain(|room| {
+            let is_substitute = !self.is_lobby_named && is_lobby(room);
+            !stored.rooms.contains(room) && !is_substitute
+        });
         stored.rooms.append(&mut self.rooms);
         stored.rooms.truncate(limits::ROOMS);
         self.inviters.append(&mut stored.inviters);
         self.rooms = stored.rooms;
-        self.text = stored.text;
+        self.file_text = stored.file_text;
         self.nick = self.nick.take().or(stored.nick);
         self.mainline = self.mainline.or(stored.mainline);
         self.has_used_mainline |= stored.has_used_mainline;
@@ -107,16 +115,16 @@ impl Remembered {
         true
     }
 
-    /// Parses the valid lines of `text`, and returns whether all lines were valid.
+    /// Parses the valid lines of `file_text`, and returns whether all lines were valid.
     fn read(&mut self) -> bool {
-        let text = std::mem::take(&mut self.text);
+        let text = std::mem::take(&mut self.file_text);
         let mut is_valid = text.starts_with(HEADER);
         for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
             if self.read_line(line).is_none() {
                 is_valid = false;
             }
         }
-        self.text = text;
+        self.file_text = text;
         is_valid
     }
 
@@ -137,8 +145,8 @@ impl Remembered {
         Some(())
     }
 
-    fn is_on(&self) -> bool {
-        features::HISTORY.is_built && self.is_on
+    fn remembers_nick_and_rooms(&self) -> bool {
+        features::HISTORY.is_built && self.remembers_nick_and_rooms
     }
 
     pub(super) fn file(&self) -> &StateFile {
@@ -147,7 +155,7 @@ impl Remembered {
 
     #[cfg(any(test, feature = "fuzzing"))]
     pub(super) fn text(&self) -> &str {
-        &self.text
+        &self.file_text
     }
 
     /// Returns the user's answer about the mainline DHT, if there is one.
@@ -160,19 +168,19 @@ impl Remembered {
     }
 
     pub(super) fn nick(&self) -> Option<Nick> {
-        if self.is_on() { self.nick.clone() } else { None }
+        if self.remembers_nick_and_rooms() { self.nick.clone() } else { None }
     }
 
     pub(super) fn rooms(&self) -> Vec<Room> {
-        if self.is_on() { self.rooms.clone() } else { Vec::new() }
+        if self.remembers_nick_and_rooms() { self.rooms.clone() } else { Vec::new() }
     }
 
     pub(super) fn is_lobby_named(&self) -> bool {
-        self.is_on() && self.is_lobby_named
+        self.remembers_nick_and_rooms() && self.is_lobby_named
     }
 
     pub(super) fn set_lobby_named(&mut self, is_named: bool) {
-        if self.is_on() && self.is_lobby_named != is_named {
+        if self.remembers_nick_and_rooms() && self.is_lobby_named != is_named {
             self.is_lobby_named = is_named;
             self.save();
         }
@@ -181,15 +189,19 @@ impl Remembered {
     /// Whether the node relies on this file for its rooms, and has no prompt that shows a person which room
     /// it is in.
     pub(super) fn is_unattended(&self) -> bool {
-        self.is_on() && !self.is_interactive
+        self.remembers_nick_and_rooms() && !self.is_interactive
     }
 
     pub(super) fn inviters(&self) -> Vec<(Room, PeerId)> {
-        if self.is_on() && features::MAINLINE.is_built { self.inviters.clone() } else { Vec::new() }
+        if self.remembers_nick_and_rooms() && features::MAINLINE.is_built {
+            self.inviters.clone()
+        } else {
+            Vec::new()
+        }
     }
 
     pub(super) fn set_inviter(&mut self, room: &Room, peer: PeerId) {
-        if self.is_on() && self.rooms.contains(room) {
+        if self.remembers_nick_and_rooms() && self.rooms.contains(room) {
             self.inviters.retain(|(other, _)| other != room);
             self.inviters.push((room.clone(), peer));
             self.save();
@@ -206,7 +218,7 @@ impl Remembered {
     /// Returns whether this start lacks the option that an earlier start had, so that the user should be
     /// asked. Returns `None` if the user has answered already, or if nothing is remembered.
     pub(super) fn on_mainline_option(&mut self, is_on: bool) -> Option<bool> {
-        if !self.is_on() || self.mainline.is_some() {
+        if !self.remembers_nick_and_rooms() || self.mainline.is_some() {
             return None;
         }
         if is_on {
@@ -217,7 +229,7 @@ impl Remembered {
     }
 
     pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {
-        if self.is_on() {
+        if self.remembers_nick_and_rooms() {
             self.nick = nick.cloned();
             self.save();
         }
@@ -228,17 +240,20 @@ impl Remembered {
     /// At a terminal the room goes to the front, because typed lines go to this room now, and should after a
     /// restart. Otherwise it goes to the end, because programs rely on the order in which they joined.
     pub(super) fn on_joined(&mut self, room: &Room, joined_rooms: &[Room]) {
-        if !self.is_on() || !self.is_interactive && self.rooms.contains(room) {
+        let is_known = self.rooms.contains(room);
+        let keeps_position = is_known && !self.is_interactive;
+        if !self.remembers_nick_and_rooms() || keeps_position {
             return;
         }
-        let is_full = self.rooms.len() >= limits::ROOMS && !self.rooms.contains(room);
+        let is_full = self.rooms.len() >= limits::ROOMS && !is_known;
         self.rooms.retain(|other| other != room && (!is_full || joined_rooms.contains(other)));
-        self.rooms.insert(if self.is_interactive { 0 } else { self.rooms.len() }, room.clone());
+        let position = if self.is_interactive { 0 } else { self.rooms.len() };
+        self.rooms.insert(position, room.clone());
         self.save();
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {
-        if self.is_on() {
+        if self.remembers_nick_and_rooms() {
             self.rooms.retain(|other| other != room);
             self.save();
         }
@@ -266,9 +281,9 @@ impl Remembered {
         for (room, peer) in &self.inviters {
             line("inviter ", &format!("{room} {peer}"));
         }
-        if text != self.text {
+        if text != self.file_text {
             self.file.write(text.clone().into_bytes());
-            self.text = text;
+            self.file_text = text;
         }
     }
 }
@@ -283,7 +298,8 @@ mod tests {
     }
 
     fn read(text: &str) -> (Remembered, bool) {
-        let mut read = Remembered { text: text.into(), is_on: true, ..Remembered::default() };
+        let mut read =
+            Remembered { file_text: text.into(), remembers_nick_and_rooms: true, ..Remembered::default() };
         let is_valid = read.read();
         (read, is_valid)
     }
@@ -301,9 +317,10 @@ mod tests {
         let joined = rooms(&["den", "attic", "hall"]);
         for (is_interactive, wanted) in [(true, ["attic", "hall", "den"]), (false, ["den", "attic", "hall"])]
         {
-            let mut before = Remembered { is_on: true, is_interactive, ..Remembered::default() };
+            let mut before =
+                Remembered { remembers_nick_and_rooms: true, is_interactive, ..Remembered::default() };
             [0, 1, 2, 1].into_iter().for_each(|at| before.on_joined(&joined[at], &joined));
-            let (after, is_valid) = read(&before.text);
+            let (after, is_valid) = read(&before.file_text);
             assert_eq!((after.rooms(), is_valid), (rooms(&wanted), true));
         }
     }
@@ -312,20 +329,20 @@ mod tests {
     #[cfg(feature = "mainline")]
     fn the_latest_inviter_is_kept_for_as_long_as_its_room() {
         let (joined, peer) = (rooms(&["den", "attic"]), PeerId::random());
-        let mut before = Remembered { is_on: true, ..Remembered::default() };
+        let mut before = Remembered { remembers_nick_and_rooms: true, ..Remembered::default() };
         for room in &joined {
             before.on_joined(room, &joined);
             before.set_inviter(room, PeerId::random());
         }
         before.set_inviter(&joined[0], peer);
         before.on_left(&joined[1]);
-        assert_eq!(read(&before.text).0.inviters(), [(joined[0].clone(), peer)]);
+        assert_eq!(read(&before.file_text).0.inviters(), [(joined[0].clone(), peer)]);
     }
 
     #[test]
     fn rooms_of_earlier_starts_make_way_when_there_are_too_many() {
         let all: Vec<Room> = (0..=limits::ROOMS).map(|n| n.to_string().parse().expect("valid")).collect();
-        let mut remembered = Remembered { is_on: true, ..Remembered::default() };
+        let mut remembered = Remembered { remembers_nick_and_rooms: true, ..Remembered::default() };
         let joined = &all[limits::ROOMS - 1..];
         all.iter().for_each(|room| remembered.on_joined(room, joined));
         assert_eq!(remembered.rooms(), joined);

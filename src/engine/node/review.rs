@@ -86,7 +86,7 @@ impl Node {
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
         report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults);
-        self.relaying.review_refusals(self.swarm.behaviour().refused(), &self.api.faults);
+        self.relaying.review_refusals(self.swarm.behaviour().relay_refusals(), &self.api.faults);
         self.review_leaves();
         self.review_muted_leaves();
         let connectivity = self.connectivity();

@@ -98,7 +98,8 @@ impl Node {
             self.devices()
                 .roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
         });
-        self.answer_with_roster(result, true, client);
+        let is_change = true;
+        self.answer_with_roster(result, is_change, client);
     }
 
     /// Revokes the permissions that were granted to the removed names, and reports what access the devices
@@ -107,8 +108,8 @@ impl Node {
         let after = self.rooms.roster(&before.room)?;
         let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
         effects.closed_invitations.retain(|old| after.invitations.iter().all(|open| open.id != old.id));
-        let ended = self.with_contacts(Contacts::review_named_rights);
-        for right in ended.iter().map(|grant| grant.right.to_string()) {
+        let revoked = self.with_contacts(Contacts::review_named_rights);
+        for right in revoked.iter().map(|grant| grant.right.to_string()) {
             if !effects.ended_rights.contains(&right) {
                 effects.ended_rights.push(right);
             }
@@ -118,18 +119,20 @@ impl Node {
         effects.holders = self.with_contacts(|contacts, cx| {
             removed.iter().map(|device| contacts.holder(Grantee::Peer(device.peer), cx)).collect()
         });
-        effects
-            .holders
-            .retain(|one| one.name.is_some() || !one.rights.is_empty() || !one.configured.is_empty());
+        effects.holders.retain(|holder| {
+            let is_contact = holder.name.is_some();
+            let has_permissions = !holder.rights.is_empty() || !holder.configured.is_empty();
+            is_contact || has_permissions
+        });
         // Report the rooms that still have a removed device, or another device of a person who now has none
         // left in this room.
         for Roster { room, mut devices, .. } in self.rooms.membership().private().all_rosters() {
             devices.retain(|device| {
                 let is_of_gone_person =
                     has_person_of(removed, device) && !has_person_of(&after.devices, device);
-                !device.is_removed
-                    && !device.is_local
-                    && (is_of_gone_person || removed.iter().any(|one| one.peer == device.peer))
+                let was_just_removed = removed.iter().any(|other| other.peer == device.peer);
+                let is_other_member = !device.is_removed && !device.is_local;
+                is_other_member && (is_of_gone_person || was_just_removed)
             });
             if !devices.is_empty() {
                 let has_rights = self.has_rights(&Grantee::Room(room.clone()));
@@ -155,6 +158,7 @@ impl Node {
         command: &RosterCommand,
     ) -> Result<RosterAnswer, Refusal> {
         let room = match (room, command) {
+            // A room that is being recovered need not be joined yet.
             (Some(room), RosterCommand::Recover(_)) => room,
             (room, RosterCommand::Revoke(id)) => room_of_invitation(&self.rooms, room, *id)?,
             (room, _) => private_room(&self.rooms, room)?,
@@ -162,6 +166,7 @@ impl Node {
         let change = match command {
             RosterCommand::List => RosterChange::None,
             RosterCommand::Rollout(subject) => return self.devices().rollout(&room, subject),
+            // `fleet.rs` handles these commands if the name means a leaf.
             RosterCommand::Approve { board: name, .. } | RosterCommand::RemoveLeaf(name) => {
                 return Err(Refusal::Private(format!(
                     "'{name}' is no leaf of this node; 'warren members' lists those"
@@ -169,10 +174,11 @@ impl Node {
             }
             RosterCommand::Rename(peer, name) => {
                 let roster = self.rooms.roster(&room)?;
-                let is_own = matches!(peer, PeerName::Word(nick) if nick == self.rooms.membership().nick());
+                let is_own_nick =
+                    matches!(peer, PeerName::Word(nick) if nick == self.rooms.membership().nick());
                 // `&[false]` searches only the devices that are not removed.
                 let devices = match self.directory().in_roster(&roster, peer, &[false]) {
-                    Err(_) if is_own => vec![*self.swarm.local_peer_id()],
+                    Err(_) if is_own_nick => vec![*self.swarm.local_peer_id()],
                     devices => devices?,
                 };
                 if let Some(peer) = single_device(peer, &devices)? {

@@ -41,8 +41,8 @@ impl Seclusion {
         has_direct_link: bool,
     ) -> bool {
         let is_direct = is_only_leaf && has_direct_link;
-        if self.is_only_leaf == is_only_leaf && self.is_direct == is_direct && hub_addrs().eq(&self.hub_addrs)
-        {
+        let has_same_flags = self.is_only_leaf == is_only_leaf && self.is_direct == is_direct;
+        if has_same_flags && hub_addrs().eq(&self.hub_addrs) {
             return false;
         }
         *self = Seclusion { hub_addrs: hub_addrs().cloned().collect(), is_only_leaf, is_direct };
@@ -56,8 +56,12 @@ impl Seclusion {
         configured: impl Iterator<Item = Multiaddr>,
     ) -> impl Iterator<Item = Multiaddr> {
         let is_needed = |addr: &Multiaddr| {
-            !self.hub_addrs.contains(addr)
-                && (!self.is_direct || peer_of(addr) == self.hub_addrs.first().and_then(peer_of))
+            // The hub's addresses are appended below, and must not appear twice.
+            if self.hub_addrs.contains(addr) {
+                return false;
+            }
+            let leads_to_hub = peer_of(addr) == self.hub_addrs.first().and_then(peer_of);
+            !self.is_direct || leads_to_hub
         };
         configured.filter(is_needed).chain(self.hub_addrs.iter().cloned())
     }

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Node, Task};
+use super::{LoopEvent, Node};
 use crate::{
     base::{delay::Delay, faults::FaultList, features},
     engine::{
@@ -85,12 +85,12 @@ impl Node {
     /// This takes [`GOODBYE`], or as long as the home's router needs to release the port mappings. After a
     /// `quit` command the node first waits until its messages have arrived. It also does so, for a shorter
     /// time, if the MQTT server has delayed the shutdown.
-    pub(super) async fn end(mut self) {
+    pub(super) async fn shut_down(mut self) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
-        // `large` stores the payloads that are too large for a message, `leaves` the state of the devices
-        // that reach a room through another node, and `mail` the direct messages.
-        self.large.end().await;
+        // `leaves` has the state of the devices that reach a room through another node, and `mail` has the
+        // direct messages.
+        self.large_values.end().await;
         self.leaves.flush().await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
         self.contacts.flush().await;
@@ -122,13 +122,13 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.end(cx));
         self.tunnels.with(|tunnels| tunnels.end());
         // Queued messages go out first. Nothing reports when they have left, so they get half of the time.
-        self.drive(deadline - GOODBYE / 2).await;
+        self.drive_swarm_until(deadline - GOODBYE / 2).await;
         let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
         for peer in peers {
             // The peer may have disconnected in the meantime.
             let _ = self.swarm.disconnect_peer_id(peer);
         }
-        self.drive(deadline).await;
+        self.drive_swarm_until(deadline).await;
     }
 
     /// Waits until peers have received this node's messages, because data that the system still buffers may
@@ -137,28 +137,28 @@ impl Node {
     /// Pings follow the messages on the same connections. There are two rounds, since the first pings may
     /// overtake some messages.
     async fn wait_for_delivery(&mut self, timeout: Duration) {
-        let end = Instant::now() + timeout;
-        let mut pings = 0;
-        while Instant::now() < end {
+        let deadline = Instant::now() + timeout;
+        let mut ping_rounds = 0;
+        while Instant::now() < deadline {
             // `is_checked` says that no pings are pending, and `follow_messages` sends a round of them.
             if !self.swarm.behaviour().mesh.has_unsent() && self.connections.is_checked() {
-                if pings == 2 {
+                if ping_rounds == 2 {
                     return;
                 }
-                pings += 1;
+                ping_rounds += 1;
                 self.connections.follow_messages(&self.swarm);
             }
             let Self { swarm, connections, .. } = self;
-            let event = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
-            let checked = async { Some(Task::Connection(connections.next().await)) };
+            let event = async { Some(LoopEvent::Swarm(Box::new(swarm.select_next_some().await))) };
+            let checked = async { Some(LoopEvent::Connection(connections.next().await)) };
             // Check again after a while, because no event reports that a stream has accepted bytes.
             let recheck = async {
                 Delay::new(DELIVERY_LOOK).await;
                 None
             };
             match future::or(future::or(event, checked), recheck).await {
-                Some(Task::Swarm(event)) => self.on_swarm(*event),
-                Some(Task::Connection(event)) => {
+                Some(LoopEvent::Swarm(event)) => self.on_swarm(*event),
+                Some(LoopEvent::Connection(event)) => {
                     self.connections.on_event(event, &mut self.swarm, Instant::now());
                 }
                 _ => {}
@@ -167,15 +167,15 @@ impl Node {
     }
 
     /// Lets the swarm work until no peer is connected or the deadline has passed.
-    async fn drive(&mut self, deadline: Instant) {
+    async fn drive_swarm_until(&mut self, deadline: Instant) {
         let mut timer = Delay::at(deadline);
         while !self.connections.table.is_empty() {
             let swarm = async { Some(self.swarm.select_next_some().await) };
-            let late = async {
+            let timeout = async {
                 (&mut timer).await;
                 None
             };
-            match future::or(swarm, late).await {
+            match future::or(swarm, timeout).await {
                 Some(event) => self.on_swarm(event),
                 None => return,
             }

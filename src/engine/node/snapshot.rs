@@ -22,15 +22,15 @@ fn snapshot(node: &Node) -> Snapshot {
     let mesh = &node.swarm.behaviour().mesh;
     let received =
         |room: &Room| node.rooms.membership().subscription(room).map_or((0, 0), |topic| mesh.received(topic));
-    let in_room = |RoomInfo { room, members, mesh, .. }: RoomInfo| RoomSnapshot {
+    let room_snapshot = |RoomInfo { room, members, mesh, .. }: RoomInfo| RoomSnapshot {
         counts: node.api.metrics.room(&room, received(&room)),
         members: members.len() as u64,
         mesh: mesh as u64,
         room,
     };
-    let (connections, peers) = connections(&node.connections.table);
+    let (connections, peers) = count_connections(&node.connections.table);
     Snapshot {
-        rooms: node.rooms.membership().infos(mesh).into_iter().map(in_room).collect(),
+        rooms: node.rooms.membership().infos(mesh).into_iter().map(room_snapshot).collect(),
         connections,
         peers,
         rtt: node.api.metrics.rtt(),
@@ -52,7 +52,7 @@ fn snapshot(node: &Node) -> Snapshot {
 
 /// Counts the connections by their labels, and the peers by the labels of their best connection. Every
 /// combination of labels is present, even with a count of 0.
-fn connections(table: &ConnectionTable) -> (By<2>, By<3>) {
+fn count_connections(table: &ConnectionTable) -> (By<2>, By<3>) {
     let mut connections = By::new();
     let mut peers = By::new();
     for path in ["direct", "relayed"] {
@@ -66,12 +66,12 @@ fn connections(table: &ConnectionTable) -> (By<2>, By<3>) {
         let direction = if is_inbound { "inbound" } else { "outbound" };
         let pairs: Vec<[&'static str; 2]> = addrs.map(transport_and_path).collect();
         for pair in &pairs {
-            count(&mut connections, *pair);
+            increment(&mut connections, *pair);
         }
         // The best labels, "direct" and "quic", come first in alphabetical order.
         if let Some([transport, path]) = pairs.into_iter().min_by_key(|[transport, path]| (*path, *transport))
         {
-            count(&mut peers, [transport, path, direction]);
+            increment(&mut peers, [transport, path, direction]);
         }
     }
     (connections, peers)
@@ -86,7 +86,7 @@ fn transport_and_path(addr: &Multiaddr) -> [&'static str; 2] {
 }
 
 /// Adds 1 to the counter with these `labels`. A `By<N>` is a list of counters, each with `N` labels.
-fn count<const N: usize>(counters: &mut By<N>, labels: [&'static str; N]) {
+fn increment<const N: usize>(counters: &mut By<N>, labels: [&'static str; N]) {
     if let Some((_, number)) = counters.iter_mut().find(|(other, _)| *other == labels) {
         *number += 1;
     }

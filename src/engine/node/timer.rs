@@ -22,8 +22,10 @@ pub(super) struct Timer {
     delay: Delay,
     /// The time by which the loop should have woken up.
     expected_wake_up: Option<Instant>,
-    /// The latest readings of both clocks. The monotonic clock stands still while the machine sleeps.
-    clocks: (Instant, SystemTime),
+    /// The latest reading of the monotonic clock, which stands still while the machine sleeps.
+    monotonic_clock: Instant,
+    /// The latest reading of the wall clock, which keeps running.
+    wall_clock: SystemTime,
     /// The latest times at which the loop was late, the earliest first.
     late_times: [Option<Instant>; STARVED_TIMES],
 }
@@ -33,7 +35,8 @@ impl Timer {
         Timer {
             delay: Delay::never(),
             expected_wake_up: None,
-            clocks: (now, wall),
+            monotonic_clock: now,
+            wall_clock: wall,
             late_times: Default::default(),
         }
     }
@@ -41,7 +44,7 @@ impl Timer {
     /// Sets the deadline. With `None` the timer never fires.
     pub(super) fn set(&mut self, due: Option<Instant>) {
         self.delay.set(due);
-        self.expected_wake_up = due.map(|due| due.max(self.clocks.0));
+        self.expected_wake_up = due.map(|due| due.max(self.monotonic_clock));
     }
 
     /// Completes at the deadline.
@@ -51,7 +54,7 @@ impl Timer {
 
     /// Returns the wall clock as of the latest call of [`Self::has_slept`].
     pub(super) fn wall_clock(&self) -> SystemTime {
-        self.clocks.1
+        self.wall_clock
     }
 
     /// Whether the loop has been late repeatedly. That shows a lack of CPU, and not sleep.
@@ -62,16 +65,19 @@ impl Timer {
     /// Records the readings of both clocks, and whether the timer was late. Returns whether this machine
     /// slept, or the program was stopped, since the last call.
     pub(super) fn has_slept(&mut self, now: Instant, wall: SystemTime) -> bool {
-        let (before, wall_before) = std::mem::replace(&mut self.clocks, (now, wall));
-        let elapsed = wall.duration_since(wall_before).unwrap_or_default();
-        let delay = self.expected_wake_up.map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
-        if delay > LATE_THRESHOLD {
+        let monotonic_before = std::mem::replace(&mut self.monotonic_clock, now);
+        let wall_before = std::mem::replace(&mut self.wall_clock, wall);
+        let wall_elapsed = wall.duration_since(wall_before).unwrap_or_default();
+        let lateness = self.expected_wake_up.map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
+        if lateness > LATE_THRESHOLD {
+            // Replace the earliest entry, and move it to the end.
             self.late_times[0] = Some(now);
             self.late_times.rotate_left(1);
         }
-        // Either the timer is very late although the CPU is not short, or the wall clock has gained on the
-        // monotonic clock.
-        delay > limits::SLEPT && !self.is_starved(now) || elapsed > now.duration_since(before) + limits::SLEPT
+        // A very late timer shows that the program was stopped, unless the CPU is short. Sleep shows by the
+        // wall clock gaining on the monotonic clock.
+        let was_stopped = lateness > limits::SLEPT && !self.is_starved(now);
+        was_stopped || wall_elapsed > now.duration_since(monotonic_before) + limits::SLEPT
     }
 }
 

@@ -1,4 +1,4 @@
-//! Waits for the next task of the node's loop: an event of a subsystem, a command, or a timeout.
+//! Waits for whatever next wakes the node's loop: an event of a subsystem, a command, or a timeout.
 
 use std::{
     pin::{Pin, pin},
@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// One unit of work for the node's loop.
-pub(super) enum Task {
+pub(super) enum LoopEvent {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
     /// A command of a client.
     Request(Request),
@@ -69,31 +69,31 @@ pub(super) enum Task {
     /// A frontend asks for the current values of the metrics.
     Snapshot(SnapshotRequest),
     /// A timeout has expired, or a reader of events wants more. There is nothing to handle: the poll of the
-    /// subsystems, which follows every task, does the work.
+    /// subsystems, which follows every event, does the work.
     Timer,
 }
 
-impl Task {
-    /// Returns the account to which the allocations for this task are charged. Accounts attribute the node's
+impl LoopEvent {
+    /// Returns the account to which the allocations for this event are charged. Accounts attribute the node's
     /// memory to its subsystems.
     pub(super) fn account(&self) -> Account {
         match self {
-            Task::Swarm(_) | Task::Connection(_) | Task::Path(_) => Account::Connections,
-            Task::Traversal(_) | Task::Attestation(..) => Account::Nat,
-            Task::Transfers(_) => Account::Transfers,
-            Task::Rooms(_) | Task::Leaves(_) => Account::Rooms,
-            Task::Blobs(_) => Account::Bodies,
-            Task::Mail(_) => Account::Mail,
-            Task::Tunnel(..) => Account::Tunnels,
-            Task::Meeting(_) | Task::Service(_) | Task::Dht(_) => Account::Discovery,
+            LoopEvent::Swarm(_) | LoopEvent::Connection(_) | LoopEvent::Path(_) => Account::Connections,
+            LoopEvent::Traversal(_) | LoopEvent::Attestation(..) => Account::Nat,
+            LoopEvent::Transfers(_) => Account::Transfers,
+            LoopEvent::Rooms(_) | LoopEvent::Leaves(_) => Account::Rooms,
+            LoopEvent::Blobs(_) => Account::Bodies,
+            LoopEvent::Mail(_) => Account::Mail,
+            LoopEvent::Tunnel(..) => Account::Tunnels,
+            LoopEvent::Meeting(_) | LoopEvent::Service(_) | LoopEvent::Dht(_) => Account::Discovery,
             _ => Account::Node,
         }
     }
 }
 
 impl Node {
-    /// Waits for the next task. Returns `None` if the node was asked to stop, or if no handle is left.
-    pub(super) async fn next(&mut self) -> Option<Task> {
+    /// Waits for the next event. Returns `None` if the node was asked to stop, or if no handle is left.
+    pub(super) async fn next(&mut self) -> Option<LoopEvent> {
         let due = self.next_timeout();
         let Self { swarm, api, timer, .. } = self;
         timer.set(due);
@@ -102,47 +102,54 @@ impl Node {
         let is_blocked = self.rooms.is_blocked();
         let inbox = &mut api.inbox;
         let swarm = async {
-            Some(Task::Swarm(Box::new(Account::Transport.charging(swarm.select_next_some()).await)))
+            Some(LoopEvent::Swarm(Box::new(Account::Transport.charging(swarm.select_next_some()).await)))
         };
         let request = async {
             Some(match inbox.requests.recv(is_blocked).await? {
-                Queued::Command(request) => Task::Request(request),
-                Queued::Internal(request, client) => Task::Internal(request, client),
+                Queued::Command(request) => LoopEvent::Request(request),
+                Queued::Internal(request, client) => LoopEvent::Internal(request, client),
             })
         };
         let (attestation, service) = self.relaying.next();
         // In the order of priority: the first future that is ready wins.
-        let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
-            (Account::Node, pin!(self.pulse.next(Pulse::next).map(Task::Pulse))),
-            (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
-            (Account::Connections, pin!(self.paths.next(Paths::next).map(Task::Path))),
-            (Account::Node, pin!(self.reloads.read().map(Task::Reread))),
-            (Account::Nat, pin!(self.traversal.next().map(Task::Traversal))),
-            (Account::Transfers, pin!(self.transfers.next(transfers::Transfers::next).map(Task::Transfers))),
-            (Account::Rooms, pin!(self.rooms.next().map(Task::Rooms))),
-            (Account::Bodies, pin!(self.large.next().map(Task::Blobs))),
-            (Account::Mail, pin!(self.mail.next(direct::Mail::next).map(Task::Mail))),
-            (Account::Nat, pin!(attestation.map(|(caller, stream)| Task::Attestation(caller, stream)))),
-            (Account::Node, pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot))),
+        let mut sources: [(Account, Pin<&mut dyn Future<Output = LoopEvent>>); _] = [
+            (Account::Node, pin!(self.pulse.next(Pulse::next).map(LoopEvent::Pulse))),
+            (Account::Connections, pin!(self.connections.next().map(LoopEvent::Connection))),
+            (Account::Connections, pin!(self.paths.next(Paths::next).map(LoopEvent::Path))),
+            (Account::Node, pin!(self.reloads.read().map(LoopEvent::Reread))),
+            (Account::Nat, pin!(self.traversal.next().map(LoopEvent::Traversal))),
+            (
+                Account::Transfers,
+                pin!(self.transfers.next(transfers::Transfers::next).map(LoopEvent::Transfers)),
+            ),
+            (Account::Rooms, pin!(self.rooms.next().map(LoopEvent::Rooms))),
+            (Account::Bodies, pin!(self.large_values.next().map(LoopEvent::Blobs))),
+            (Account::Mail, pin!(self.mail.next(direct::Mail::next).map(LoopEvent::Mail))),
+            (Account::Nat, pin!(attestation.map(|(caller, stream)| LoopEvent::Attestation(caller, stream)))),
+            (Account::Node, pin!(api::next_snapshot_request(&inbox.snapshots).map(LoopEvent::Snapshot))),
             (
                 Account::Tunnels,
-                pin!(self.tunnels.next(Tunnels::next).map(|(caller, stream)| Task::Tunnel(caller, stream))),
+                pin!(
+                    self.tunnels
+                        .next(Tunnels::next)
+                        .map(|(caller, stream)| LoopEvent::Tunnel(caller, stream))
+                ),
             ),
-            (Account::Node, pin!(self.pairing.next(Pairing::next).map(Task::Pairing))),
-            (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
-            (Account::Node, pin!(api.event_bus.wait_for_demand().map(|()| Task::Timer))),
-            (Account::Rooms, pin!(self.leaves.next().map(Task::Leaves))),
+            (Account::Node, pin!(self.pairing.next(Pairing::next).map(LoopEvent::Pairing))),
+            (Account::Discovery, pin!(self.meeting.next().map(LoopEvent::Meeting))),
+            (Account::Node, pin!(api.event_bus.wait_for_demand().map(|()| LoopEvent::Timer))),
+            (Account::Rooms, pin!(self.leaves.next().map(LoopEvent::Leaves))),
             // These two come late, because strangers can keep them busy.
-            (Account::Discovery, pin!(service.map(Task::Service))),
-            (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
-            // The timer comes last. Every task is followed by a poll, which also does the overdue work.
-            (Account::Node, pin!(timer.fired().map(|()| Task::Timer))),
+            (Account::Discovery, pin!(service.map(LoopEvent::Service))),
+            (Account::Discovery, pin!(self.dht.next().map(LoopEvent::Dht))),
+            // The timer comes last. Every event is followed by a poll, which also does the overdue work.
+            (Account::Node, pin!(timer.fired().map(|()| LoopEvent::Timer))),
         ];
-        let rest = future::poll_fn(|cx| {
+        let subsystems = future::poll_fn(|cx| {
             let _entered = Account::Node.enter();
-            let mut polls = others.iter_mut().map(|(account, other)| {
+            let mut polls = sources.iter_mut().map(|(account, source)| {
                 account.switch();
-                other.as_mut().poll(cx)
+                source.as_mut().poll(cx)
             });
             polls.find(Poll::is_ready).unwrap_or(Poll::Pending).map(Some)
         });
@@ -153,7 +160,7 @@ impl Node {
         };
         // A race picks at random among the futures that are ready, so that neither the frontends nor the
         // network starve.
-        future::or(stop, future::race(swarm, future::race(request, rest))).await
+        future::or(stop, future::race(swarm, future::race(request, subsystems))).await
     }
 
     /// Returns the earliest time at which a subsystem has work to do. A node that is only a leaf looks for no
@@ -164,7 +171,7 @@ impl Node {
             self.connections.next_timeout(),
             self.rooms.next_timeout(Instant::now()),
             self.paths.get().and_then(Paths::next_timeout),
-            self.large.next_timeout(),
+            self.large_values.next_timeout(),
             self.mail.get().and_then(direct::Mail::next_timeout),
             self.traversal.next_timeout(),
             if self.leaves.is_only_leaf() { None } else { self.dht.next_timeout() },

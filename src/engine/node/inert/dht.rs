@@ -27,7 +27,7 @@ impl Dht {
         std::future::pending().await
     }
 
-    pub(super) fn routes(&self) -> usize {
+    pub(super) fn routing_table_size(&self) -> usize {
         0
     }
 
