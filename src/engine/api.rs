@@ -118,13 +118,13 @@ pub struct Handle {
     may_grant: bool,
     /// Whether the client's access may date from warren 0.2, when it included neither granting permissions
     /// nor downloading files.
-    is_limited: bool,
+    has_legacy_permissions: bool,
     /// Whether the client may edit, delete and unsend the node's messages. Access from before 0.4 does not
     /// include that.
     may_edit: bool,
     /// Maximum size in bytes of a *body* that the node holds. A body is the payload of a large message, which
     /// peers fetch separately.
-    largest_body: usize,
+    max_body_bytes: usize,
     /// The address at which the node serves its pages, and the origin of the first `--web-host`.
     pub(crate) pages: Arc<OnceLock<(SocketAddr, Option<String>)>>,
 }
@@ -156,9 +156,9 @@ impl Handle {
                 faults: crate::base::fault_list(),
                 is_operator: false,
                 may_grant: false,
-                is_limited: false,
+                has_legacy_permissions: false,
                 may_edit: true,
-                largest_body: 0,
+                max_body_bytes: 0,
                 pages: Arc::default(),
             },
             inbox,
@@ -167,7 +167,7 @@ impl Handle {
 
     /// If `is_limited`, restricts the handle of a web page or an operator to the permissions of 0.2.
     pub(crate) fn limited(self, is_limited: bool) -> Self {
-        Handle { is_limited, ..self }
+        Handle { has_legacy_permissions: is_limited, ..self }
     }
 
     /// Stops the node now, unlike `Command::Quit`, which waits until earlier commands are done.
@@ -206,7 +206,9 @@ impl Handle {
     /// Returns a handle for one of the node's own tasks. That handle does not keep the node running: the node
     /// stops when all other handles are dropped.
     pub(crate) fn internal(&self) -> Self {
-        Handle { stop: async_channel::bounded(1).0, ..self.clone() }
+        // The node runs for as long as a sender of its `stop` channel exists, so this handle gets a dummy.
+        let (dummy_stop, _) = async_channel::bounded(1);
+        Handle { stop: dummy_stop, ..self.clone() }
     }
 
     /// Returns the user's nickname, and the user's name in the roster (member list) of a private room. This
@@ -240,7 +242,8 @@ impl Handle {
     /// Lets the client, a web page, pair and grant permissions if `may_grant` and the handle is not limited.
     /// This never revokes that permission.
     pub(crate) fn with_may_grant(self, may_grant: bool) -> Self {
-        Handle { may_grant: self.may_grant || may_grant && !self.is_limited, ..self }
+        let gains_permission = may_grant && !self.has_legacy_permissions;
+        Handle { may_grant: self.may_grant || gains_permission, ..self }
     }
 
     /// Sets whether new readers skip [`Event::History`], until their client chooses otherwise.
@@ -275,7 +278,8 @@ impl Handle {
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Receiver<Result<Answer, Refusal>>, Refusal>> {
-        self.enqueue_as(command, false)
+        let is_remote = false;
+        self.enqueue_as(command, is_remote)
     }
 
     /// Like [`Self::enqueue`], for a frontend whose users may be on other machines. See [`Request::is_remote`].
@@ -299,7 +303,8 @@ impl Handle {
         let queued = match prepared {
             Ok(Prepared::Command(command)) => {
                 // A client that may grant permissions counts as local for the commands that grant them.
-                let is_remote = is_remote && !(self.may_grant && command.changes_permissions());
+                let counts_as_local = self.may_grant && command.changes_permissions();
+                let is_remote = is_remote && !counts_as_local;
                 Queued::Command(Request { command, mode, answer, client, is_remote })
             }
             // No further check is needed: remote clients may publish large payloads, and `prepare` has rejected
@@ -326,6 +331,7 @@ impl Handle {
                     "operators cannot turn the mainline DHT on or off; do that on the node's machine",
                 ))
             }
+            // A reply changes no existing message, so it needs no permission to edit.
             Command::Revise(request) if matches!(request.action, revising::ReviseAction::Reply(_)) => None,
             Command::Revise(_) | Command::Unsend { .. } if features::HAS_EDITING && !self.may_edit => {
                 let why = if self.is_operator {

@@ -67,16 +67,16 @@ pub struct Forwarding {
 impl Picture<'_> {
     /// Returns the most urgent advice.
     pub fn advice(&self) -> String {
-        let is_in = |state| move |host: &&NamedHost| host.state == state;
+        let has_state = |state| move |host: &&NamedHost| host.state == state;
         let is_peer = |host: &&NamedHost| host.kind != HostKind::Stun;
-        let down = || self.named.iter().filter(is_in(HostState::Down));
+        let hosts_down = || self.named.iter().filter(has_state(HostState::Down));
         if self.is_relay
             && let Some(forwarding) = &self.forwarding
         {
             return format!("nobody outside can dial this relay: {forwarding}");
         }
         // A peer that is down matters more than a STUN server, without which a node still finds its peers.
-        if let Some(host) = down().find(is_peer).or_else(|| down().next()) {
+        if let Some(host) = hosts_down().find(is_peer).or_else(|| hosts_down().next()) {
             return remedy(host);
         }
         match (&self.own, self.room) {
@@ -84,7 +84,7 @@ impl Picture<'_> {
             _ if self.is_relay => "this relay does not listen yet".into(),
             _ if self.members > 0 => self.reachability_advice(),
             (_, None) => "this node is in no room: join one".into(),
-            (own, Some(room)) => match self.named.iter().filter(is_peer).find(is_in(HostState::Trying)) {
+            (own, Some(room)) => match self.named.iter().filter(is_peer).find(has_state(HostState::Trying)) {
                 Some(host) => advice_while_dialling(host),
                 None if self.peers > 0 => format!(
                     "{} connected, but nobody else is in room '{room}': compare its name, or invite others to it",
@@ -138,11 +138,11 @@ impl WaysIn<'_> {
         if is_dialable || self.has_public_relay {
             return None;
         }
-        let peer_in =
+        let peer_in_state =
             |state| self.named.iter().find(|host| host.kind != HostKind::Stun && host.state == state);
         // Find the reason why peers cannot get in. The mainline DHT counts as a way in if it answers and
         // the NAT's ports are not random.
-        let why = match (self.mainline, peer_in(HostState::Up)) {
+        let why = match (self.mainline, peer_in_state(HostState::Up)) {
             (Some(dht), _) if dht.is_silent => "the mainline DHT does not answer".into(),
             (Some(dht), _) if dht.nodes == 0 && dht.queries > 0 => {
                 "the mainline DHT has not answered yet".into()
@@ -154,7 +154,7 @@ impl WaysIn<'_> {
             (None, Some(host)) => format!("{} {} gives it no reservation", host.kind.option(), host.addr),
             (None, None) => "it has no open port and no relay".into(),
         };
-        if let Some(host) = peer_in(HostState::Trying) {
+        if let Some(host) = peer_in_state(HostState::Trying) {
             return Some(advice_while_dialling(host));
         }
         let may_offer_dht = features::MAINLINE.is_built && self.mainline.is_none();
@@ -215,10 +215,13 @@ impl Forwarding {
 
     /// Like [`Self::at`], but returns `None` if the router maps ports by itself or no mapping is needed.
     pub fn needed(router: &RouterReport) -> Option<Self> {
-        let all = [&router.pcp, &router.natpmp, &router.upnp];
-        let is_manual = all.iter().all(|support| matches!(support, Support::Silent | Support::Refused(_)));
-        (!router.not_needed && router.gateway.is_some() && (is_manual || router.double_nat))
-            .then(|| Self::at(router))
+        let protocols = [&router.pcp, &router.natpmp, &router.upnp];
+        let maps_no_ports =
+            protocols.iter().all(|support| matches!(support, Support::Silent | Support::Refused(_)));
+        if router.not_needed || router.gateway.is_none() {
+            return None;
+        }
+        (maps_no_ports || router.double_nat).then(|| Self::at(router))
     }
 
     /// Returns the address at which peers reach this machine once the port is forwarded.

@@ -52,7 +52,7 @@ impl Handle {
                 }
                 // A limited client has only the permissions of warren 0.2, which had no downloads. It is a
                 // web page, or an operator (a peer that controls this node).
-                ClientTask::Download { .. } if self.is_limited => {
+                ClientTask::Download { .. } if self.has_legacy_permissions => {
                     let remedy = if self.is_operator {
                         "run 'warren allow PEER operator'"
                     } else {
@@ -73,7 +73,7 @@ impl Handle {
                 ClientTask::Attach { room, path } => {
                     // `hold_as_body` below turns the file into a body that the node stores, and that is yet to be
                     // published.
-                    let most = self.largest_body;
+                    let most = self.max_body_bytes;
                     let command =
                         on_thread::run(move || attach(room, &path, most)).await.map_err(no_thread)??;
                     return self.hold_as_body(command).await;
@@ -84,16 +84,18 @@ impl Handle {
                     let (room, messages) = self.history(room, usize::MAX, wanted, page).await?;
                     let found = messages.iter().rev().find_map(|message| {
                         let large = message.content.attachment()?;
-                        (name.is_empty() || name == message.handle() || name == name::safe(&large.name))
-                            .then_some(large)
+                        let is_wanted =
+                            name.is_empty() || name == message.handle() || name == name::safe(&large.name);
+                        is_wanted.then_some(large)
                     });
                     let why =
                         || format!("'{room}' has no such attachment as '{name}'; its history lists them");
                     let large = found.ok_or_else(|| Refusal::File(why()))?;
                     let body = self.body(room, &large).await?;
-                    let to = dir.clone();
+                    let target_dir = dir.clone();
                     let name = name::safe(&large.name);
-                    let saved = on_thread::run(move || save(&body, &to, &name)).await.map_err(no_thread)?;
+                    let saved =
+                        on_thread::run(move || save(&body, &target_dir, &name)).await.map_err(no_thread)?;
                     Answer::Saved(saved.map_err(|e| Refusal::File(format!("cannot save in '{dir}': {e}")))?)
                 }
             };
@@ -115,7 +117,9 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
         return Err(Refusal::TooLarge { size, most });
     }
     let mut bytes = Vec::with_capacity(size);
-    if file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|e| refuse(&e))? == 0 {
+    // The file may have grown. Reading one byte beyond the limit lets `hold_as_body` detect that.
+    let read_bytes = file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|e| refuse(&e))?;
+    if read_bytes == 0 {
         return Err(refuse(&"it is empty"));
     }
     // Recognise images by the magic numbers of their formats.
@@ -163,9 +167,9 @@ fn read_received_part(transfers: &[Transfer], number: u64, offset: u64) -> Resul
     let transfer = found.ok_or_else(|| refuse(&"this node has not received it whole"))?;
     let path = os_text::decode(&transfer.path);
     // Symbolic links are rejected, because one could lead to any file of the node's user.
-    if !fs::symlink_metadata(&path)
-        .is_ok_and(|metadata| metadata.is_file() && metadata.len() == transfer.size)
-    {
+    let is_unchanged_file = fs::symlink_metadata(&path)
+        .is_ok_and(|metadata| metadata.is_file() && metadata.len() == transfer.size);
+    if !is_unchanged_file {
         return Err(refuse(&"it is a folder, or was moved or changed; look on the node's machine"));
     }
     let mut bytes = vec![0; transfer.size.saturating_sub(offset).min(limits::PART_BYTES as u64) as usize];

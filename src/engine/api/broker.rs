@@ -26,7 +26,7 @@ impl EventBus {
     /// asks the node to stop again when it has finished.
     pub(crate) fn announce_end(&self) -> bool {
         let mut must_wait = false;
-        self.each(&mut |reader| {
+        self.visit_readers(&mut |reader| {
             if reader.queue.shutdown_wait != ShutdownWait::None {
                 reader.queue.shutdown_wait = ShutdownWait::Waiting;
                 must_wait = true;
@@ -39,7 +39,7 @@ impl EventBus {
     /// Returns the request of [`EventReader::read_log`], if there is one.
     pub(crate) fn take_log_request(&self) -> Option<LogRequest> {
         let mut request = None;
-        self.each(&mut |reader| {
+        self.visit_readers(&mut |reader| {
             if request.is_none() {
                 request = reader.queue.log_request.take();
             }
@@ -63,9 +63,9 @@ impl EventReader {
     pub(crate) fn become_broker(&self, room: Room) {
         let queue = &mut self.0.lock().queue;
         queue.is_listening = true;
-        queue.wants_own = true;
-        // A *live* reader would skip the messages that were written before this node joined, or long ago.
-        queue.is_live = false;
+        queue.wants_own_messages = true;
+        // The broker also needs the messages that were written before this node joined, or long ago.
+        queue.skips_earlier = false;
         queue.room = Some(room);
         queue.is_broker = true;
     }
@@ -83,7 +83,7 @@ impl EventReader {
     /// Whether the room's log has gained an *earlier* message (an old one, from a history) since the previous
     /// call. The room's retained messages may then have changed without an event.
     pub(crate) fn take_earlier(&self) -> bool {
-        std::mem::take(&mut self.0.lock().queue.has_earlier)
+        std::mem::take(&mut self.0.lock().queue.has_new_earlier_message)
     }
 
     /// Requests a page of a room's log. This replaces any request that the node has not taken yet.

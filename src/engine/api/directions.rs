@@ -38,7 +38,8 @@ impl Directions<'_> {
         }
         // These options suffice if the mainline DHT is off, or if a relay is known to work. Otherwise the DHT
         // is offered too, and named peers that are private or still being dialled fill an empty list.
-        if !options.is_empty() && (self.mainline.is_none() || self.has_proven_relay()) {
+        let needs_no_dht = self.mainline.is_none() || self.has_proven_relay();
+        if !options.is_empty() && needs_no_dht {
             return options;
         }
         if options.is_empty() {
@@ -67,8 +68,9 @@ impl Directions<'_> {
             for host in self.named.iter().filter(|host| host.kind == kind) {
                 let Ok(addr) = host.addr.parse() else { continue };
                 let peer = scope::peer_of(&addr);
+                let is_listed = peer.is_some() && peers.contains(&peer);
                 if is_wanted(host.state, &addr)
-                    && (peer.is_none() || !peers.contains(&peer))
+                    && !is_listed
                     && let Some(option) = bootstrap_option(&addr)
                 {
                     options.push(option);

@@ -37,7 +37,7 @@ pub struct EventBus(Arc<Mutex<Readers>>);
 
 #[derive(Default)]
 struct Readers {
-    queues: Vec<Arc<Mutex<Reader>>>,
+    subscribers: Vec<Arc<Mutex<Reader>>>,
     /// The number of events that were dropped for readers that have since unsubscribed.
     missed: u64,
     /// The node's rooms in order, each with whether it is private, which events do not say.
@@ -51,8 +51,8 @@ struct Readers {
     leaf: Option<LeafRoom>,
     /// The states of all links, until the MQTT server has taken them.
     links: Option<Vec<LinkState>>,
-    /// The initial value of [`Queue::is_live`] for new readers.
-    is_live: bool,
+    /// The initial value of [`Queue::skips_earlier`] for new readers.
+    skips_earlier: bool,
     /// Whether the node has stopped.
     is_closed: bool,
 }
@@ -82,19 +82,23 @@ impl EventBus {
             Event::History(messages) => messages.first().map(|message| &message.room),
             _ => None,
         };
-        self.each(&mut |Reader { queue, feeds, .. }| {
+        self.visit_readers(&mut |Reader { queue, feeds, .. }| {
             let is_followed = feeds.iter().any(|feed| feed.is_follower() && Some(&feed.room) == room);
             // Skipping history is not a loss, because the reader can request it later. It must not crowd out
             // events that cannot be requested.
             let is_skippable = matches!(*event, Event::History(_))
-                && (queue.is_live || queue.wants_all_earlier || queue.bytes + size(&event) > queue.limit / 2);
+                && (queue.skips_earlier
+                    || queue.wants_all_earlier
+                    || queue.bytes + size(&event) > queue.max_bytes / 2);
+            // A follower gets the gaps and the history of its room from its feed, together with the cursor.
             let is_for_reader = match *event {
                 Event::History(_) => !is_followed && !queue.is_broker(),
                 Event::Broker(..) => queue.is_broker(),
                 Event::Withdrawn(_) => queue.wants_only_chat || queue.filter.is_some(),
                 _ => !is_followed,
             };
-            if is_for_reader && !is_skippable && (queue.wants_own || Some(queue.client) != client) {
+            let is_excluded = Some(queue.client) == client && !queue.wants_own_messages;
+            if is_for_reader && !is_skippable && !is_excluded {
                 queue.push(&event);
             }
         });
@@ -102,13 +106,13 @@ impl EventBus {
 
     /// Visits the feeds and the queue of each reader.
     pub(crate) fn each_reader(&self, visit: &mut dyn FnMut(&mut Vec<Feed>, &mut Queue)) {
-        self.each(&mut |Reader { queue, feeds, .. }| visit(feeds, queue));
+        self.visit_readers(&mut |Reader { queue, feeds, .. }| visit(feeds, queue));
     }
 
     /// Makes a client's reader follow a room, and replaces any feed that the reader has for that room.
     pub(crate) fn follow(&self, client: u32, feed: Feed) {
         let mut feed = Some(feed);
-        self.each(&mut |Reader { queue, feeds, .. }| {
+        self.visit_readers(&mut |Reader { queue, feeds, .. }| {
             if queue.client == client
                 && let Some(mut feed) = feed.take()
             {
@@ -123,14 +127,14 @@ impl EventBus {
                 }
                 feeds.retain(|other| other.room != feed.room);
                 feeds.push(feed);
-                queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES);
+                queue.max_bytes = queue.max_bytes.max(limits::CONTROL_EVENT_BYTES);
             }
         });
     }
 
     /// Visits the feeds of a room.
     pub(crate) fn each_feed(&self, room: &Room, visit: &mut dyn FnMut(&mut Feed)) {
-        self.each(&mut |Reader { feeds, .. }| {
+        self.visit_readers(&mut |Reader { feeds, .. }| {
             for feed in feeds.iter_mut().filter(|feed| feed.room == *room) {
                 visit(feed);
             }
@@ -139,8 +143,9 @@ impl EventBus {
 
     /// Makes the readers that want all earlier messages read a room's history from `offset` on.
     pub(crate) fn rewind(&self, room: &Room, offset: u64) {
-        self.each(&mut |Reader { queue, feeds, .. }| {
-            if queue.wants_all_earlier && !queue.is_live && !feeds.iter().any(|feed| feed.room == *room) {
+        self.visit_readers(&mut |Reader { queue, feeds, .. }| {
+            let wants_history = queue.wants_all_earlier && !queue.skips_earlier;
+            if wants_history && !feeds.iter().any(|feed| feed.room == *room) {
                 feeds.push(Feed::new(room.clone(), offset));
             }
         });
@@ -149,7 +154,7 @@ impl EventBus {
     /// Calls `refill` to refill the queue of each reader that is behind and has nearly emptied its queue. A
     /// feed is behind if it has a `bookmark`, the offset in the history at which it continues.
     pub(crate) fn catch_up(&self, refill: &mut dyn FnMut(&mut Feed, &mut Queue)) {
-        self.each(&mut |Reader { queue, feeds, .. }| {
+        self.visit_readers(&mut |Reader { queue, feeds, .. }| {
             if queue.needs_refill() {
                 for feed in feeds.iter_mut().filter(|feed| feed.bookmark.is_some()) {
                     refill(feed, queue);
@@ -167,13 +172,14 @@ impl EventBus {
     pub(crate) fn wait_for_demand(&self) -> impl Future<Output = ()> {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
-            self.each(&mut |reader| {
-                let is_behind = reader
-                    .feeds
-                    .iter()
-                    .any(|feed| feed.bookmark.is_some() && !feed.is_paused && !feed.is_waiting);
-                reader.node_waker = is_behind.then(|| cx.waker().clone());
-                if is_behind && reader.queue.needs_refill() {
+            self.visit_readers(&mut |reader| {
+                let is_ready_to_read = |feed: &Feed| {
+                    let is_behind = feed.bookmark.is_some();
+                    is_behind && !feed.is_paused && !feed.is_waiting
+                };
+                let can_catch_up = reader.feeds.iter().any(is_ready_to_read);
+                reader.node_waker = can_catch_up.then(|| cx.waker().clone());
+                if can_catch_up && reader.queue.needs_refill() {
                     result = Poll::Ready(());
                 }
                 if reader.queue.is_broker() {
@@ -190,14 +196,14 @@ impl EventBus {
     /// The number of events that were dropped because of slow readers.
     pub fn missed(&self) -> u64 {
         let mut missed = 0;
-        self.each(&mut |reader| missed += reader.queue.missed_total);
+        self.visit_readers(&mut |reader| missed += reader.queue.missed_total);
         missed + self.0.lock().missed
     }
 
     /// Visits each reader, and removes the readers that have unsubscribed.
-    pub(super) fn each(&self, visit: &mut dyn FnMut(&mut Reader)) {
-        let Readers { queues, missed, .. } = &mut *self.0.lock();
-        queues.retain(|shared| {
+    pub(super) fn visit_readers(&self, visit: &mut dyn FnMut(&mut Reader)) {
+        let Readers { subscribers, missed, .. } = &mut *self.0.lock();
+        subscribers.retain(|shared| {
             // If the bus holds the only reference, the `EventReader` was dropped.
             let is_subscribed = Arc::strong_count(shared) > 1;
             let mut reader = shared.lock();
@@ -211,8 +217,8 @@ impl EventBus {
     }
 
     /// Changes the queues of a client.
-    fn change(&self, client: u32, change: &dyn Fn(&mut Queue)) {
-        self.each(&mut |reader| {
+    fn update_queues(&self, client: u32, change: &dyn Fn(&mut Queue)) {
+        self.visit_readers(&mut |reader| {
             if reader.queue.client == client {
                 change(&mut reader.queue);
             }
@@ -247,7 +253,7 @@ impl EventBus {
     /// reach a server that starts later or is slow.
     pub(crate) fn set_links(&self, links: Vec<LinkState>) {
         self.0.lock().links = Some(links);
-        self.each(&mut |reader| {
+        self.visit_readers(&mut |reader| {
             if reader.queue.is_broker() {
                 reader.queue.wake();
             }
@@ -269,23 +275,23 @@ impl EventBus {
     /// Closes the event stream of every reader.
     pub fn close(&self) {
         self.0.lock().is_closed = true;
-        self.each(&mut |Reader { queue, feeds, .. }| {
+        self.visit_readers(&mut |Reader { queue, feeds, .. }| {
             // A follower can resume from its cursor, so only other readers are notified of unread messages.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
                 feed.on_end(queue);
             }
-            queue.closed = true;
+            queue.is_closed = true;
             queue.wake();
         });
-        self.0.lock().queues.clear();
+        self.0.lock().subscribers.clear();
     }
 
     /// Closes the event streams of the readers that have a filter and follow `room`.
     pub(super) fn end_followers(&self, room: &Room) {
-        self.each(&mut |Reader { queue, feeds, .. }| {
+        self.visit_readers(&mut |Reader { queue, feeds, .. }| {
             if queue.filter.is_some() && feeds.iter().any(|feed| feed.room == *room) {
                 feeds.clear();
-                queue.closed = true;
+                queue.is_closed = true;
                 queue.wake();
             }
         });
@@ -294,30 +300,30 @@ impl EventBus {
     /// Marks a client's readers as showing messages to a user. With `own`, they also receive the messages that
     /// the client sends.
     pub fn listen(&self, client: u32, own: bool) {
-        self.change(client, &|queue| {
+        self.update_queues(client, &|queue| {
             queue.is_listening = true;
-            queue.wants_own = own;
+            queue.wants_own_messages = own;
         });
     }
 
     /// Sets whether a client counts as a receiver of its own messages.
     pub(crate) fn set_own_receiver(&self, client: u32, is_own_receiver: bool) {
-        self.change(client, &|queue| queue.is_own_receiver = is_own_receiver);
+        self.update_queues(client, &|queue| queue.is_own_receiver = is_own_receiver);
     }
 
     /// Sets whether a client's readers skip earlier messages.
     pub(crate) fn set_live(&self, client: u32, is_live: bool) {
-        self.change(client, &|queue| queue.is_live = is_live);
+        self.update_queues(client, &|queue| queue.skips_earlier = is_live);
     }
 
     /// Sets whether readers that subscribe from now on skip earlier messages.
     pub(super) fn set_live_default(&self, is_live: bool) {
-        self.0.lock().is_live = is_live;
+        self.0.lock().skips_earlier = is_live;
     }
 
     /// Records that a client listens to `room` only.
     pub fn visit(&self, client: u32, room: &Room) {
-        self.change(client, &|queue| queue.room = Some(room.clone()));
+        self.update_queues(client, &|queue| queue.room = Some(room.clone()));
     }
 
     /// Whether a client other than `client` shows the messages of a room to its user.
@@ -325,9 +331,13 @@ impl EventBus {
     /// If `is_visited`, the node is in the room only for visiting clients, so its other clients do not count.
     pub fn has_other_listener(&self, client: u32, room: &Room, is_visited: bool) -> bool {
         let mut has_other = false;
-        self.each(&mut |Reader { queue, .. }| {
-            let is_here = queue.room.as_ref().map_or(!is_visited, |visited| visited == room);
-            has_other |= queue.is_listening && is_here && (queue.client != client || queue.is_own_receiver);
+        self.visit_readers(&mut |Reader { queue, .. }| {
+            let is_in_room = match &queue.room {
+                Some(visited) => visited == room,
+                None => !is_visited,
+            };
+            let counts_as_other = queue.client != client || queue.is_own_receiver;
+            has_other |= queue.is_listening && is_in_room && counts_as_other;
         });
         has_other
     }
@@ -336,10 +346,11 @@ impl EventBus {
     /// they show the outbox instead.
     pub(crate) fn has_other_program(&self, client: u32, room: &Room) -> bool {
         let mut has_other = false;
-        self.each(&mut |Reader { queue, .. }| {
-            let is_here = queue.room.as_ref().is_none_or(|visited| visited == room);
+        self.visit_readers(&mut |Reader { queue, .. }| {
+            let is_in_room = queue.room.as_ref().is_none_or(|visited| visited == room);
             // Only programs ask for all earlier messages.
-            has_other |= queue.is_listening && queue.wants_all_earlier && is_here && queue.client != client;
+            let is_listening_program = queue.is_listening && queue.wants_all_earlier;
+            has_other |= is_listening_program && is_in_room && queue.client != client;
         });
         has_other
     }
@@ -357,16 +368,16 @@ impl EventBus {
     ) -> EventReader {
         let mut readers = self.0.lock();
         let queue = Queue {
-            limit,
+            max_bytes: limit,
             client,
             filter,
-            closed: readers.is_closed,
-            is_live: readers.is_live,
+            is_closed: readers.is_closed,
+            skips_earlier: readers.skips_earlier,
             ..Queue::default()
         };
-        let queue = Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node_waker: None }));
-        readers.queues.push(queue.clone());
-        EventReader(queue)
+        let reader = Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node_waker: None }));
+        readers.subscribers.push(reader.clone());
+        EventReader(reader)
     }
 }
 
@@ -378,7 +389,7 @@ impl EventReader {
 
     /// Requests earlier messages, whatever the default is.
     pub(crate) fn want_history(&self) {
-        self.0.lock().queue.is_live = false;
+        self.0.lock().queue.skips_earlier = false;
     }
 
     /// Requests all earlier messages instead of only the latest, if this reader receives earlier messages at all.
@@ -403,7 +414,7 @@ impl EventReader {
             let mut reader = self.0.lock();
             match reader.pop() {
                 Some(item) => Poll::Ready(Some(item)),
-                None if reader.queue.closed => Poll::Ready(None),
+                None if reader.queue.is_closed => Poll::Ready(None),
                 None => {
                     reader.queue.waker = Some(cx.waker().clone());
                     Poll::Pending

@@ -12,6 +12,12 @@
 //! A *cursor* records how far a reader has read. It has a *position* (the number of the next line) for each
 //! run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost lines. In the code,
 //! `post.place` is the run and number of a post's first line, and run 0 means that lines are unnumbered.
+//!
+//! For example, a follower has read the lines 0 to 3 of a run, so its position there is 4. Its queue is full
+//! when line 4 is appended, so the feed records that offset as its `bookmark`. When the follower catches up,
+//! the history has dropped the lines 4 to 6. The follower receives a gap of 3 lines, and then line 7.
+//!
+//! A position whose `time` is the default was set without reading a line: see [`Feed::leave_out`].
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,6 +35,9 @@ use crate::base::model::{
     limits::CLOCK_SET_BACK,
     post::{Appended, Origin, Post},
 };
+
+/// The `count` of a gap whose size is unknown.
+const UNKNOWN_COUNT: u32 = 0;
 
 /// The state of one reader in one room. It exists while the reader is a follower or is behind.
 pub(crate) struct Feed {
@@ -51,10 +60,10 @@ pub(crate) struct Feed {
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) token: Arc<()>,
     /// The offset at which the reader fell behind.
-    first_offset: u64,
-    /// The number of lines since `first_offset` that the reader has yet to receive. For a follower, this counts
-    /// only unnumbered lines, since line numbers reveal the loss of the others.
-    owed_count: u32,
+    behind_since_offset: u64,
+    /// The number of lines since `behind_since_offset` that the reader has yet to receive. For a follower,
+    /// this counts only unnumbered lines, since line numbers reveal the loss of the others.
+    undelivered_count: u32,
 }
 
 /// The additional state of a feed whose reader is a follower.
@@ -64,14 +73,14 @@ struct Follower {
     /// Number of offsets that the follower has just skipped, and that no gap has reported.
     skipped_offsets: u64,
     /// Whether the follower has reached the end of the history, and was offered each post since.
-    is_current: bool,
+    has_caught_up: bool,
     /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
     unreported_offsets: u32,
     /// The follower's *walk*: its progress through the retained messages, if it wants them regardless of
     /// their age. A *retained* message is the current value of its subject.
     walk: Option<Walk>,
     /// Whether another pass of `walk` may find retained messages for the follower.
-    is_owed_retained: bool,
+    needs_retained_pass: bool,
 }
 
 /// An appended post, with the values that are computed once for all readers.
@@ -98,7 +107,7 @@ impl Delivery<'_> {
         // The *broker* is the node's MQTT server. A post is *earlier* if it comes from a history, and was
         // written before this node joined, or long ago.
         if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(self.room) {
-            queue.has_earlier = true;
+            queue.has_new_earlier_message = true;
             queue.wake();
         }
         if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *self.room) {
@@ -141,34 +150,35 @@ impl Delivery<'_> {
 }
 
 impl Feed {
-    /// Creates the feed of a reader that is behind from `first_offset` on.
-    pub(super) fn new(room: Room, first_offset: u64) -> Self {
+    /// Creates the feed of a reader that is behind from `behind_since_offset` on.
+    pub(super) fn new(room: Room, behind_since_offset: u64) -> Self {
         Feed {
             room,
             cursor: Cursor::default(),
             follower: None,
-            bookmark: Some(first_offset),
+            bookmark: Some(behind_since_offset),
             is_paused: false,
             first_gap: None,
             is_waiting: false,
             fruitless_search: None,
             token: Arc::default(),
-            first_offset,
-            owed_count: 0,
+            behind_since_offset,
+            undelivered_count: 0,
         }
     }
 
     /// Creates the feed of a follower. `next_offset` is the length of the log.
     pub(crate) fn follow(room: Room, start_point: StartPoint, walk: Option<Walk>, next_offset: u64) -> Self {
-        let bookmark = (!start_point.is_from_now || walk.is_some()).then_some(start_point.offset);
+        let starts_behind = !start_point.is_from_now || walk.is_some();
+        let bookmark = starts_behind.then_some(start_point.offset);
         let cursor = start_point.cursor.clone();
         let follower = Some(Follower {
-            is_current: start_point.is_from_now,
+            has_caught_up: start_point.is_from_now,
             start_point,
             skipped_offsets: 0,
             unreported_offsets: 0,
             walk,
-            is_owed_retained: false,
+            needs_retained_pass: false,
         });
         Feed { cursor, follower, bookmark, ..Feed::new(room, next_offset) }
     }
@@ -178,26 +188,30 @@ impl Feed {
         let next_offset = start_point.mark().offset;
         *self = match self.follower.take() {
             Some(follower) => Feed::follow(self.room.clone(), start_point, follower.walk, next_offset),
-            None => Feed { owed_count: self.owed_count, ..Feed::new(self.room.clone(), next_offset) },
+            None => Feed {
+                undelivered_count: self.undelivered_count,
+                ..Feed::new(self.room.clone(), next_offset)
+            },
         };
     }
 
     /// Returns the follower's walk through the retained messages, if a pass is under way or is due.
     pub(crate) fn walk(&mut self) -> Option<Walk> {
-        let Follower { walk, is_owed_retained, .. } = self.follower.as_mut()?;
+        let Follower { walk, needs_retained_pass, .. } = self.follower.as_mut()?;
         let walk = (*walk)?;
         if walk.bookmark.is_some() {
             return Some(walk);
         }
-        let is_due = std::mem::take(is_owed_retained);
+        let is_due = std::mem::take(needs_retained_pass);
         is_due.then_some(walk)
     }
 
     /// Stores the walk's progress, and queues [`Event::RetainedEnd`] when the first pass is complete.
     pub(crate) fn on_walked(&mut self, walk: Walk, queue: &mut Queue) {
-        let before = self.follower.as_mut().and_then(|follower| follower.walk.replace(walk));
+        let previous_walk = self.follower.as_mut().and_then(|follower| follower.walk.replace(walk));
         // `from` is `None` until the first pass has ended.
-        if before.is_some_and(|before| before.from.is_none()) && walk.from.is_some() {
+        let was_in_first_pass = previous_walk.is_some_and(|previous| previous.from.is_none());
+        if was_in_first_pass && walk.from.is_some() {
             queue.push_at(Event::RetainedEnd(self.room.clone()), None);
         }
     }
@@ -217,10 +231,10 @@ impl Feed {
             && line.offset.is_none_or(|(offset, _)| offset >= start_point.offset)
             && start_point.wants(line);
         let is_first_pass = walk.is_some_and(|walk| walk.from.is_none());
-        if !comes_from_log
-            && !post.is_outdated(0)
-            && (is_first_pass || line.offset.is_none_or(|(_, origin)| origin == Origin::Earlier))
-        {
+        let was_appended_as_new = line.offset.is_some_and(|(_, origin)| origin != Origin::Earlier);
+        // After the first pass, the walk adds only the messages that were not appended to the log as new.
+        let belongs_to_walk = is_first_pass || !was_appended_as_new;
+        if !comes_from_log && !post.is_outdated(0) && belongs_to_walk {
             queue.push_at(event_of(message, Origin::Earlier), None);
         }
     }
@@ -246,10 +260,10 @@ impl Feed {
             return range.is_gap
                 || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(line));
         }
+        let Some(start_point) = self.start_point() else { return true };
         let is_unread = self.next_number_in(line.end).is_none_or(|next| next < line.end.next.number);
         // Once the reader has received a line of a run, it wants all later lines, whatever their times.
-        self.start_point()
-            .is_none_or(|start_point| is_unread && (self.has_begun_run(line.end) || start_point.wants(line)))
+        is_unread && (self.has_begun_run(line.end) || start_point.wants(line))
     }
 
     /// Whether the reader has received a line of the run of `line`, or has to receive all further lines of
@@ -269,7 +283,8 @@ impl Feed {
     /// `first` are recorded as skipped, because they may still arrive.
     fn enter_run(&mut self, first: Position) {
         if self.cursor.wants_late && self.has_read_nothing_of(first) {
-            self.record_skipped(first, first.next.number, false);
+            let is_gap = false;
+            self.record_skipped(first, first.next.number, is_gap);
         }
     }
 
@@ -304,13 +319,13 @@ impl Feed {
             && let Some(follower) = &mut self.follower
         {
             // `is_native` means that the cursor comes from this node, so its offsets refer to this log.
-            let unknown = if follower.start_point.is_native {
+            let forgotten_offsets = if follower.start_point.is_native {
                 end.min(forgotten_before).saturating_sub(start)
             } else {
                 0
             };
             follower.unreported_offsets =
-                follower.unreported_offsets.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
+                follower.unreported_offsets.saturating_add(forgotten_offsets.try_into().unwrap_or(u32::MAX));
             follower.skipped_offsets = end - start;
         }
     }
@@ -340,11 +355,12 @@ impl Feed {
     /// Whether a follower may have missed an unknown number of lines at the start of a post's run, which this
     /// node did not see.
     pub(crate) fn misses_start(&self, post: &Post, unseen_until: Steady) -> bool {
-        let last = LineInfo::of(post, None).redated_to(unseen_until);
-        self.start_point()
-            .is_some_and(|start_point| start_point.was_following(last.written) && start_point.wants(&last))
-            && self.has_read_nothing_of(last.end)
-            && self.missing(post) == 0
+        let last_unseen = LineInfo::of(post, None).redated_to(unseen_until);
+        let Some(start_point) = self.start_point() else { return false };
+        let would_want_start =
+            start_point.was_following(last_unseen.written) && start_point.wants(&last_unseen);
+        // If the missing lines can be counted, an ordinary gap reports them.
+        would_want_start && self.has_read_nothing_of(last_unseen.end) && self.missing(post) == 0
     }
 
     /// Reports a gap of unknown size before `first` to a follower, and moves the cursor there. `offset` is
@@ -364,18 +380,21 @@ impl Feed {
         // If a crash cut the run short, the gap for that crash follows, and covers these lines too. A post
         // has no nickname if its author is muted, and then gets no gap either.
         if first.nick.is_some() && !first.is_cut {
-            queue.push_at(self.gap_before(first, 0), Some(self.cursor.step_to(start, false)));
+            self.queue_gap(first, UNKNOWN_COUNT, start, queue);
         }
     }
 
-    fn gap_before(&self, post: &Post, count: u32) -> Event {
-        Event::Gap {
+    /// Queues a gap of `count` lines before a post. `position` is where the cursor stands after the gap.
+    fn queue_gap(&self, post: &Post, count: u32, position: Position, queue: &mut Queue) {
+        let gap = Event::Gap {
             room: self.room.clone(),
             peer: Some(post.author),
             nick: post.nick.clone(),
             count,
             is_of_leaf: false,
-        }
+        };
+        let is_late = false;
+        queue.push_at(gap, Some(self.cursor.step_to(position, is_late)));
     }
 
     /// Finishes a [`Self::skip_to`], after all runs with lines at the skipped offsets have been handled.
@@ -387,17 +406,18 @@ impl Feed {
 
     /// Returns how many lines of its run the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
-        // `is_skipped`: so many offsets were just skipped that all previous lines of the run fit into them.
-        let is_skipped = self
+        // Whether so many offsets were just skipped that all previous lines of the run fit into them.
+        let may_have_skipped_start = self
             .follower
             .as_ref()
             .is_some_and(|follower| u64::from(post.place.number) <= follower.skipped_offsets);
-        let first = first_line_at(post, if is_skipped { self.bookmark } else { None });
+        let first = first_line_at(post, if may_have_skipped_start { self.bookmark } else { None });
         // Without a position in the run, the start point decides where the reader begins. But a cursor that
-        // has forgotten positions may have read the run, so then nothing is missing, unless `is_skipped`.
+        // has forgotten positions may have read the run, so then nothing is missing, unless it was skipped.
+        let may_have_read_run = self.cursor.has_forgotten && !may_have_skipped_start;
         let mut next = self.next_number_in(first.end);
         if next.is_none()
-            && (is_skipped || !self.cursor.has_forgotten)
+            && !may_have_read_run
             && let Some(start_point) = self.start_point()
         {
             next = start_point.first_unread(&first);
@@ -415,7 +435,7 @@ impl Feed {
             Some(offset) if is_wanted || post.lines == 0 => offset,
             _ => return self.offer_unwanted(delivery, &line, queue),
         };
-        let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
+        let has_caught_up = self.follower.as_ref().is_none_or(|follower| follower.has_caught_up);
         let is_new_run = || {
             post.place.run != 0
                 && self.next_number_in(line.end).is_none()
@@ -426,8 +446,9 @@ impl Feed {
             if *gap > 0 { self.wants(&line.redated_to(*written_by)) } else { is_wanted && post.lines > 0 };
         // Give the cursor a position in a run that is new to the reader, at the first line that it is due.
         // Lines that it then fails to receive count as missing, even if it falls behind now.
-        if is_current && wants_post_or_gap && is_new_run() {
+        if has_caught_up && wants_post_or_gap && is_new_run() {
             let number = match self.start_point() {
+                // The follower is due the lines of the gap before the post, too.
                 Some(_) if *is_continued || *gap > 0 => Some(post.place.before(*gap).number),
                 Some(start_point) => start_point.first_unread(&LineInfo::first_of(post)),
                 None => None,
@@ -445,22 +466,23 @@ impl Feed {
             return self.queue_post(delivery, queue);
         }
         self.fall_behind(offset.saturating_sub(delivery.appended.lost_offsets().into()));
-        self.owed_count = self.owed_count.saturating_add(self.owed_lines(post, queue));
+        self.undelivered_count = self.undelivered_count.saturating_add(self.countable_lines(post, queue));
     }
 
     /// Queues a post from the history. Returns `false`, without queueing it, if a loss had to be reported first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.appended.post;
         let missing = self.missing(post);
-        let lost = missing.min(self.owed_count);
+        let lost = missing.min(self.undelivered_count);
+        // A reader without a cursor gets no gap. It learns of the loss as a number of dropped events.
         if !self.is_follower() && lost > 0 && !post.is_earlier() {
-            self.owed_count -= lost;
+            self.undelivered_count -= lost;
             self.advance_cursor(LineInfo::of(post, None).end.before(post.lines), delivery.now);
             queue.miss(lost as usize);
             return false;
         }
-        if delivery.appended.offset >= Some(self.first_offset) {
-            self.owed_count = self.owed_count.saturating_sub(self.owed_lines(post, queue));
+        if delivery.appended.offset >= Some(self.behind_since_offset) {
+            self.undelivered_count = self.undelivered_count.saturating_sub(self.countable_lines(post, queue));
         }
         if missing > 0 || delivery.appended.offset >= Some(delivery.mark) {
             // Keep the position in this run from being evicted until the reader has caught up.
@@ -477,17 +499,17 @@ impl Feed {
         }
     }
 
-    /// Finishes catching up, and reports the owed lines that the reader did not receive as lost.
+    /// Finishes catching up, and reports the lines that the reader did not receive as lost.
     pub(crate) fn on_end(&mut self, queue: &mut Queue) {
-        let owed_count = std::mem::take(&mut self.owed_count);
+        let undelivered_count = std::mem::take(&mut self.undelivered_count);
         let bookmark = self.bookmark.take();
-        let Some(follower) = &mut self.follower else { return queue.miss(owed_count as usize) };
-        if follower.is_owed_retained {
+        let Some(follower) = &mut self.follower else { return queue.miss(undelivered_count as usize) };
+        if follower.needs_retained_pass {
             self.bookmark = bookmark;
         }
-        follower.is_current = true;
+        follower.has_caught_up = true;
         self.cursor.unpin();
-        let count = owed_count.max(std::mem::take(&mut follower.unreported_offsets));
+        let count = undelivered_count.max(std::mem::take(&mut follower.unreported_offsets));
         if count > 0 {
             queue.push_at(
                 Event::Gap { room: self.room.clone(), peer: None, nick: None, count, is_of_leaf: false },
@@ -520,37 +542,42 @@ impl Feed {
         };
         let author = first.end.author;
         let mark = Mark { log: start_point.mark().log, offset };
-        let read = self.cursor.position(author, post.place.run).copied();
-        let mut position = Position {
-            mark,
-            ..read.unwrap_or(Position::new(author, Timestamp::before_run(post.place.run), post.place))
-        };
+        let read_position = self.cursor.position(author, post.place.run).copied();
+        let run_start = Position::new(author, Timestamp::before_run(post.place.run), post.place);
+        let mut position = Position { mark, ..read_position.unwrap_or(run_start) };
         position.next.number = position.next.number.max(post.place.number);
-        // A position just after the run records that the crash was reported to the reader. If the cursor comes
-        // from another node and may have lost that position, a position in a later run counts, too.
-        let after_run = SequenceNumber { run: post.place.run.wrapping_add(1), number: 0 };
-        let was_crash_reported = self.cursor.of_author(author).any(|read| read.next == after_run)
-            || !start_point.is_native
-                && (start_point.cursor.is_partial
-                    || read.is_none() && start_point.cursor.horizon(author).is_some())
-                && start_point.cursor.latest(author).is_some_and(|read| read.next.run > after_run.run);
-        let is_cut = post.is_cut
-            && !was_crash_reported
-            && (was_listening
-                || read.is_some_and(|read| read.time > Timestamp::default())
+
+        let has_read_in_run = read_position.is_some_and(|read| read.time > Timestamp::default());
+        let cares_about_run = || {
+            was_listening
+                || has_read_in_run
                 || start_point.wants(&first)
-                || start_point.is_since_start(&first));
+                || start_point.is_since_start(&first)
+        };
+        let must_report_crash = post.is_cut
+            && !was_crash_reported(&self.cursor, start_point, author, post.place.run)
+            && cares_about_run();
+
         *unreported_offsets = unreported_offsets.saturating_sub(count);
+        // The report of a crash takes one offset of the log.
         *skipped_offsets = skipped_offsets.saturating_sub(u64::from(count) + u64::from(post.is_cut));
-        self.record_skipped(position, count, true);
-        // Up to two gaps follow: the counted lines, and then a gap of unknown size (0) for the crash.
-        for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
-            let position = if count == 0 { Position { next: after_run, ..position } } else { position };
-            self.cursor.advance(position, now);
-            // A post has no nickname if its author is muted.
-            if post.nick.is_some() {
-                queue.push_at(self.gap_before(post, count), Some(self.cursor.step_to(position, false)));
-            }
+        let is_gap = true;
+        self.record_skipped(position, count, is_gap);
+        if count > 0 {
+            self.pass_gap(post, count, position, now, queue);
+        }
+        if must_report_crash {
+            let after_run = Position { next: just_after_run(post.place.run), ..position };
+            self.pass_gap(post, UNKNOWN_COUNT, after_run, now, queue);
+        }
+    }
+
+    /// Moves the cursor over a gap to `position`, and reports the gap unless the post's author is muted.
+    fn pass_gap(&mut self, post: &Post, count: u32, position: Position, now: Timestamp, queue: &mut Queue) {
+        self.cursor.advance(position, now);
+        // A post has no nickname if its author is muted.
+        if post.nick.is_some() {
+            self.queue_gap(post, count, position, queue);
         }
     }
 
@@ -559,15 +586,15 @@ impl Feed {
         let Appended { post, is_late, offset, .. } = delivery.appended;
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
         let is_data = post.message.as_ref().is_some_and(|message| message.content.data().is_some());
-        follower.is_owed_retained |= follower.walk.is_some() && is_data;
-        let is_owed_retained = follower.is_owed_retained;
+        follower.needs_retained_pass |= follower.walk.is_some() && is_data;
+        let needs_retained_pass = follower.needs_retained_pass;
         if queue.is_broker() && *is_late && follower.start_point.wants(line) {
             delivery.push_envelope(None, queue);
         }
         if self.bookmark.is_none() && offset.is_some() {
             self.leave_out(line.end, delivery.now);
         }
-        if is_owed_retained {
+        if needs_retained_pass {
             self.fall_behind(delivery.mark);
         }
     }
@@ -576,7 +603,7 @@ impl Feed {
     fn fall_behind(&mut self, offset: u64) {
         if self.bookmark.is_none() {
             self.bookmark = Some(offset);
-            self.first_offset = offset;
+            self.behind_since_offset = offset;
         }
     }
 
@@ -608,7 +635,8 @@ impl Feed {
         let step_to = |end: Position| Some(self.cursor.step_to(end, is_late));
         match &post.message {
             _ if queue.is_broker() => delivery.push_envelope(step_to(end), queue),
-            _ if self.withholds(delivery) => {}
+            _ if self.is_withheld_as_outdated(delivery) => {}
+            // A batch stays whole only if its first line is unread, and so all its lines are.
             Some(message) if queue.wants_batches && is_unread(end.before(post.lines - 1)) => {
                 queue.push_at(event_of(message, post.origin), step_to(end));
             }
@@ -625,18 +653,20 @@ impl Feed {
     /// author's position does not move.
     fn queue_late_lines(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
         let post = &delivery.appended.post;
-        let is_withheld = self.withholds(delivery);
+        let is_withheld = self.is_withheld_as_outdated(delivery);
         let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
-        let mut read = |end: Position, lines| {
+        // Removes lines from the skipped ranges, and returns the cursor's step if they were listed there.
+        let mut mark_as_read = |end: Position, lines| {
             self.cursor.skipped.find(end)?;
             self.cursor.skipped.remove(end, lines);
-            Some(self.cursor.step_to(Position { mark: end.mark, ..latest }, true))
+            let is_late = true;
+            Some(self.cursor.step_to(Position { mark: end.mark, ..latest }, is_late))
         };
         if queue.is_broker() {
-            delivery.push_envelope(read(end, post.lines), queue);
+            delivery.push_envelope(mark_as_read(end, post.lines), queue);
         } else if !is_withheld {
             each_line(post, end, &mut |line, end| {
-                if let Some(step) = read(end, line.content.lines()) {
+                if let Some(step) = mark_as_read(end, line.content.lines()) {
                     queue.push_at(event_of(line, post.origin), Some(step));
                 }
             });
@@ -646,7 +676,7 @@ impl Feed {
 
     /// Whether to withhold a retained message that has been replaced. All followers of retained messages must
     /// get the same final value.
-    fn withholds(&self, delivery: &Delivery<'_>) -> bool {
+    fn is_withheld_as_outdated(&self, delivery: &Delivery<'_>) -> bool {
         self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
     }
 
@@ -654,18 +684,24 @@ impl Feed {
     fn is_late(&self, end: Position, Delivery { appended, may_precede, .. }: &Delivery<'_>) -> bool {
         // After a power cut with a wrong clock, timestamps can go back by hours. For a live line, the node's
         // own order is more reliable.
-        let is_in_order =
-            (self.bookmark.is_none() || end.next.run != 0) && !appended.is_late && appended.post.is_live();
-        let is_later = |read: &Position| {
+        let is_numbered = end.next.run != 0;
+        let arrived_in_order = !appended.is_late && appended.post.is_live();
+        let trusts_arrival_order = (self.bookmark.is_none() || is_numbered) && arrived_in_order;
+        let is_in_later_run = |read: &Position| {
             let is_dated_later = read.time > end.time && read.time < end.time.ahead(CLOCK_SET_BACK);
-            may_precede(end.author, end.next.run, read.next.run).unwrap_or(is_dated_later && !is_in_order)
+            // Timestamps decide only if the node has forgotten the order of the two runs.
+            may_precede(end.author, end.next.run, read.next.run)
+                .unwrap_or(is_dated_later && !trusts_arrival_order)
         };
-        let is_other_run = |read: &&Position| {
-            read.next.number > 0 && read.time > Timestamp::default() && !read.next.shares_run(end.next)
+        let was_read_in_other_run = |read: &&Position| {
+            let has_read_lines = read.next.number > 0 && read.time > Timestamp::default();
+            has_read_lines && !read.next.shares_run(end.next)
         };
         // The cursor may have lost its position in the later run.
-        appended.is_late && self.cursor.horizon(end.author).is_some()
-            || self.cursor.of_author(end.author).filter(is_other_run).any(is_later)
+        if appended.is_late && self.cursor.horizon(end.author).is_some() {
+            return true;
+        }
+        self.cursor.of_author(end.author).filter(was_read_in_other_run).any(is_in_later_run)
     }
 
     /// Returns the number of the reader's next line in the run of `line`, if the cursor has a position there.
@@ -676,8 +712,8 @@ impl Feed {
         self.cursor.position(line.author, line.next.run).map(|read| read.next.number)
     }
 
-    /// Returns the number of lines that a post adds to [`Self::owed_count`].
-    fn owed_lines(&self, post: &Post, queue: &Queue) -> u32 {
+    /// Returns the number of lines that a post adds to [`Self::undelivered_count`].
+    fn countable_lines(&self, post: &Post, queue: &Queue) -> u32 {
         let is_counted = if self.is_follower() {
             post.place.run == 0 && post.message.is_some()
         } else {
@@ -686,6 +722,29 @@ impl Feed {
         };
         if is_counted { post.lines } else { 0 }
     }
+}
+
+/// Returns the sequence number with which a cursor records that the crash of a run was reported to the
+/// reader: line 0 of the run with the next ID.
+fn just_after_run(run: u64) -> SequenceNumber {
+    SequenceNumber { run: run.wrapping_add(1), number: 0 }
+}
+
+/// Whether a follower with this cursor has been notified that a crash has cut a run short.
+fn was_crash_reported(cursor: &Cursor, start_point: &StartPoint, author: Author, run: u64) -> bool {
+    let after_run = just_after_run(run);
+    if cursor.of_author(author).any(|read| read.next == after_run) {
+        return true;
+    }
+    if start_point.is_native {
+        return false;
+    }
+    // A cursor from another node may have lost that position. A position in a later run then counts, too.
+    let initial_cursor = &start_point.cursor;
+    let may_have_evicted_run =
+        cursor.position(author, run).is_none() && initial_cursor.horizon(author).is_some();
+    let may_have_lost_position = initial_cursor.is_partial || may_have_evicted_run;
+    may_have_lost_position && initial_cursor.latest(author).is_some_and(|read| read.next.run > after_run.run)
 }
 
 /// Describes the first line of a post's run. `offset` is where in the log the node missed that line, if it did.

@@ -42,12 +42,12 @@ pub(super) enum Prepared {
 impl Handle {
     /// Returns the maximum size of a payload that this node publishes or fetches. This does not wait for the node.
     pub(crate) fn largest_value(&self) -> usize {
-        if features::HAS_LARGE { self.largest_body.max(TEXT_BYTES) } else { TEXT_BYTES }
+        if features::HAS_LARGE { self.max_body_bytes.max(TEXT_BYTES) } else { TEXT_BYTES }
     }
 
     /// Sets the maximum size of a body that the node holds, in bytes.
     pub(crate) fn with_largest_body(self, largest_body: usize) -> Self {
-        Handle { largest_body, ..self }
+        Handle { max_body_bytes: largest_body, ..self }
     }
 
     /// Waits until the node has the body of a large payload. This neither blocks nor waits for other commands.
@@ -56,7 +56,8 @@ impl Handle {
     /// [`Refusal::TooLarge`] if the body exceeds this node's budget, and [`Refusal::NoBody`] if no reachable
     /// member has it.
     pub(crate) fn body(&self, room: Room, large: &Large) -> BoxFuture<'static, Result<Body, Refusal>> {
-        self.find_body(room, large, true)
+        let may_fetch = true;
+        self.find_body(room, large, may_fetch)
     }
 
     /// Like [`Self::body`], but unless `may_fetch`, fails at once if the node lacks the body.
@@ -73,7 +74,7 @@ impl Handle {
         let node = self.clone();
         let key = large.key;
         let command = BodyCommand::Get(room, large.clone(), may_fetch);
-        Box::pin(async move { Ok(Body { key, ..node.ask_bodies(command).await? }) })
+        Box::pin(async move { Ok(Body { key, ..node.request_body(command).await? }) })
     }
 
     /// Does the client's part of a command that needs preparation, and returns what remains for the node.
@@ -99,7 +100,7 @@ impl Handle {
     ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let found = loop {
-                match (self.ask_node(Command::Revise(request.clone())).await, &request.name) {
+                match (self.request_unprepared(Command::Revise(request.clone())).await, &request.name) {
                     (Ok(Answer::Found(found)), _) => break found,
                     // No message has the whole word, so search again for any part of a text.
                     (Err(Refusal::NoSuchMessage(..)), MessageSelector::Word(word, phrase)) => {
@@ -110,7 +111,7 @@ impl Handle {
                 }
             };
             let original = request.found.insert(found).message.words();
-            let answer = self.ask_node(mode.apply(Command::Revise(request))).await?.into();
+            let answer = self.request_unprepared(mode.apply(Command::Revise(request))).await?.into();
             Ok(Prepared::Answered(Answer::Revised { answer, original }.into()))
         })
     }
@@ -123,7 +124,7 @@ impl Handle {
     ) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
         Box::pin(async move {
             let Prepared::Held(room, body, data) = self.hold_as_body(command).await? else { return Ok(None) };
-            self.ask_bodies(BodyCommand::Store(room, body.clone())).await?;
+            self.request_body(BodyCommand::Store(room, body.clone())).await?;
             Ok(Some((body, data)))
         })
     }
@@ -140,14 +141,14 @@ impl Handle {
                 other => return Ok(Prepared::Command(other)),
             };
             let size = data.bytes.len();
-            let most = self.largest_body;
+            let most = self.max_body_bytes;
             // An empty payload has no body, and deletes a retained message.
             if size == 0 || data.is_large() {
                 return Ok(Prepared::Command(Command::Send { room, content: Content::Data(data) }));
             }
             if size > most {
                 // `Refused` only counts the rejection. It has no answer, so the result is always an error.
-                let _ = self.ask_bodies(BodyCommand::Refused).await;
+                let _ = self.request_body(BodyCommand::Refused).await;
                 return Err(Refusal::TooLarge { size, most });
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
@@ -155,13 +156,16 @@ impl Handle {
             }
             // Wait for this client's earlier commands, which may join the room that is looked up below. The
             // node answers `WhoAmI` after them, and the answer itself is not needed.
-            self.ask_node(Command::WhoAmI).await?;
+            self.request_unprepared(Command::WhoAmI).await?;
             if room.is_none() {
                 self.check_default()?;
             }
             let (room, is_private) =
                 self.room(room.as_ref()).ok_or_else(|| room.map_or(Refusal::NoRoom, Refusal::NotInRoom))?;
-            if features::PRIVATE.is_built && !is_private && data.series.is_empty() {
+            // A payload for a public room is searched for secrets, unless it comes from the MQTT server,
+            // whose messages form a series.
+            let checks_for_secrets = !is_private && data.series.is_empty();
+            if features::PRIVATE.is_built && checks_for_secrets {
                 reject_recovery_code(&data.bytes).await?;
             }
             let key = if is_private { Some(cipher::key()?) } else { None };
@@ -172,7 +176,7 @@ impl Handle {
                 let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
                 // Refuse to leak an invitation, as for small payloads. One that spans two pieces is not
                 // detected.
-                if !is_private && data.series.is_empty() && Invitation::has_secret(text) {
+                if checks_for_secrets && Invitation::has_secret(text) {
                     return Err(Refusal::Publish(
                         "it has an invitation to a private room, and this room is public".into(),
                     ));
@@ -183,15 +187,15 @@ impl Handle {
             }
             let large = Large { size, hash: sha256(&hashes), media_type, name, key };
             let body = Body { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
-            let subject = if data.is_retained { data.subject.hash() } else { 0 };
+            let subject_hash = if data.is_retained { data.subject.hash() } else { 0 };
             data.bytes = large.to_bytes();
-            let body = self.ask_bodies(BodyCommand::Hold(room.clone(), body, subject)).await?;
+            let body = self.request_body(BodyCommand::Hold(room.clone(), body, subject_hash)).await?;
             Ok(Prepared::Held(room, Body { key, ..body }, data))
         })
     }
 
     /// Sends a command straight to the node, without preparing it, and waits for the answer.
-    async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
+    async fn request_unprepared(&self, command: Command) -> Result<Answer, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
         let (command, mode) = command.take_mode();
         self.requests.send(command, mode, answer).await?;

@@ -22,6 +22,9 @@ use crate::{
     engine::limits::FEED_BYTES,
 };
 
+/// Capacity that an emptied queue keeps, so that ordinary traffic does not make it grow again.
+const IDLE_CAPACITY: usize = 64;
+
 /// Whether the node waits for a reader before it ends.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum ShutdownWait {
@@ -60,9 +63,9 @@ pub(crate) struct Queue {
     /// The room to which the reader listens, if it listens to only one.
     pub(super) room: Option<Room>,
     /// Whether the reader also receives the messages of its own client.
-    pub(super) wants_own: bool,
+    pub(super) wants_own_messages: bool,
     /// Whether the reader skips earlier messages.
-    pub(super) is_live: bool,
+    pub(super) skips_earlier: bool,
     /// Whether the reader wants all earlier messages, and not only the latest.
     pub(super) wants_all_earlier: bool,
     /// Whether the reader unpacks batches itself. Other readers receive one event for each message.
@@ -74,7 +77,7 @@ pub(crate) struct Queue {
     /// Whether the node waits for this reader before it stops.
     pub(super) shutdown_wait: ShutdownWait,
     /// Whether an earlier message has been appended in `room` since the reader last asked.
-    pub(super) has_earlier: bool,
+    pub(super) has_new_earlier_message: bool,
     /// The MQTT server's request that the node has yet to take.
     pub(super) log_request: Option<Box<LogRequest>>,
     /// Wakes the node for such a request.
@@ -85,7 +88,7 @@ pub(crate) struct Queue {
     /// Sum of [`size`] over `events`.
     pub(super) bytes: usize,
     /// The limit of `bytes`.
-    pub(super) limit: usize,
+    pub(super) max_bytes: usize,
     /// The number of events dropped since the last queued one. It is reported after that event.
     pub(super) missed: usize,
     /// The total number of dropped events.
@@ -93,46 +96,56 @@ pub(crate) struct Queue {
     /// Wakes the reader when there is an event.
     pub(super) waker: Option<Waker>,
     /// Whether the stream is closed, so that no more events will be queued.
-    pub(super) closed: bool,
+    pub(super) is_closed: bool,
 }
 
 impl Queue {
     /// Whether the reader wants a post of a room that it does not follow.
     pub(super) fn wants(&self, post: &Post) -> bool {
-        post.message
-            .as_ref()
-            .is_some_and(|message| !self.wants_only_chat || message.content.is_conversation())
-            && self.filter.is_none()
-            && !self.is_broker()
-            && match post.origin {
-                Origin::Gossip | Origin::Recovered => true,
-                Origin::Earlier => self.wants_all_earlier && !self.is_live,
-                Origin::Client(client) => self.wants_own || client != self.client,
-                Origin::Configuration => false,
-            }
+        let Some(message) = &post.message else { return false };
+        if self.wants_only_chat && !message.content.is_conversation() {
+            return false;
+        }
+        // These readers get messages only from the rooms that they follow.
+        if self.filter.is_some() || self.is_broker() {
+            return false;
+        }
+        match post.origin {
+            Origin::Gossip | Origin::Recovered => true,
+            Origin::Earlier => self.wants_all_earlier && !self.skips_earlier,
+            Origin::Client(client) => self.wants_own_messages || client != self.client,
+            Origin::Configuration => false,
+        }
     }
 
     /// Whether a post fits into 7/8 of the queue. The rest is reserved for events that cannot be recovered
     /// from the history. An empty queue takes any post, and a queue with unreported drops takes none.
     pub(super) fn has_space_for(&self, post: &Post) -> bool {
-        let size = post.message.as_ref().map_or(0, |message| message.content.size());
-        let events = if self.wants_batches { 1 } else { post.lines as usize };
-        let count = self.events.len() + events;
-        let bytes = self.bytes + size;
-        self.missed == 0
-            && count <= limits::EVENTS / 8 * 7
-            && bytes + events * 2 * size_of::<Event>() <= self.limit / 8 * 7
-            || self.missed == 0 && self.events.is_empty()
+        if self.missed > 0 {
+            return false;
+        }
+        let content_bytes = post.message.as_ref().map_or(0, |message| message.content.size());
+        let new_events = if self.wants_batches { 1 } else { post.lines as usize };
+        let fits_count = self.events.len() + new_events <= limits::EVENTS / 8 * 7;
+        // Each event counts twice, because a follower's event is wrapped in an `Event::At`.
+        let fits_bytes =
+            || self.bytes + content_bytes + new_events * 2 * size_of::<Event>() <= self.max_bytes / 8 * 7;
+        (fits_count && fits_bytes()) || self.events.is_empty()
     }
 
     /// Whether the node should stop filling the queue from the history for now.
     pub(crate) fn is_filled(&self) -> bool {
-        self.missed > 0 || self.bytes >= FEED_BYTES.min(self.limit / 2)
+        self.missed > 0 || self.bytes >= self.refill_target()
+    }
+
+    /// Returns the size in bytes up to which the node fills the queue from the history.
+    fn refill_target(&self) -> usize {
+        FEED_BYTES.min(self.max_bytes / 2)
     }
 
     /// Whether the queue has drained enough for the node to fill it from the history again.
     pub(super) fn needs_refill(&self) -> bool {
-        self.missed == 0 && self.bytes < FEED_BYTES.min(self.limit / 2) / 2
+        self.missed == 0 && self.bytes < self.refill_target() / 2
     }
 
     /// Queues an event for a reader that follows a room, with the update of the reader's cursor.
@@ -152,8 +165,9 @@ impl Queue {
             return;
         }
         let size = size(event);
-        // After a dropped event all events are dropped until the queue is empty, so that there is only one gap.
-        if self.events.len() >= limits::EVENTS || self.bytes + size > self.limit || self.missed > 0 {
+        let is_full = self.events.len() >= limits::EVENTS || self.bytes + size > self.max_bytes;
+        // After a dropped event all events are dropped until the queue is empty, to leave only one gap.
+        if is_full || self.missed > 0 {
             return self.miss(1);
         }
         self.bytes += size;
@@ -167,7 +181,7 @@ impl Queue {
             return Some(Item::Event(event));
         }
         // Releases the memory that a burst needed.
-        self.events.shrink_to(64);
+        self.events.shrink_to(IDLE_CAPACITY);
         (self.missed > 0).then(|| Item::Missed(std::mem::take(&mut self.missed)))
     }
 
@@ -178,7 +192,7 @@ impl Queue {
 
 /// Returns the approximate size of an event in bytes.
 pub(super) fn size(event: &Event) -> usize {
-    let text = match event {
+    let heap_bytes = match event {
         Event::Message(message) | Event::Said(message) | Event::Data(message) => message.content.size(),
         Event::History(messages) => {
             messages.iter().map(|message| size_of_val(message) + message.content.size()).sum()
@@ -197,5 +211,5 @@ pub(super) fn size(event: &Event) -> usize {
         Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),
         _ => 0,
     };
-    size_of::<Event>() + text
+    size_of::<Event>() + heap_bytes
 }

@@ -143,9 +143,11 @@ impl Requests {
         }
         loop {
             let request = self.requests.recv().await.ok()?;
-            let is_behind = |client: u32| self.waiting.iter().any(|other| other.client() == client);
-            let must_wait = request.client() == self.latest_sender || request.is_message();
-            if !(is_blocked && must_wait || is_behind(request.client())) {
+            let is_affected_by_block = request.client() == self.latest_sender || request.is_message();
+            // The requests of one client stay in order.
+            let has_earlier_waiting = || self.waiting.iter().any(|other| other.client() == request.client());
+            let must_wait = (is_blocked && is_affected_by_block) || has_earlier_waiting();
+            if !must_wait {
                 return Some(self.record_sender(request));
             }
             self.waiting.push_back(request);

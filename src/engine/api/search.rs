@@ -25,7 +25,7 @@ pub(crate) struct Search {
     /// Maximum number of hits.
     limit: usize,
     /// The size of the hits' contents.
-    bytes: usize,
+    hit_bytes: usize,
     /// Whether another hit was found for which the answer has no space.
     pub(super) is_full: bool,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Bookmark {
 
 impl Search {
     pub(crate) fn new(room: Option<Room>, words: Words, start: Bookmark, limit: usize) -> Self {
-        Search { room, words, next: Some(start), hits: Vec::new(), limit, bytes: 0, is_full: false }
+        Search { room, words, next: Some(start), hits: Vec::new(), limit, hit_bytes: 0, is_full: false }
     }
 
     /// Adds a message to the hits if its text or file name has the words. Returns whether the scan should go
@@ -53,9 +53,9 @@ impl Search {
         if line.is_deleted() || !self.words.are_in(text.as_bytes()) {
             return true;
         }
-        self.is_full = self.hits.len() >= self.limit || self.bytes >= SEARCH_HIT_BYTES;
+        self.is_full = self.hits.len() >= self.limit || self.hit_bytes >= SEARCH_HIT_BYTES;
         if !self.is_full {
-            self.bytes += line.content.size();
+            self.hit_bytes += line.content.size();
             self.hits.push(line);
         }
         !self.is_full

@@ -8,6 +8,10 @@
 //! A *follower* is a reader with a *cursor*, which records how far it has read. A *run* is the lines that an
 //! author has numbered since one start, and the cursor has a *position* for each run. The room's *log* has
 //! the lines in this node's order of delivery, each at an *offset*.
+//!
+//! Two moments must not be confused. A reader's *beginning* is when it first followed this node, by the
+//! node's steady clock. Its *start* is the wall-clock time from which it wants messages, which lies before
+//! the beginning if the reader has asked for earlier messages.
 
 use super::Start;
 use crate::base::model::{
@@ -71,7 +75,8 @@ impl StartPoint {
     /// Creates the start point. `length_of` maps the ID of a start of this node to the length of the log, either
     /// now or when that start ended.
     pub(crate) fn new(start: Start, present: Present, length_of: &dyn Fn(u64) -> Option<u64>) -> Self {
-        StartPoint::with_late_choice(start, false, present, length_of)
+        let wants_late = false;
+        StartPoint::with_late_choice(start, wants_late, present, length_of)
     }
 
     /// Like `new`. With `wants_late`, the reader also wants lines that arrive after it has passed their
@@ -96,6 +101,7 @@ impl StartPoint {
         }
         let log = present.mark.log;
         let end_offset = is_from_now.then_some(present.mark.offset);
+        // The furthest mark in a log that this node knows, or else the log's end for a reader from now on.
         let read_offset = cursor
             .marks
             .iter()
@@ -104,14 +110,16 @@ impl StartPoint {
             .or(end_offset);
         // The upper half of a log's ID stays the same across restarts, so this keeps the cursor's beginning
         // only if it was recorded at this node.
+        let is_of_this_node = |beginning: &Beginning| beginning.log >> 32 == log >> 32;
         let local_beginning =
-            cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read_offset.is_some());
+            if read_offset.is_some() { cursor.beginning.filter(is_of_this_node) } else { None };
         let beginning =
             local_beginning.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
         let restart_offset =
             if beginning.log == log { u64::MAX } else { length_of(beginning.log).unwrap_or(0) };
         let offset = read_offset.unwrap_or(0);
         cursor.is_partial |= is_resumed && cursor.beginning.is_none();
+        // A cursor moves its `start` only when it evicts a position.
         cursor.has_forgotten = cursor.start > beginning.start;
         cursor.beginning = Some(beginning);
         cursor.marks = vec![Mark { log, offset }];
@@ -135,7 +143,9 @@ impl StartPoint {
 
     /// Whether the reader had begun when an unread offset was appended.
     pub(super) fn had_begun_at(&self, offset: u64) -> bool {
-        self.is_native || self.beginning.steady < self.present.steady || offset >= self.present.mark.offset
+        let began_earlier = self.is_native || self.beginning.steady < self.present.steady;
+        let was_appended_since = offset >= self.present.mark.offset;
+        began_earlier || was_appended_since
     }
 
     /// Whether the reader was already following when a line that it wants was written.
@@ -162,17 +172,18 @@ impl StartPoint {
     /// Whether a line was unread when the reader began, judged only by positions, marks and clocks.
     fn wants_above_floor(&self, line: &LineInfo) -> bool {
         let LineInfo { end, written, offset, .. } = *line;
-        // `is_new`: the line may have been written after the reader began. `is_live` is stronger: it
-        // certainly was, or it has reached this node since this start point was created, and not as history.
-        // `is_after_mark`: the line is new, and lies beyond what the reader has read of this node's log.
-        let is_new = written.at >= self.beginning.steady
-            || offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
-        let is_live = written.is_exact && written.at >= self.beginning.steady
-            || offset.is_some_and(|(offset, origin)| {
-                origin != Origin::Earlier && offset >= self.present.mark.offset
-            });
-        let is_after_mark =
-            is_new && self.is_native && offset.is_some_and(|(offset, _)| offset >= self.offset);
+        // `written.at` is the latest possible time, so it is proof only if it is exact.
+        let is_dated_after_beginning = written.at >= self.beginning.steady;
+        let follows_restart = offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
+        let may_be_new = is_dated_after_beginning || follows_restart;
+        // Whether the line has reached this node since this start point was created, and not as history.
+        let has_arrived_live = offset
+            .is_some_and(|(offset, origin)| origin != Origin::Earlier && offset >= self.present.mark.offset);
+        let is_certainly_new = (written.is_exact && is_dated_after_beginning) || has_arrived_live;
+        // Whether the line lies beyond what the reader has read of this node's log.
+        let is_after_mark = self.is_native && offset.is_some_and(|(offset, _)| offset >= self.offset);
+        let is_unread_by_log = is_certainly_new || (may_be_new && is_after_mark);
+        let is_numbered = end.next.run != 0;
         // Timestamps decide only for an author that does not number its lines (run 0), and for runs that the
         // cursor may have forgotten. `horizon` is the author's earliest position, if the cursor may have
         // dropped earlier ones.
@@ -180,23 +191,23 @@ impl StartPoint {
             0 => self.cursor.latest(end.author),
             _ => self.cursor.horizon(end.author),
         };
-        let is_later = |read: &Position| read.time > Timestamp::default() && end.time > read.time;
+        let precedes_line = |read: &Position| read.time > Timestamp::default() && end.time > read.time;
         match (self.cursor.position(end.author, end.next.run), reference_position) {
-            (Some(read), _) if end.next.run != 0 => end.next.number > read.next.number,
-            (Some(read), _) if read.time == end.time => end.next.number > read.next.number,
-            _ if (is_live || is_after_mark) && end.next.run != 0 => true,
+            // Numbers decide within a run, and within one envelope of unnumbered lines.
+            (Some(read), _) if is_numbered || read.time == end.time => end.next.number > read.next.number,
+            _ if is_unread_by_log && is_numbered => true,
             (_, Some(read)) if end.time > read.time => true,
             (_, Some(read)) => {
                 // By its timestamp, the line precedes what the reader has read. It can be unread only if the
                 // author's clock has been set back since.
                 let is_set_back = self.author_time(end.time, written).ahead(CLOCK_SET_BACK) < read.time;
-                is_set_back
-                    && (is_new || (written.is_exact || !written.is_dated) && self.is_since_start(line))
+                let has_usable_age = written.is_exact || !written.is_dated;
+                is_set_back && (may_be_new || (has_usable_age && self.is_since_start(line)))
             }
             (_, None) => {
-                is_live
-                    || is_new
-                    || self.cursor.of_author(end.author).any(is_later)
+                is_certainly_new
+                    || may_be_new
+                    || self.cursor.of_author(end.author).any(precedes_line)
                     || self.is_since_start(line)
             }
         }
@@ -208,10 +219,16 @@ impl StartPoint {
         let read = self.cursor.position(first.end.author, first.end.next.run);
         // Even correct clocks differ a little, so a cursor from another node is also owed a run that seems to
         // have begun just before the cursor did.
-        let is_close = Timestamp::from_ms(first.shown_ms).is_near(self.beginning.start, CLOCKS_AGREE);
-        let is_foreign = self.is_resumed && !self.is_native && self.cursor.latest(first.end.author).is_none();
-        let is_owed = self.wants_above_floor(first) || is_foreign && is_close;
-        read.map(|read| read.next.number).or(is_owed.then(|| self.cursor.floor(first.end)))
+        let began_near_start = Timestamp::from_ms(first.shown_ms).is_near(self.beginning.start, CLOCKS_AGREE);
+        let is_from_other_node = self.is_resumed && !self.is_native;
+        let is_unknown_author = self.cursor.latest(first.end.author).is_none();
+        let is_owed_whole_run =
+            self.wants_above_floor(first) || (is_from_other_node && is_unknown_author && began_near_start);
+        match read {
+            Some(read) => Some(read.next.number),
+            None if is_owed_whole_run => Some(self.cursor.floor(first.end)),
+            None => None,
+        }
     }
 
     /// Whether a line was written since the reader began, judged by its age or by one of the clocks.
@@ -226,11 +243,18 @@ impl StartPoint {
         let shown = Timestamp::from_ms(*shown_ms);
         // The line's age counts if it is exact. An inexact age counts only if the line's displayed time is
         // not trusted (`is_dated`), and either the reader has resumed or that time is implausible.
-        let has_age = written.is_exact || !written.is_dated && (self.is_resumed || !shown.is_plausible());
+        let may_use_inexact_age = !written.is_dated && (self.is_resumed || !shown.is_plausible());
+        let has_usable_age = written.is_exact || may_use_inexact_age;
         // If the start is still in the future by the author's clock, that clock cannot show what preceded it.
-        let is_young = self.is_resumed && start > self.author_time(shown, *written).ahead(CLOCKS_AGREE)
-            || written.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE)));
-        !self.is_from_now && (shown > start || has_age && is_young)
+        let is_author_clock_behind =
+            self.is_resumed && start > self.author_time(shown, *written).ahead(CLOCKS_AGREE);
+        // By this node's clock, the line has to be later than the start, and clearly later than it is shown.
+        let is_after_start_by_age =
+            is_author_clock_behind || written.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE)));
+        if self.is_from_now {
+            return false;
+        }
+        shown > start || (has_usable_age && is_after_start_by_age)
     }
 
     /// Returns what the author's clock showed when this start point was created, given a line's `time`.

@@ -218,7 +218,7 @@ impl Handle {
 
     /// Sends a command about the body of a large payload (the bytes that do not fit into its message), and
     /// returns that body.
-    pub(super) async fn ask_bodies(&self, command: BodyCommand) -> Result<Body, Refusal> {
+    pub(super) async fn request_body(&self, command: BodyCommand) -> Result<Body, Refusal> {
         let request = |answer| InternalRequest::Body(command, SendMode::default(), answer);
         answer!(self.ask_internal(request).await, Answer::Body(body) => body)
     }

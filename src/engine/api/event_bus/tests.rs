@@ -103,5 +103,5 @@ fn the_queue_of_a_dropped_reader_is_removed() {
     let bus = EventBus::default();
     drop(bus.subscribe(limits::EVENT_BYTES, 0));
     bus.emit(trouble("x"));
-    assert!(bus.0.lock().queues.is_empty());
+    assert!(bus.0.lock().subscribers.is_empty());
 }
