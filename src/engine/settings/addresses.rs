@@ -82,8 +82,8 @@ pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
 /// `connect` use this check.
 pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
     let is_before_circuit = |part: &Protocol<'_>| *part != Protocol::P2pCircuit;
-    let first: Multiaddr = addr.iter().take_while(is_before_circuit).collect();
-    check_direct(&first)?;
+    let first_hop: Multiaddr = addr.iter().take_while(is_before_circuit).collect();
+    check_direct(&first_hop)?;
     let mut parts = addr.iter().skip_while(is_before_circuit);
     match (parts.next(), parts.next(), parts.next()) {
         (None, ..) => Ok(()),

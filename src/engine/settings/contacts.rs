@@ -102,9 +102,10 @@ impl ContactList {
         {
             // A last line without a line end may be truncated. If it grants to `room NAME`, it may then name
             // the wrong room, so it is skipped. Any other line is complete if it can be parsed.
-            let is_read =
-                !(number == last_line_number && line.contains(" room ")) && list.add_line(line).is_some();
-            let why = match (is_read, number == last_line_number) {
+            let lacks_line_end = number == last_line_number;
+            let may_name_wrong_room = lacks_line_end && line.contains(" room ");
+            let is_added = !may_name_wrong_room && list.add_line(line).is_some();
+            let why = match (is_added, lacks_line_end) {
                 (true, false) => continue,
                 (true, true) => "has no line end, so the file may be cut short",
                 (false, true) => "has no line end, and is left out",

@@ -25,24 +25,27 @@ pub struct GranteeError(String);
 /// Splits a rule `[WHAT from] GRANTEE [to DIR]` into its three parts. `WHAT` is a port or a file size, as in
 /// `22 from PEER`, and is empty if it is left out. The word `to` counts only if the directory after it begins
 /// with `/`, `~` or `$`.
+///
+/// For example, `100M from room family to /srv` yields `100M`, `room family` and `/srv`.
 pub(crate) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
     let mut what = "";
-    let mut from = 0;
-    let mut at = 0;
+    let mut grantee_start = 0;
+    let mut piece_end = 0;
     for piece in rule.split_inclusive(char::is_whitespace) {
         let word = piece.trim_end().to_ascii_lowercase();
-        let before = at;
-        at += piece.len();
-        let rest = rule[at..].trim_start();
+        let piece_start = piece_end;
+        piece_end += piece.len();
+        let rest = rule[piece_end..].trim_start();
         if word == "to" && rest.trim_start_matches(spelling::is_quote).starts_with(['/', '~', '$']) {
-            return (what, rule[from..before].trim(), Some(rest));
+            return (what, rule[grantee_start..piece_start].trim(), Some(rest));
         }
-        if from == 0 && word.ends_with("from") && !rest.is_empty() {
-            what = rule[..before + word.len() - "from".len()].trim();
-            from = at;
+        // Only the first `from` counts. It may follow `WHAT` without a space.
+        if grantee_start == 0 && word.ends_with("from") && !rest.is_empty() {
+            what = rule[..piece_start + word.len() - "from".len()].trim();
+            grantee_start = piece_end;
         }
     }
-    (what, rule[from..].trim(), None)
+    (what, rule[grantee_start..].trim(), None)
 }
 
 impl FromStr for Grantee {

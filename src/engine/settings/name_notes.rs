@@ -44,10 +44,10 @@ impl NameNotes {
         let Some(Ok(keys_file)) = config.private_rooms.as_ref().map(path::absolute) else {
             return Self::default();
         };
-        let is_in = |dir: &Path| keys_file == dir.join("private-rooms");
+        let has_keys_in = |dir: &Path| keys_file == dir.join("private-rooms");
         // Commands look in these directories anyway, so a node there needs no note in the home directory.
-        let is_in_searched_dir = home_state_dir().is_some_and(|dir| is_in(&dir))
-            || SERVICE_STATE_DIRS.iter().any(|dir| is_in(dir.as_ref()));
+        let is_in_searched_dir = home_state_dir().is_some_and(|dir| has_keys_in(&dir))
+            || SERVICE_STATE_DIRS.iter().any(|dir| has_keys_in(dir.as_ref()));
         // All of a user's notes share one directory, so each is named by a hash of its key file's path.
         let name = base64::encode_url(&sha256(keys_file.as_os_str().as_bytes()));
         let in_home = match Self::dir() {
@@ -64,12 +64,13 @@ impl NameNotes {
             }
             ControlSocket::Off => None,
         };
-        let usual = usual_state_dir().filter(|dir| config.source.leaves_state_to_user && !is_in(dir));
+        let former_state_dir =
+            usual_state_dir().filter(|dir| config.source.leaves_state_to_user && !has_keys_in(dir));
         NameNotes {
             in_home,
             link_target: would_outlast_state.then(|| Self::beside(&keys_file)),
             beside_socket,
-            inherited: usual.map(|dir| Self::beside(&dir.join("private-rooms"))),
+            inherited: former_state_dir.map(|dir| Self::beside(&dir.join("private-rooms"))),
         }
     }
 

@@ -37,10 +37,17 @@ impl WebHost {
                 && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         };
         let name = match name.strip_prefix('[') {
-            Some(rest) => format!("[{}]", IpAddr::V6(rest.strip_suffix(']')?.parse::<Ipv6Addr>().ok()?)),
-            None => name.split('.').all(is_label).then(|| name.into())?,
+            Some(rest) => {
+                let ip: Ipv6Addr = rest.strip_suffix(']')?.parse().ok()?;
+                format!("[{}]", IpAddr::V6(ip))
+            }
+            None if name.split('.').all(is_label) => name.into(),
+            None => return None,
         };
-        (port != Some(0)).then_some(WebHost { name, is_https: default_port == Some(443), port })
+        if port == Some(0) {
+            return None;
+        }
+        Some(WebHost { name, is_https: default_port == Some(443), port })
     }
 }
 

@@ -53,9 +53,9 @@ pub(crate) fn web_origins(values: &[String]) -> Result<Vec<String>, ConfigError>
         let origin = spelling::keyword(value);
         let origin = origin.strip_suffix('/').unwrap_or(&origin);
         let host = origin.strip_prefix("https://").or(origin.strip_prefix("http://")).unwrap_or_default();
-        if host.is_empty()
-            || !host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte))
-        {
+        let has_valid_characters =
+            host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
+        if host.is_empty() || !has_valid_characters {
             let why = format!("'{value}' is not the origin of a site; write it like https://example.org");
             // Despite its name, `Grant` is the general error for any option's value.
             return Err(ConfigError::Grant { option: "allow-origin", why });

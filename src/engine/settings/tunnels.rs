@@ -129,7 +129,8 @@ impl Port {
         let ends: [Port; 2] = [local.parse()?, remote.parse()?];
         let is_udp = ends[0].is_udp || ends[1].is_udp;
         // An address shows by a dot (IPv4), a bracket (IPv6) or the wildcard `*`.
-        Ok((ends.map(|end| Port { is_udp, ..end }), !spelling::bare(local).contains(['.', '[', '*'])))
+        let has_local_address = spelling::bare(local).contains(['.', '[', '*']);
+        Ok((ends.map(|end| Port { is_udp, ..end }), !has_local_address))
     }
 }
 
@@ -152,9 +153,10 @@ impl FromStr for Port {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let word = spelling::keyword(text);
-        let udp = word.strip_suffix("/udp");
-        let addr = spelling::socket(udp.or(word.strip_suffix("/tcp")).unwrap_or(&word));
-        let port = addr.map(|addr| Port { addr, is_udp: udp.is_some() || word.starts_with("udp:") });
+        let without_udp = word.strip_suffix("/udp");
+        let is_udp = without_udp.is_some() || word.starts_with("udp:");
+        let without_protocol = without_udp.or(word.strip_suffix("/tcp")).unwrap_or(&word);
+        let port = spelling::socket(without_protocol).map(|addr| Port { addr, is_udp });
         port.ok_or_else(|| {
             format!("'{}' is not a port, as 22, 53/udp or 192.168.1.9:80", spelling::shortened(text))
         })

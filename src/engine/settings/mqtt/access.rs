@@ -108,7 +108,7 @@ impl MqttFiles {
             }
         }
         let users = access.users.clone();
-        mqtt_files.replace(Some(access));
+        mqtt_files.swap_pending(Some(access));
         Ok((mqtt_files, users))
     }
 
@@ -131,7 +131,7 @@ impl MqttFiles {
             }
         }
         self.hashes = new.hashes.clone();
-        self.replace(new.replace(None));
+        self.swap_pending(new.swap_pending(None));
         self.pending.server_waker.wake();
     }
 
@@ -139,11 +139,11 @@ impl MqttFiles {
     /// at the next reload.
     pub(crate) fn take(&self, cx: &Context<'_>) -> Option<MqttAccess> {
         self.pending.server_waker.register(cx.waker());
-        self.replace(None)
+        self.swap_pending(None)
     }
 
     /// Sets the content that waits for the server, and returns the content that waited before.
-    fn replace(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
+    fn swap_pending(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
         std::mem::replace(&mut *self.pending.access.lock(), access)
     }
 }
@@ -185,8 +185,10 @@ fn parse_users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), St
         if name.starts_with(is_quote) {
             print_error(&format!("'{path}', line {number}: the quotes are a part of the user name {name}"));
         }
+        // Further fields after another colon are ignored.
+        let hash = hash.split(':').next().unwrap_or(hash).trim();
         // The error must not quote the hash, which may be a password.
-        access.users.push(parse_user(name, hash.split(':').next().unwrap_or(hash).trim()).ok_or_else(|| {
+        access.users.push(parse_user(name, hash).ok_or_else(|| {
             format!(
                 "line {number} is not a user with a hash $6$, or $7$ of at most {} iterations; set the password of \
                  '{name}' again: mosquitto_passwd -H sha512-pbkdf2 '{path}' '{name}'",
@@ -203,11 +205,19 @@ fn parse_user(name: &str, hash: &str) -> Option<MqttUser> {
         Some(rest) => (MqttUser::SALTED_SHA512, rest),
         None => {
             let (count, rest) = hash.strip_prefix("$7$")?.split_once('$')?;
-            (NonZeroU32::new(count.parse().ok().filter(|count| *count <= limits::MQTT_ITERATIONS)?)?, rest)
+            let count: u32 = count.parse().ok()?;
+            if count > limits::MQTT_ITERATIONS {
+                return None;
+            }
+            (NonZeroU32::new(count)?, rest)
         }
     };
     let (salt, hash) = rest.split_once('$')?;
-    let hash = base64::decode(hash).filter(|hash| hash.len() == 64 && !name.is_empty())?;
+    let hash = base64::decode(hash)?;
+    // Both formats have a SHA-512, which has 64 bytes.
+    if hash.len() != 64 || name.is_empty() {
+        return None;
+    }
     Some(MqttUser { name: name.into(), iterations, salt: base64::decode(salt)?, hash })
 }
 
