@@ -34,14 +34,14 @@ pub(crate) enum NoKey {
 }
 
 /// Returns the node's key and its lock. The lock keeps a second node from using the same identity and files,
-/// in which case each node would lose half of its peers to the other. `patience` is the timeout for waiting
-/// until another node releases the lock.
+/// in which case each node would lose half of its peers to the other. The function waits up to
+/// `lock_timeout` for another node to release the lock.
 ///
 /// If the node falls back to a temporary identity, this clears `config.kept`, since the files belong to
 /// another identity.
 pub(crate) fn open_directory(
     config: &mut Config,
-    patience: Duration,
+    lock_timeout: Duration,
 ) -> Result<(Keypair, Option<fs::File>), NoKey> {
     // A disk can hang. While a `Watch` exists, a fault then names the disk, and a signal can still stop the
     // program. The loop queries each disk under a watch only to detect that, and discards the result.
@@ -76,7 +76,7 @@ pub(crate) fn open_directory(
     let _watch = watch(path);
     check_disk(path, config).map_err(NoKey::File)?;
     let loaded = identity::load_or_create_for(path, identity::generate, &config.faults);
-    match loaded.map(|key| (key, store::lock(path, patience))) {
+    match loaded.map(|key| (key, store::lock(path, lock_timeout))) {
         Ok((key, Ok(lock))) => {
             files::remove_leftovers(path);
             if let Some(kept) = &config.kept {
@@ -136,9 +136,9 @@ fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
         .any(|file| file.exists());
     let dir = dir_of(key);
     // The key's directory or its parent is empty, or both are missing.
-    let looks_unmounted =
-        !fs::read_dir(dir).or_else(|_| fs::read_dir(dir_of(dir))).is_ok_and(|mut all| all.next().is_some());
-    store::has_broken_link(key) || has_run && looks_unmounted
+    let listing = fs::read_dir(dir).or_else(|_| fs::read_dir(dir_of(dir)));
+    let looks_unmounted = !listing.is_ok_and(|mut entries| entries.next().is_some());
+    store::has_broken_link(key) || (has_run && looks_unmounted)
 }
 
 /// The key that identifies the fault of a node that runs with a temporary identity.

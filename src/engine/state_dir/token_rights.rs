@@ -50,22 +50,23 @@ const FILES_SINCE_0_3: [&str; 5] =
 /// the paths of the state files. `has_page` is whether the node serves the page, and so will create a missing
 /// token.
 pub(super) fn store_if_missing(kept: &Kept, has_page: bool, faults: &FaultList) {
-    let needs_write = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
-    if needs_write && let Err(e) = files::write_atomically(&path(kept), load(kept).text()) {
-        logs::info!("'{}' cannot be written: {e}; the next start tries again", path(kept).display());
+    let needs_write =
+        if store::exists(&kept.web_token) { !store::exists(&rights_file(kept)) } else { has_page };
+    if needs_write && let Err(e) = files::write_atomically(&rights_file(kept), load(kept).text()) {
+        logs::info!("'{}' cannot be written: {e}; the next start tries again", rights_file(kept).display());
     }
     // A file in the format of a later version does not count as damaged.
     let is_damaged = |bytes: Vec<u8>| bytes != load(kept).text() && !store::is_later(&bytes);
     if has_page
         && !needs_write
-        && store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)
+        && store::read(&rights_file(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)
     {
         let message = format!(
             "'{}' is damaged, so the node's page has the fewest permissions; delete '{}', and restart the node",
-            path(kept).display(),
+            rights_file(kept).display(),
             kept.web_token.display()
         );
-        faults!(faults, Kind::Damaged).begin(&path(kept).display(), message);
+        faults!(faults, Kind::Damaged).begin(&rights_file(kept).display(), message);
     }
 }
 
@@ -75,17 +76,17 @@ pub(crate) fn load(kept: &Kept) -> TokenRights {
     if !store::exists(&kept.web_token) {
         return TokenRights::Editing;
     }
-    if !store::exists(&path(kept)) {
-        let is_later = FILES_SINCE_0_3.iter().any(|name| store::exists(&kept.named(name)));
-        return if is_later { TokenRights::Granting } else { TokenRights::Limited };
+    if !store::exists(&rights_file(kept)) {
+        let has_run_since_0_3 = FILES_SINCE_0_3.iter().any(|name| store::exists(&kept.named(name)));
+        return if has_run_since_0_3 { TokenRights::Granting } else { TokenRights::Limited };
     }
     // A file that cannot be read gives the fewest permissions.
-    let bytes = store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).unwrap_or_default();
+    let bytes = store::read(&rights_file(kept), limits::WEB_TOKEN_FILE_BYTES).unwrap_or_default();
     let mut wider = [TokenRights::Granting, TokenRights::Editing].into_iter();
     wider.find(|rights| bytes == rights.text()).unwrap_or(TokenRights::Limited)
 }
 
 /// Returns the path of the file that stores the token's permissions.
-fn path(kept: &Kept) -> PathBuf {
+fn rights_file(kept: &Kept) -> PathBuf {
     store::with_suffix(&kept.web_token, ".rights")
 }
