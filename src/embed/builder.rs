@@ -195,7 +195,7 @@ impl Builder {
     /// [`Invalid`](ErrorKind::Invalid) for a setting, [`InUse`](ErrorKind::InUse) or [`Storage`](ErrorKind::Storage) for
     /// a directory, and [`Network`](ErrorKind::Network) for an address of [`listen`](Self::listen).
     pub async fn spawn(self) -> Result<Warren> {
-        let (started, start) = async_channel::bounded(1);
+        let (result_sender, result) = async_channel::bounded(1);
         let run = move || {
             // Dropped last, so that the directory and the ports are free when `shutdown` sees the channel close.
             let (_running, closed) = async_channel::bounded(1);
@@ -203,19 +203,19 @@ impl Builder {
             match self.start(ThreadExit { closed, was_orderly: was_orderly.clone() }) {
                 Ok((host, node, warren)) => {
                     // If the caller has dropped its future, no handle is left, and the node stops at once.
-                    drop(started.try_send(Ok(warren)));
-                    drop(started);
+                    drop(result_sender.try_send(Ok(warren)));
+                    drop(result_sender);
                     // `run` returns when the node has stopped. `finish` lets its tasks close their sockets.
                     host.run(Box::pin(node.run()));
                     host.finish();
                     was_orderly.get_or_init(|| ());
                 }
                 // Sending fails only if the caller has dropped its future.
-                Err(error) => drop(started.try_send(Err(error))),
+                Err(error) => drop(result_sender.try_send(Err(error))),
             }
         };
         Host::thread(Box::new(run)).map_err(thread_error)?;
-        start.recv().await.unwrap_or_else(|_| Err(Error::crashed()))
+        result.recv().await.unwrap_or_else(|_| Err(Error::crashed()))
     }
 
     /// Creates the node and opens its listeners. Runs on the node's thread.
@@ -277,11 +277,12 @@ impl Builder {
         self.settings.check_built().map_err(|error| setting_error(error.into()))?;
         let state_dir = checked_path("state_dir", self.state_dir.as_ref())?;
         let history = checked_path("history_dir", self.history_dir.as_ref())?;
-        // The default listen addresses: all interfaces, including IPv6 (`true`), at free ports (0).
-        let everywhere = everywhere(0, None, true, TransportSet::All);
+        // The default listen addresses: all interfaces, at free ports (0).
+        let with_ipv6 = true;
+        let everywhere = everywhere(0, None, with_ipv6, TransportSet::All);
         let common = self
             .settings
-            .check(TransportSet::All, everywhere, Vec::new(), self.keep()?)
+            .check(TransportSet::All, everywhere, Vec::new(), self.history_limits()?)
             .map_err(setting_error)?;
         if let Some(bytes) = self.disk_bytes
             && bytes < MIN_KEEP_DISK_BYTES
@@ -310,7 +311,7 @@ impl Builder {
     }
 
     /// Returns the limits of the history in memory.
-    fn keep(&self) -> Result<Keep> {
+    fn history_limits(&self) -> Result<Keep> {
         let Some((age, bytes)) = self.history else { return keep::keep(None, None).map_err(setting_error) };
         if bytes as u64 > limits::HISTORY_BYTES_MOST {
             return Err(Error::invalid(format!(

@@ -57,8 +57,8 @@ impl RoomClient {
     /// The reply is the cursor (the record of how far the room has been read) from which delivery continues.
     pub(crate) fn follow(&self, start: Start) -> Reply<Cursor> {
         let RoomClient { node, room } = self.clone();
-        // `false`: the retained messages from before `start` are not delivered.
-        Box::pin(async move { node.follow(room, start, false).await })
+        let wants_retained = false;
+        Box::pin(async move { node.follow(room, start, wants_retained).await })
     }
 
     /// Returns the next retained messages of `walk`, an iteration over all of them. Without a walk, returns

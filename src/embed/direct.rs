@@ -111,6 +111,7 @@ impl futures::Stream for Inbox {
             if ready!(pin!(self.changes.recv()).poll(cx)).is_none() {
                 return Poll::Ready(None);
             }
+            // One query covers all events that are queued.
             while self.changes.try_recv().is_some() {}
             self.query = Some(self.node.take_unread());
         }
@@ -133,9 +134,10 @@ impl Receipt {
     pub async fn delivered(&self) -> Result<()> {
         let changes = self.node.mail_events();
         loop {
-            // `true` only peeks, so that no message is marked as read.
-            let all = self.node.new_client().inbox(Some(self.peer), true).await?;
-            match all.iter().find(|direct| direct.id == self.id).map(|direct| direct.state) {
+            // Peeking marks no message as read.
+            let peek = true;
+            let conversation = self.node.new_client().inbox(Some(self.peer), peek).await?;
+            match conversation.iter().find(|direct| direct.id == self.id).map(|direct| direct.state) {
                 // `Held` means that the peer's mailbox has the message, and `Sent` that it is in the outbox.
                 Some(MailState::Held | MailState::Delivered) => return Ok(()),
                 Some(MailState::Sent) => {}

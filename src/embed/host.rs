@@ -125,25 +125,25 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
     let mut spent = [Duration::ZERO; 2];
     future::poll_fn(move |cx| {
         // When the previous poll ended. Reusing it saves one reading of the clock per poll.
-        let mut clock = None;
+        let mut previous_end = None;
         loop {
-            let own = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
+            let chosen = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
                 (false, false) => return Poll::Pending,
                 (true, false) => 0,
                 (true, true) if spent[0] <= spent[1] => 0,
                 _ => 1,
             };
-            let other = 1 - own;
+            let other = 1 - chosen;
             // The other side counts as having spent at least as much, so that it cannot save up time while it
             // is idle, and then keep the thread for long.
-            spent[other] = spent[other].max(spent[own]);
-            let began = clock.unwrap_or_else(Instant::now);
-            if Pin::new(&mut sides[own]).poll(cx).is_ready() {
+            spent[other] = spent[other].max(spent[chosen]);
+            let began = previous_end.unwrap_or_else(Instant::now);
+            if Pin::new(&mut sides[chosen]).poll(cx).is_ready() {
                 return Poll::Ready(());
             }
             let now = Instant::now();
-            clock = Some(now);
-            spent[own] += (now - began).min(LONGEST_TURN);
+            previous_end = Some(now);
+            spent[chosen] += (now - began).min(LONGEST_TURN);
         }
     })
 }

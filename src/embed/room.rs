@@ -162,7 +162,7 @@ impl Room {
         let lines = self.unconfirmed.load(Relaxed);
         self.ask(Command::Confirm { room: Some(self.id()), lines }).await?;
         // The subtraction saturates, because a concurrent flush may have confirmed the same messages.
-        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |now| Some(now.saturating_sub(lines)));
+        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_sub(lines)));
         Ok(())
     }
 
@@ -340,14 +340,14 @@ impl Room {
         let began = Instant::now();
         loop {
             self.check_joined()?;
-            let tried = Instant::now();
+            let attempt_began = Instant::now();
             let command = Command::Send { room: Some(self.id()), content: content.clone() };
             match self.client.ask(self.mode_after(began.elapsed()).apply(command)).await {
                 Ok(_) => break,
                 Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
                     // Each attempt with a large payload keeps the node busy, so the pause grows with the
                     // duration of the attempt.
-                    let pause = limits::PUBLISH_RETRY + 2 * tried.elapsed();
+                    let pause = limits::PUBLISH_RETRY + 2 * attempt_began.elapsed();
                     Delay::new(pause.min(self.patience.saturating_sub(began.elapsed()))).await;
                 }
                 Err(refusal) => return Err(refusal.into()),

@@ -109,15 +109,15 @@ impl Warren {
         let began = Instant::now();
         // A denial is retried briefly. While this node is a newcomer, which no owner of its private room has
         // listed as a member yet, the deadline keeps moving.
-        let mut give_up = began + DENIED_RETRY_PERIOD;
+        let mut retry_deadline = began + DENIED_RETRY_PERIOD;
         loop {
             let was_newcomer = self.new_client().is_newcomer().await?;
             let result = self.open(peer, &service).await;
             if was_newcomer {
-                give_up = (Instant::now() + DENIED_RETRY_PERIOD).min(began + TUNNEL_OPEN);
+                retry_deadline = (Instant::now() + DENIED_RETRY_PERIOD).min(began + TUNNEL_OPEN);
             }
             match result {
-                Err(e) if e.kind() == ErrorKind::Denied && Instant::now() < give_up => {
+                Err(e) if e.kind() == ErrorKind::Denied && Instant::now() < retry_deadline => {
                     Delay::new(DENIED_RETRY_INTERVAL).await;
                 }
                 result => return result,
@@ -150,9 +150,9 @@ impl Warren {
 
     /// Makes one attempt to open a stream.
     async fn open(&self, peer: PeerId, service: &Service) -> Result<Stream> {
-        let (ours, theirs) = UnixStream::pair()?;
-        let stream = Stream::new(self.clone(), peer, ours, Arc::default())?;
-        let socket = Arc::new(OwnedFd::from(theirs).into());
+        let (application_end, engine_end) = UnixStream::pair()?;
+        let stream = Stream::new(self.clone(), peer, application_end, Arc::default())?;
+        let socket = Arc::new(OwnedFd::from(engine_end).into());
         let open = OpenChannel { peer, service: service.clone(), socket, greeting: String::new() };
         let opened = self.new_client().open_stream(open, stream.failure.clone()).await;
         let (kind, why) = match (opened, stream.failure.get()) {
@@ -306,6 +306,7 @@ impl AsyncRead for &Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         Poll::Ready(match ready!(Pin::new(&mut &self.socket).poll_read(cx, buffer)) {
             Ok(length) if length > 0 || buffer.is_empty() => Ok(length),
+            // The end of the data, or an error. The tunnel's reason takes precedence, if it has one.
             end => self.failure_error().map_or(end, Err),
         })
     }

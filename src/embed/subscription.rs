@@ -66,8 +66,8 @@ pub struct Subscription {
 struct Fetch {
     /// The lock is never taken. It only makes the subscription `Sync`, which a boxed future is not.
     future: Mutex<Boxed<Result<Message, Gap>>>,
-    /// The position to which the cursor advances when the message is returned.
-    position: Option<cursor::Step>,
+    /// The update that advances the cursor when the message is returned.
+    step: Option<cursor::Step>,
 }
 
 /// Where a subscription begins.
@@ -97,7 +97,7 @@ impl Start {
     }
 
     /// Returns the engine's starting point, and whether the retained messages come first.
-    fn for_node(self) -> (api::Start, bool) {
+    fn into_engine_start(self) -> (api::Start, bool) {
         match self {
             Start::Now => (api::Start::Now, false),
             Start::Retained => (api::Start::Now, true),
@@ -107,7 +107,7 @@ impl Start {
             }
             Start::Cursor(cursor) => (api::Start::Cursor(cursor.0), false),
             Start::WithLate(start) => {
-                let (start, with_retained) = start.for_node();
+                let (start, with_retained) = start.into_engine_start();
                 (api::Start::WithLate(Box::new(start)), with_retained)
             }
         }
@@ -139,16 +139,16 @@ impl Subscription {
         pattern: Option<Pattern>,
         start: Start,
     ) -> Result<Self> {
-        let (start, with_retained) = start.for_node();
+        let (start, with_retained) = start.into_engine_start();
         let with_retained = with_retained && pattern.is_some();
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
         let cursor = client.follow(room, start, with_retained).await?;
         Ok(Subscription { node, fetch: None, events, pattern, cursor })
     }
 
-    fn advance(&mut self, position: Option<cursor::Step>) {
-        if let Some(position) = position {
-            self.cursor.take(&position, Timestamp::from_wall(SystemTime::now()));
+    fn advance(&mut self, step: Option<cursor::Step>) {
+        if let Some(step) = step {
+            self.cursor.take(&step, Timestamp::from_wall(SystemTime::now()));
         }
     }
 
@@ -184,30 +184,30 @@ impl futures::Stream for Subscription {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            if let Some(Fetch { future, position }) = &mut self.fetch {
+            if let Some(Fetch { future, step }) = &mut self.fetch {
                 let next = ready!(future.get_mut().as_mut().poll(cx));
-                let position = position.take();
+                let step = step.take();
                 self.fetch = None;
-                self.advance(position);
+                self.advance(step);
                 return Poll::Ready(Some(next));
             }
             let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
             // `Item::Missed` says that this reader has missed events. It can be ignored, because the node
             // reports a follower's losses as gaps.
             let Item::Event(event) = item else { continue };
-            let Event::At(event, position) = &*event else { continue };
+            let Event::At(event, step) = &*event else { continue };
             let next = self.select(event);
-            let position = position.clone();
+            let step = step.clone();
             match next {
                 Some(Ok(message)) if message.inner.content.data().is_some_and(Data::is_large) => {
                     let future = Mutex::new(large::fetch_payload(self.node.handle(), message));
-                    self.fetch = Some(Fetch { future, position });
+                    self.fetch = Some(Fetch { future, step });
                 }
                 Some(next) => {
-                    self.advance(position);
+                    self.advance(step);
                     return Poll::Ready(Some(next));
                 }
-                None => self.advance(position),
+                None => self.advance(step),
             }
         }
     }
